@@ -111,13 +111,19 @@ class Attaching:
     async def plug_again(self, sandbox_id: str, is_gone: Callable[[Interface], bool]) -> None:
         """Make the ends of a sandbox anew that are gone, with their other ends."""
         async with self._sandboxes.existing(sandbox_id) as record:
-            path, interfaces = record.sandbox.netns, record.interfaces
-            for interface in interfaces:
+            path, handles = record.sandbox.netns, self._sandboxes.handles[sandbox_id]
+            gone = [each for each in record.interfaces if await self._work.run(is_gone, each)]
+            for interface in list(gone):
                 segment = self._networks.segment(interface.network_id)
-                if path is None or segment is None or not await self._work.run(is_gone, interface):
+                if path is None or segment is None:
                     continue
-                handles = self._sandboxes.handles[sandbox_id]
-                await self._namespaces.plug(path, interface, interfaces, segment, handles, open_sockets=False)
+                before = [each for each in record.interfaces if each not in gone]
+                gone.remove(interface)
+                after = [each for each in record.interfaces if each not in gone]
+                async with contextlib.AsyncExitStack() as undo:  # half of it would count as there
+                    undo.push_async_callback(self._namespaces.unplug, path, interface, before)
+                    await self._namespaces.plug(path, interface, after, segment, handles, open_sockets=False)
+                    undo.pop_all()
 
     async def _lead(self, before: SandboxRecord, after: SandboxRecord) -> None:
         """Let its rules and names follow."""

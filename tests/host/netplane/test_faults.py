@@ -47,6 +47,7 @@ MORE = NetworkRecord(
 
 def left(host: Host, *sandboxes: str) -> Counter[str]:
     """What of the kernel's state a plane may change, on its host and in sandboxes, as words."""
+    host.links()  # those that have left their networks are deleted a moment later
     found = host.run(LEFT.format(directory=host.directory))
     for netns in sandboxes:
         found += host.run("nft list ruleset; ip neigh; ip route", netns)
