@@ -20,6 +20,7 @@ from netplane.balancing.host_ports import HostPorts
 from netplane.balancing.mesh_ports import MeshPorts
 from netplane.encryption.tunnels import Encryption
 from netplane.firewalls.look import Firewalls
+from netplane.kernel.fast_path import FastPath
 from netplane.kernel.opened import Opened
 from netplane.kernel.shortcuts import Shortcuts
 from netplane.kernel.storage import Storage
@@ -86,6 +87,7 @@ class NetPlane:
         cgroup: str = "",
         open_firewalls: bool = True,
         shortcuts: bool = True,
+        fast_path: bool = False,
         http_port: int = 0,
         https_port: int = 0,
     ) -> None:
@@ -98,6 +100,7 @@ class NetPlane:
         cgroup: that of all containers, for service addresses at connect(); "" leaves them to nftables.
         open_firewalls: other people's rules may be added to, for containers' way out and published ports.
         shortcuts: frames from other nodes may go past the bridges.
+        fast_path: frames between nodes may go past the VXLAN devices and the host's IP stack, too.
         http_port, https_port: where this node takes HTTP requests for services, without and with TLS; 0:
         nowhere.
         """
@@ -119,6 +122,7 @@ class NetPlane:
         self.http_ports = http_port, https_port
         self._firewalls = Firewalls(may_open=open_firewalls)
         self._may_shorten = shortcuts
+        self._wants_fast_path = fast_path
 
     # --- life ---------------------------------------------------------------------------------------------
 
@@ -164,7 +168,8 @@ class NetPlane:
         self._fresh: set[str] = set()
         self._residents: dict[str, SandboxRecord] = {}
         self._shortcuts = Shortcuts(kernel.host, self._residents, wanted=self._may_shorten)
-        self._overlays = Overlays(kernel.host, self._shortcuts)
+        self._fast_path = FastPath(kernel.host, wanted=self._wants_fast_path)
+        self._overlays = Overlays(kernel.host, self._shortcuts, self._fast_path)
         self._encryption = Encryption(kernel.rules)
         self._encryption.open()
         self._mesh_ports = MeshPorts(self._host_ports, self._storage, self._clock.monotonic)
@@ -201,7 +206,9 @@ class NetPlane:
             balancers=self._balancers,
             withdrawn=self._withdrawn,
         )
-        namespaces = Namespaces(kernel.host, self._shortcuts, networks.segments, self._work.later)
+        namespaces = Namespaces(
+            kernel.host, self._shortcuts, self._fast_path, networks.segments, self._work.later
+        )
         devices = Devices(kernel.host, local, overlays, sandboxes, shared.sandboxes.changing)
         self._own = OwnNetworks(shared)
         self._encrypted = EncryptedNetworks(shared, self._encryption, changed)
@@ -248,6 +255,7 @@ class NetPlane:
             host_servers,
             cluster=self._cluster,
             mending=self._mending,
+            fast_path=self._fast_path,
             taken_ports=self._taken,
         )
 
@@ -255,6 +263,7 @@ class NetPlane:
         self._balancers.connecting.close()
         self._balancers.keeper.forget()
         self._shortcuts.close_all()
+        self._fast_path.close_all()
         self._kernel.close()
 
     # Parts that are made first tell these that come later.

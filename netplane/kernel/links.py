@@ -18,6 +18,7 @@ from netplane.kernel.netlink.routes import open_routes
 _NO_DETECTION = 0x02  # IFA_F_NODAD
 _UP = 0x01  # IFF_UP
 _SCOPE_LINK = 253
+_ETHERNET = 1  # ARPHRD_ETHER
 _PERMANENT = 0x80  # NUD_PERMANENT
 _KERNEL = 2  # RTPROT_KERNEL
 _LOCAL_TABLE, _LOOPBACK = 255, 1
@@ -327,11 +328,24 @@ def _vxlan_end(local: str) -> dict[str, Any]:
 
 def mtu_of_address(address: str) -> int:
     """The MTU of the link that holds an address; 1500 if none does."""
+    link = _holder(address)
+    return 1500 if link is None else int(link.get_attr("IFLA_MTU"))
+
+
+def ethernet_link_of(address: str) -> int:
+    """The index of the link that holds an IPv4 address. Raises NetworkError if it is none of Ethernet."""
+    link = _holder(address)
+    if link is None or link["ifi_type"] != _ETHERNET:
+        raise NetworkError(f"{address} is no IPv4 address of an Ethernet link")
+    return int(link["index"])
+
+
+def _holder(address: str) -> Any:
     with _route("looking for an address") as route:
         for each in route.get_addr(family=2):
             if each.get_attr("IFA_LOCAL") == address or each.get_attr("IFA_ADDRESS") == address:
-                return int(route.get_links(each["index"])[0].get_attr("IFLA_MTU"))
-    return 1500
+                return route.get_links(each["index"])[0]
+    return None
 
 
 def address_at(places: Sequence[str]) -> str:

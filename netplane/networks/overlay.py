@@ -23,6 +23,7 @@ from cluster.dataplane import VXLAN_OVERHEAD, NetworkRecord, address6_for, mac_f
 from cluster.validate_ipam import MIN_MTU6
 from netplane.errors import NetworkError
 from netplane.kernel import links, sysctl
+from netplane.kernel.fast_path import FastPath
 from netplane.kernel.made_links import MadeLink
 from netplane.kernel.netlink import route
 from netplane.kernel.netlink.wire import NetlinkSocket
@@ -128,9 +129,10 @@ def _without_ipv6(record: NetworkRecord, mtu: int) -> str:
 class Overlays:
     """The overlay devices. Its methods touch the kernel: run them in a thread, one at a time."""
 
-    def __init__(self, host: NetlinkSocket, shortcuts: Shortcuts) -> None:
+    def __init__(self, host: NetlinkSocket, shortcuts: Shortcuts, fast_path: FastPath) -> None:
         self._host = host
         self._shortcuts = shortcuts
+        self._fast_path = fast_path
         self._overlays: dict[str, _Overlay] = {}
         self._objections: dict[str, str] = {}
         self.refused: dict[str, str] = {}
@@ -336,6 +338,8 @@ class Overlays:
         overlay.doubtful = True
         self._overlays[record.id] = overlay
         self._shortcuts.open(record.id, vxlan_index)
+        if not record.encrypted:
+            self._fast_path.open(segment, record.vni, tunnel.address, tunnel.port)
 
     def _place(
         self, overlay: _Overlay, tunnel: Tunnel, records: ClusterRecords, only: set[str] | None
@@ -353,14 +357,14 @@ class Overlays:
             reached = (overlay.neighbours | overlay.handed_over) & only
         messages: list[bytes] = []
         removals: list[bytes] = []
-        for address, node in wanted.items():
-            if doubtful or before.get(address) != node:
-                messages.append(route.tunnel_entry(overlay.vxlan, mac_for(address), node))
-                messages += _neighbours(overlay.segment, overlay.vxlan, address)
-        for address, node in before.items():
-            if address not in wanted:
-                removals += route.delete_tunnel_entry(overlay.vxlan, mac_for(address), node)
-                removals += _no_neighbours(overlay.segment, overlay.vxlan, address)
+        moved = {address: node for address, node in wanted.items() if doubtful or before.get(address) != node}
+        gone = {address: node for address, node in before.items() if address not in wanted}
+        for address, node in moved.items():
+            messages.append(route.tunnel_entry(overlay.vxlan, mac_for(address), node))
+            messages += _neighbours(overlay.segment, overlay.vxlan, address)
+        for address, node in gone.items():
+            removals += route.delete_tunnel_entry(overlay.vxlan, mac_for(address), node)
+            removals += _no_neighbours(overlay.segment, overlay.vxlan, address)
         neighbours = set(wanted) if overlay.segment.ingress else set()
         for each in neighbours if doubtful else neighbours - overlay.neighbours:
             messages += _neighbours(overlay.segment, index, each)
@@ -372,7 +376,8 @@ class Overlays:
             self._host.execute(removals, "forgetting addresses", ignore=(_ENOENT, _ENODEV))
         if messages:
             self._host.execute(messages, f"placing addresses of network {overlay.record.name}")
-        for address in before.keys() - wanted.keys():
+        self._fast_path.place(network_id, moved, gone)
+        for address in gone:
             del overlay.places[address]
         overlay.places.update(wanted)
         overlay.neighbours = (overlay.neighbours - reached) | neighbours
@@ -384,6 +389,7 @@ class Overlays:
         cluster has given its identifier or its addresses to another network."""
         overlay.retired = True
         self._shortcuts.close(overlay.record.id)
+        self._fast_path.close(overlay.record.id)
         bridge, vxlan = device_names(overlay.record.id)
         links.delete_links([vxlan])
         links.clear_addresses(bridge)
@@ -393,6 +399,7 @@ class Overlays:
     def _remove(self, network_id: str) -> None:
         self._overlays.pop(network_id, None)
         self._shortcuts.close(network_id)
+        self._fast_path.close(network_id)
         bridge, vxlan = device_names(network_id)
         links.delete_links([vxlan, bridge])
         log.info("network %s removed from this node", network_id)

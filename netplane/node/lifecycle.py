@@ -57,6 +57,7 @@ class Lifecycle:
         sandbox = record.sandbox
         for interface in record.interfaces:
             self._local.claim(interface)
+        await self._namespaces.enter(record.interfaces)
         try:
             ports = self._host_ports.reserve(
                 sandbox.id,

@@ -7,6 +7,7 @@ from cluster.defaults import DATA_PATH_PORT
 from netplane.errors import NetworkError
 from netplane.firewalls.reading import read_rules
 from netplane.firewalls.ruleset import Table
+from netplane.kernel.fast_path import FastPath
 from netplane.networks.overlay import device_names
 from netplane.node.cluster_networks import ClusterNetworks
 from netplane.node.mending import Mending
@@ -32,6 +33,7 @@ class Tracing:
         cluster: ClusterNetworks,
         mending: Mending,
         taken_ports: TakenPorts,
+        fast_path: FastPath,
     ) -> None:
         self._shared = shared
         self._node_hostname = node_hostname
@@ -39,6 +41,7 @@ class Tracing:
         self._cluster = cluster
         self._mending = mending
         self._taken_ports = taken_ports
+        self._fast_path = fast_path
 
     async def trace(self, source: str, destination: str, protocol: str, *, probe: bool) -> Trace:
         """Walk from a container, task or service here, `host` or `outside`, and say where it stops.
@@ -62,6 +65,7 @@ class Tracing:
             flaws=await self._mending.flaws(),
             host_servers=self._host_servers.current(),
             device_names=device_names,
+            fast_path=self._fast_path.leads,
             taken_ports=self._taken_ports.ports,
         )
         return await trace(scene, SystemKernel(shared.backends), source, target, protocol, probe=probe)

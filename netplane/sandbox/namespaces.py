@@ -8,6 +8,7 @@ from pathlib import Path
 
 from netplane.errors import NetworkError
 from netplane.kernel import ends, netns
+from netplane.kernel.fast_path import FastPath
 from netplane.kernel.netlink.wire import NetlinkSocket
 from netplane.kernel.shortcuts import Shortcuts
 from netplane.model import Interface, Segment
@@ -26,11 +27,13 @@ class Namespaces:
         self,
         host: NetlinkSocket,
         shortcuts: Shortcuts,
+        fast_path: FastPath,
         segments: Callable[[], Sequence[Segment]],
         later: Later,
     ) -> None:
         self._host = host
         self._shortcuts = shortcuts
+        self._fast_path = fast_path
         self._segments = segments
         self._later = later
         self._lock = asyncio.Lock()
@@ -66,10 +69,21 @@ class Namespaces:
                     silent=silent,
                 )
             )
+        await self.enter(interfaces)
+
+    async def enter(self, interfaces: Sequence[Interface]) -> None:
+        """Tell the eBPF programs of interfaces, be they new or of an earlier run."""
         self._shortcuts.enter(interfaces)
+        if self._fast_path.wanted:
+            await netns.in_thread(functools.partial(self._fast_path.enter, interfaces))
+
+    async def _leave(self, interfaces: Sequence[Interface]) -> None:
+        if self._fast_path.wanted:
+            await netns.in_thread(functools.partial(self._fast_path.leave, interfaces))
 
     async def demolish(self, path: Path, interfaces: tuple[Interface, ...]) -> None:
         """Take a namespace apart, together with all others that wait for it meanwhile. Safe to repeat."""
+        await self._leave(interfaces)
         remains = (path, interfaces)
         self._doomed.append(remains)
         async with self._lock:
@@ -121,10 +135,11 @@ class Namespaces:
                     open_sockets=open_sockets,
                 )
             )
-        self._shortcuts.enter([interface])
+        await self.enter([interface])
 
     async def unplug(self, path: Path, interface: Interface, remaining: Sequence[Interface]) -> None:
         """Take an interface from a namespace. Safe to repeat."""
+        await self._leave([interface])
         async with self._lock:
             segments = {segment.network_id: segment for segment in self._segments()}
             await netns.in_thread(

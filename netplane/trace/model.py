@@ -140,6 +140,7 @@ class Scene:
     flaws: Mapping[str, str] = field(default_factory=dict)  # what others changed, by part (networks.devices)
     host_servers: Sequence[str] = ()  # the name servers that the host asks
     device_names: Callable[[str], tuple[str, str]] = field(default=lambda network_id: ("", ""))
+    fast_path: Callable[[str, str], str] = field(default=lambda network_id, address: "")  # FastPath.leads
     taken_ports: Sequence[TakenPort] = ()  # the mesh's ports that somebody else has on this host
 
     def holder(self, port: PublishedPort, address: str) -> str:

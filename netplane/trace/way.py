@@ -209,6 +209,8 @@ class Way:
             return
         by = f", encrypted, to {peer.address}" if end != peer.address else ""
         walk.good("way", f"{title}: {vxlan} (VNI {record.vni}, MTU {mtu}) → {end}" + by)
+        if not self._by_fast_path(network_id, address, end):
+            return
         if peer.silent:
             walk.bad(
                 "way",
@@ -218,6 +220,18 @@ class Way:
             return
         if firewalls.lets_nodes_in(walk, peer.address):
             self._serves(endpoint, address, port)
+
+    def _by_fast_path(self, network_id: str, address: str, end: str) -> bool:
+        """Tell of programs that take the devices' place. Returns whether they agree with them."""
+        walk = self._walk
+        takes = self._source.sandbox is not None or walk.scene.records.networks[network_id].ingress
+        takes = takes and ":" not in address and walk.protocol in ("tcp", "udp")
+        led = walk.scene.fast_path(network_id, address) if takes else ""
+        if led == end:
+            walk.good("way", f"the fast path (eBPF) sends it to {end}, past the bridge and the tunnel device")
+        elif led:
+            walk.bad("way", f"the fast path (eBPF) sends it to {led}", "restart shoald on this node")
+        return led in ("", end)
 
     def _serves(self, endpoint: EndpointRecord, address: str, port: int, from_there: str = "host") -> None:
         """As far as is known here of a task elsewhere. `from_there`: who reaches it on its node."""

@@ -86,6 +86,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     no_proxy: str = ""
     iptables: bool = True
     network_shortcuts: bool = True
+    network_fast_path: bool = False
     dns: tuple[str, ...] = ()
     dns_search: tuple[str, ...] = ()
     dns_opts: tuple[str, ...] = ()

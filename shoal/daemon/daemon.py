@@ -229,6 +229,7 @@ class Daemon:
             cgroup=config.container_cgroup,
             open_firewalls=config.iptables,
             shortcuts=config.network_shortcuts,
+            fast_path=config.network_fast_path,
             http_port=config.http_port,
             https_port=config.https_port,
             bridge=default_bridge(config),

@@ -217,6 +217,11 @@ _NETWORKS = (
     Option("iptables", Switch(), "Let containers' traffic through this host's firewall"),
     Option("network-shortcuts", Switch(), "Take packets of overlay networks past the bridges, by eBPF"),
     Option(
+        "network-fast-path",
+        Switch(),
+        "Send and receive VXLAN by eBPF, past this host's IPsec and its rules for the VXLAN port",
+    ),
+    Option(
         "http-port",
         Number(0, 65535),
         "TCP port where this node takes HTTP requests for services, as 80; 0: nowhere",

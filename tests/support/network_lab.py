@@ -40,6 +40,8 @@ class Lab:
         self.directory = directory
         self._processes: list[subprocess.Popen[Any]] = []
         self._hosts = 0
+        self.fast_path = bool(os.environ.get("SHOAL_TEST_FAST_PATH"))
+        """Whether planes that start from now on have it."""
         self.underlay = self.namespace()
         self.run(self.underlay, "ip link add br0 type bridge && ip link set br0 up && ip link set lo up")
 
@@ -84,7 +86,7 @@ class Lab:
 
     def peer(self, pid: int, verb: str, *words: Any, netns: str = "") -> Any:
         """What one of peer.py's clients finds, in a thread of this process that joins the namespace."""
-        work = {"ask": peer.ask, "resolve": peer.resolve, "question": peer.question}[verb]
+        work = {"ask": peer.ask, "resolve": peer.resolve, "question": peer.question, "echo": peer.echo}[verb]
         path = f"/proc/{pid}/root{netns}" if netns else f"/proc/{pid}/ns/net"
 
         def run() -> Any:
@@ -153,6 +155,7 @@ class Host:
             str(self.directory / "run"),
             self.name,
             self.cgroup,
+            "fast path" if self.lab.fast_path else "",
         ]
         self._plane = self.lab.spawn(
             self.lab.inside(self.pid, command),

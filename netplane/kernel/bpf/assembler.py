@@ -8,13 +8,13 @@ import sys
 from collections.abc import Mapping
 
 R0, R1, R2, R3, R4, R5, R6, R7, R8, R9, FRAME = 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10
-WORD, HALF, DOUBLE = 0x00, 0x08, 0x18  # 4, 2 and 8 bytes
+BYTE, HALF, WORD, DOUBLE = 0x10, 0x08, 0x00, 0x18  # 1, 2, 4 and 8 bytes
 
 _LOAD, _STORE_VALUE, _STORE, _ALU32, _JUMP, _ALU64 = 0x61, 0x62, 0x63, 0x04, 0x05, 0x07
-_MOVE, _ADD, _MODULO = 0xB0, 0x00, 0x90
+_MOVE, _ADD, _MODULO, _AND, _XOR, _RIGHT, _BIG_ENDIAN = 0xB0, 0x00, 0x90, 0x50, 0xA0, 0x70, 0xD8
 _FROM_REGISTER = 0x08
 _ATOMIC, _FETCH = 0xC3, 0x01
-_EQUAL, _GREATER, _NOT_EQUAL, _ALWAYS, _CALL, _EXIT = 0x10, 0x20, 0x50, 0x00, 0x80, 0x90
+_EQUAL, _GREATER, _ANY, _NOT_EQUAL, _ALWAYS, _CALL, _EXIT = 0x10, 0x20, 0x40, 0x50, 0x00, 0x80, 0x90
 _MAP_DESCRIPTOR = 1
 
 
@@ -49,9 +49,40 @@ class Program:
         """A register becomes a number."""
         self._add(_ALU64 | _MOVE, to, value=value)
 
+    def set_large(self, to: int, value: int) -> None:
+        """A register becomes a number of 64 bits without sign."""
+        low, high = struct.unpack("<ii", struct.pack("<Q", value))
+        self._add(0x18, to, value=low)
+        self._add(0, value=high)
+
+    def point(self, to: int, offset: int) -> None:
+        """A register becomes the address of a place on the stack."""
+        self.move(to, FRAME)
+        self.add(to, offset)
+
     def add(self, to: int, value: int) -> None:
         """A number is added to a register."""
         self._add(_ALU64 | _ADD, to, value=value)
+
+    def add_other(self, to: int, by: int) -> None:
+        """Another register is added to one."""
+        self._add(_ALU64 | _ADD | _FROM_REGISTER, to, by)
+
+    def mask(self, to: int, bits: int) -> None:
+        """A register keeps these bits only."""
+        self._add(_ALU64 | _AND, to, value=bits)
+
+    def flip(self, to: int, bits: int) -> None:
+        """These bits of a register are inverted."""
+        self._add(_ALU64 | _XOR, to, value=bits)
+
+    def shift_right(self, to: int, count: int) -> None:
+        """A register loses its lowest bits."""
+        self._add(_ALU64 | _RIGHT, to, value=count)
+
+    def swap(self, to: int) -> None:
+        """A register becomes its lowest 16 bits in the network's byte order, or back."""
+        self._add(_ALU32 | _BIG_ENDIAN, to, value=16)
 
     def modulo(self, to: int, by: int) -> None:
         """The rest of a division, 32 bits without sign."""
@@ -93,6 +124,10 @@ class Program:
     def jump_unless(self, register: int, value: int, label: str) -> None:
         """Go to a label unless a register is a number."""
         self._add(_JUMP | _NOT_EQUAL, register, 0, label, value)
+
+    def jump_if_any(self, register: int, bits: int, label: str) -> None:
+        """Go to a label if a register has one of these bits."""
+        self._add(_JUMP | _ANY, register, 0, label, bits)
 
     def jump_if_other(self, one: int, other: int, label: str) -> None:
         """Go to a label if two registers differ."""

@@ -12,15 +12,16 @@ from pathlib import Path
 
 from netplane.errors import NetworkError
 
-HASH, SOCKET_STORAGE, LINKS = 1, 24, 25
+HASH, PROGRAMS, SOCKET_STORAGE, LINKS = 1, 3, 24, 25
 """LINKS (BPF_MAP_TYPE_DEVMAP_HASH): its values are links of a network namespace, and go with them."""
 _NO_PREALLOC = 1
 _ALLOW_MULTI = 2
+TCX_INGRESS = 46
 SCHED_CLS, SOCKET_ADDRESS = 3, 18  # BPF_PROG_TYPE_SCHED_CLS, BPF_PROG_TYPE_CGROUP_SOCK_ADDR
 
 _MAP_CREATE, _LOOKUP, _UPDATE, _DELETE, _NEXT_KEY, _PROG_LOAD = 0, 1, 2, 3, 4, 5
 _ATTACH, _DETACH, _PROG_BY_ID, _MAP_BY_ID, _INFO, _QUERY, _BTF_LOAD = 8, 9, 13, 14, 15, 16, 18
-_UPDATE_BATCH = 26
+_TEST_RUN, _UPDATE_BATCH, _LINK_CREATE = 10, 26, 28
 _REFILLS = (0.001, 0.01, 0.05)
 """Seconds to wait where the kernel has no memory for an element: it keeps some at hand and gets more a moment
 after it used that."""
@@ -215,6 +216,26 @@ def _load_telling(attributes: bytes, name: str, log: "ctypes.Array[ctypes.c_char
         return _bpf(_PROG_LOAD, attributes, f"loading {name}")[0]
     except BpfError as error:
         raise BpfError(error.errno, f"loading {name}: {log.value.decode(errors='replace')[-400:]}") from error
+
+
+def run(program: int, frame: bytes) -> tuple[int, bytes]:
+    """A program's answer to a frame as if it came by loopback, and the frame afterwards. Nothing is sent."""
+    given, left = (
+        ctypes.create_string_buffer(frame, len(frame)),
+        ctypes.create_string_buffer(2 * len(frame) + 64),
+    )
+    attributes = struct.pack(
+        "=IIIIQQII", program, 0, len(given), len(left), _address(given), _address(left), 1, 0
+    )
+    _, told = _bpf(_TEST_RUN, attributes, "trying a program")
+    answer, _, size = struct.unpack_from("=iII", told, 4)
+    return answer, left.raw[:size]
+
+
+def link(program: int, device: int, attach_type: int) -> int:
+    """Let a program run at a hook of a device, behind others, until the descriptor that is returned is
+    closed (Linux 6.6)."""
+    return _bpf(_LINK_CREATE, struct.pack("=IIII", program, device, attach_type, 0), "attaching to a link")[0]
 
 
 def attach(directory: Path, program: int, attach_type: int) -> None:

@@ -119,8 +119,7 @@ def to_entry_node() -> Program:
     code.jump_if(R2, 0, "pass")
     code.store(FRAME, -4, R2)
     code.set(R2, 2)
-    code.move(R3, FRAME)
-    code.add(R3, -4)
+    code.point(R3, -4)
     code.set(R4, 4)
     code.set(R5, 0)
     code.call(_STORE_BYTES)
@@ -131,8 +130,7 @@ def to_entry_node() -> Program:
 
 def _look_up(code: Program, name: str, key: int) -> None:
     code.map(R1, name)
-    code.move(R2, FRAME)
-    code.add(R2, key)
+    code.point(R2, key)
     code.call(_LOOKUP)
 
 

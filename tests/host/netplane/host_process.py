@@ -143,6 +143,7 @@ async def main() -> None:
         clock=SystemClock(),
         spare=0,
         cgroup=sys.argv[4],
+        fast_path=bool(sys.argv[5]),
     )
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(limit=1 << 24)

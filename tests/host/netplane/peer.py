@@ -1,6 +1,7 @@
 """What runs in a sandbox or on a client: servers, and clients that say what they found."""
 
 import json
+import os
 import socket
 import sys
 import threading
@@ -62,6 +63,18 @@ def ask(address: str, port: int, count: int, kind: str, source_port: int, patien
             except OSError as error:
                 answers.append(type(error).__name__)
     return answers
+
+
+def echo(address: str, port: int, size: int) -> bool:
+    """Whether so many bytes come back as they were sent."""
+    data = os.urandom(size)
+    with socket.create_connection((address, port), 20) as sock, sock.makefile("rb") as file:
+        file.readline()
+        sending = threading.Thread(target=sock.sendall, args=(data,))
+        sending.start()
+        back = file.read(size)
+        sending.join()
+    return back == data
 
 
 def load(address: str, port: int, stop_file: str) -> dict[str, object]:

@@ -52,6 +52,7 @@ def speak(cluster: Cluster) -> dict[str, list[str]]:
 
 
 def test_both_ways_lead_to_the_same(lab: Lab) -> None:
+    lab.fast_path = False
     cluster = Cluster(lab, 2)
     cluster.task("t1", 1, 10, service="flat", ingress=False)
     cluster.task("t2", 2, 11)

@@ -383,6 +383,16 @@ async def test_a_task_on_the_same_wire() -> None:
     assert "on the wire of this node's network app" in found.steps[-2].text
 
 
+async def test_the_fast_path() -> None:
+    assert "fast path" not in str(await walked("client", f"{THERE}:80"))
+    right = replace(scene(), fast_path=lambda network_id, address: "192.0.2.2")
+    found = await walked("client", f"{THERE}:80", at=right)
+    assert found.arrives, found.summary
+    assert found.steps[-2].text.startswith("the fast path (eBPF) sends it to 192.0.2.2, past")
+    wrong = replace(scene(), fast_path=lambda network_id, address: "192.0.2.9")
+    assert "(eBPF) sends it to 192.0.2.9" in stops(await walked("client", f"{THERE}:80", at=wrong))
+
+
 async def test_an_encrypted_network() -> None:
     at = scene()
     (before,) = (each for each in at.records.networks.values() if each.id == "app")
