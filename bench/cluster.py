@@ -21,6 +21,7 @@ from shoal.playground.layout import Settings
 from shoal.playground.playground import Playground
 
 SHOAL = Daemon("Shoal", default_daemon(), "-m manager ")
+FAST_PATH = Daemon("Shoal with the fast path", (*SHOAL.command, "--network-fast-path"), SHOAL.process)
 IMAGE = "busybox:latest"
 POLL = 0.05
 

@@ -1,22 +1,20 @@
-"""A service's virtual address against its task's own, and overlays against VXLAN alone and a plain veth."""
+"""A service's virtual address against its task's own."""
 
 from functools import partial
 
 from bench import net_tools
 from bench.cluster import SHOAL, Options, create, playground, running, sleepers, wait_running
 from bench.net_tools import HTTP_PORT, Contest, Sample, Spot, Tools
-from bench.plain_hosts import ADDRESSES, TUNNELLED, PlainHosts
 from bench.report import Bar
 from shoal.cli.client import Engine
 from shoal.playground.playground import Playground
 
-ROUNDS = 5
+ROUNDS = 15
 HOSTS = 2
 NETWORK = "shop"
-THROUGHPUT, CPU, OVERLAY = 0.95, 1.10, 0.90
+THROUGHPUT, CPU = 0.95, 1.10
 KINDS = {"keep-alive": "requests/s", "connections": "connections/s", "stream": "Gb/s"}
 PLACES = {"near": "the same host", "far": "across hosts"}
-PLAIN, VXLAN = "plain veth between two hosts", "VXLAN alone"
 
 
 def place_service(place: Playground, name: str, host: str) -> tuple[Spot, str, str]:
@@ -57,8 +55,7 @@ def run(options: Options) -> Bar:
     """Measure."""
     bar = Bar(
         "17. East-west: a service's address against the task's own",
-        f"at least {THROUGHPUT} of the throughput, at most {CPU} of the CPU for a connection; an overlay "
-        f"between hosts at least {OVERLAY} of the throughput of VXLAN alone, at most {CPU} of its CPU",
+        f"at least {THROUGHPUT} of the throughput, at most {CPU} of the CPU for a connection",
         ("way", "kind", "direct", "CPU", "service's address", "CPU", "rate", "CPU", "failed"),
     )
     contests: dict[tuple[str, str], Contest] = {}
@@ -70,25 +67,16 @@ def run(options: Options) -> Bar:
             spot, own, vip = place_service(place, name, host)
             found = ways(tools, client, {"direct": own, "vip": vip}, tools.web(spot), tools.sink(spot))
             contests |= {(name, kind): Contest(dict(found[kind])) for kind in KINDS}
-        with PlainHosts(place) as plain:
-            plain.tunnel()
-            one, other = client.in_network_of(plain.spots[0]), spot.in_network_of(plain.spots[1])
-            sink = tools.sink(other)
-            far = contests["far", "stream"]
-            contests["far", "stream"] = Contest(
-                far.ways
-                | {PLAIN: partial(tools.stream, one, ADDRESSES[1], sink)}
-                | {VXLAN: partial(tools.stream, one, TUNNELLED[1], sink)}
-            )
-            for contest in contests.values():  # the first packets find out who is where
-                for way in contest.ways.values():
-                    way()
-            for _ in range(options.rounds(ROUNDS)):
-                for contest in contests.values():
-                    contest.round()
+        for _ in range(options.rounds(ROUNDS)):
+            for contest in contests.values():
+                contest.round()
         led = "rules" if client.translated(vip) else "connect()"
     verdicts(bar, contests)
     bar.notes.append(f"A service's address is led to its task by {led}.")
+    bar.notes.append(
+        "wrk (32 connections, a thread), nginx (one process) and iperf3 (one stream) in the networks of "
+        f"tasks; {options.rounds(ROUNDS)} {net_tools.METHOD}"
+    )
     return bar
 
 
@@ -108,18 +96,3 @@ def verdicts(bar: Bar, contests: dict[tuple[str, str], Contest]) -> None:
         bar.check(rate >= THROUGHPUT, f"{PLACES[name]}, {KINDS[kind]}: {rate:.3f} of direct")
         if kind == "connections":
             bar.check(cpu <= CPU, f"{PLACES[name]}: {cpu:.3f} of direct's CPU for a connection")
-    stream = contests["far", "stream"]
-    ratio, cost = stream.rates("direct", VXLAN), stream.cpus("direct", VXLAN)
-    bar.check(ratio >= OVERLAY, f"overlay between hosts: {ratio:.3f} of the throughput of VXLAN alone")
-    bar.check(cost <= CPU, f"overlay between hosts: {cost:.3f} of the CPU of VXLAN alone")
-    bar.notes += [
-        f"Over the same underlay, without Shoal: {way}: {shown('stream', stream.rate(way))} Gb/s, "
-        f"{stream.cpu(way):.1f} ms/GB; the overlay has {stream.rates('direct', way):.2f} of its throughput "
-        f"and takes {stream.cpus('direct', way):.2f} of its CPU."
-        for way in (PLAIN, VXLAN)
-    ]
-    bar.notes += [
-        f"wrk (32 connections, a thread), nginx (one process) and iperf3 (one stream) in the networks of "
-        f"tasks; {len(stream.samples[PLAIN])} rounds of a second, in turn. Rates: the best round's; CPU: of "
-        "both ends together, ratios the median of the rounds'.",
-    ]

@@ -3,17 +3,29 @@
 from functools import partial
 
 from bench import net_tools
-from bench.cluster import SHOAL, Json, Options, create, playground, running, sleepers, until, wait_running
+from bench.cluster import (
+    FAST_PATH,
+    SHOAL,
+    Json,
+    Options,
+    create,
+    playground,
+    running,
+    sleepers,
+    until,
+    wait_running,
+)
 from bench.net_tools import HTTP_PORT, Contest, Spot, host_spot
+from bench.peer import Daemon
 from bench.plain_hosts import SERVER, PlainHosts
 from bench.report import Bar
 from bench.web import PORT
 from shoal.playground.layout import CLIENT, CLIENT_ADDRESS
 from shoal.playground.playground import Playground
 
-ROUNDS = 12
+ROUNDS = 25
 HOSTS = 2
-KEEP_ALIVE, CONNECTIONS = 0.93, 0.85
+KEEP_ALIVE, CONNECTIONS = 0.95, 0.9
 MESH, LOCAL, PLAIN = "mesh, task on another host", "mesh, task on the entry host", "routed, no NAT"
 KINDS = {"keep-alive": KEEP_ALIVE, "connections": CONNECTIONS}
 
@@ -39,16 +51,10 @@ def succeeds(place: Playground, command: list[str]) -> bool:
     return place.run(CLIENT, command).returncode == 0
 
 
-def run(options: Options) -> Bar:
-    """Measure."""
-    bar = Bar(
-        "18. The routing mesh against plain routing",
-        "the client's address kept, against plain routing without NAT: at least "
-        f"{KEEP_ALIVE} of the requests a second on keep-alive, {CONNECTIONS} of the connections a second",
-        ("way", *(word for kind in KINDS for word in (f"{kind}: /s", "CPU", "rate", "CPU")), "failed"),
-    )
+def measure(daemon: Daemon, options: Options) -> dict[str, Contest]:
+    """Each kind of requests over each way, in turn."""
     contests: dict[str, Contest] = {}
-    with playground(SHOAL, HOSTS, 1, options.image) as place, net_tools.unpacked() as tools:
+    with playground(daemon, HOSTS, 1, options.image) as place, net_tools.unpacked() as tools:
         client, entry = host_spot(place, CLIENT), place.host("host1").address
         client.run("sysctl", "-qw", "net.ipv4.ip_local_port_range=1024 65535")
         addresses, servers, tasks = {}, {}, {}
@@ -76,28 +82,36 @@ def run(options: Options) -> Bar:
             for _ in range(options.rounds(ROUNDS)):
                 for contest in contests.values():
                     contest.round()
-    verdicts(bar, contests)
-    return bar
+    return contests
 
 
-def verdicts(bar: Bar, contests: dict[str, Contest]) -> None:
-    """Judge, and show the figures."""
-    for kind, contest in contests.items():
+def run(options: Options) -> Bar:
+    """Measure."""
+    bar = Bar(
+        "18. The routing mesh against plain routing",
+        "the client's address kept, against plain routing without NAT: with the fast path at least "
+        f"{KEEP_ALIVE} of the requests a second on keep-alive, {CONNECTIONS} of the connections a second",
+        ("run", "way", *(word for kind in KINDS for word in (f"{kind}: /s", "CPU", "rate", "CPU"))),
+    )
+    runs = {daemon: measure(daemon, options) for daemon in (FAST_PATH, SHOAL)}
+    for kind, contest in runs[FAST_PATH].items():
         ratio, cpu = contest.rates(MESH, PLAIN), contest.cpus(MESH, PLAIN)
         bar.check(ratio >= KINDS[kind], f"{kind}: {ratio:.3f} of plain routing, {cpu:.2f} of its CPU")
-    failed = {way: sum(each.failed(way) for each in contests.values()) for way in (MESH, PLAIN, LOCAL)}
-    bar.check(not any(failed.values()), f"requests without a 200 for the client's own address: {failed}")
-    for way in (MESH, PLAIN, LOCAL):
-        cells = []
-        for contest in contests.values():
-            cells += [f"{contest.rate(way):,.0f}", f"{contest.cpu(way):.1f} µs"]
-            cells += [f"{contest.rates(way, PLAIN):.3f}", f"{contest.cpus(way, PLAIN):.3f}"]
-        bar.rows.append((way, *cells, str(failed[way])))
+    failed = 0
+    for daemon, contests in runs.items():
+        for way in (MESH, PLAIN, LOCAL):
+            cells = []
+            for contest in contests.values():
+                failed += contest.failed(way)
+                cells += [f"{contest.rate(way):,.0f}", f"{contest.cpu(way):.1f} µs"]
+                cells += [f"{contest.rates(way, PLAIN):.3f}", f"{contest.cpus(way, PLAIN):.3f}"]
+            bar.rows.append((daemon.name, way, *cells))
+    bar.check(not failed, f"{failed} requests without a 200 for the client's own address")
     bar.notes += [
         "The server answers 200 only to the client's own address, in every way and to every request. Plain: "
         "two namespaces on the same underlay with a bridge and VXLAN like Shoal's, and nothing else: no "
         "rules, no NAT, no connection tracking.",
         f"wrk outside the cluster (32 connections, a thread), nginx (one process); "
-        f"{len(contests['keep-alive'].samples[MESH])} rounds of a second, in turn. Rates: the best round's; "
-        "CPU: of both ends together, ratios the median of the rounds'.",
+        f"{options.rounds(ROUNDS)} {net_tools.METHOD}",
     ]
+    return bar

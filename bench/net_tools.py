@@ -31,6 +31,9 @@ PACKAGES = (
 )
 HTTP_PORT, STREAM_PORT = 81, 5201
 CONNECTIONS = 32
+METHOD = (
+    "rounds of a second, in turn. Figures and ratios are the medians of the rounds'; CPU is of both ends."
+)
 _LIBRARIES = ("usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib")
 _CONFIG = """\
 daemon off;
@@ -267,8 +270,8 @@ class Contest:
             self.samples[name].append(self.ways[name]())
 
     def rate(self, name: str) -> float:
-        """The best rate."""
-        return max(each.rate for each in self.samples[name])
+        """The median of the rates."""
+        return statistics.median(each.rate for each in self.samples[name])
 
     def cpu(self, name: str) -> float:
         """The median of CPU for an operation."""
@@ -279,8 +282,9 @@ class Contest:
         return sum(each.failed for each in self.samples[name])
 
     def rates(self, name: str, against: str) -> float:
-        """Best rate over best rate."""
-        return self.rate(name) / self.rate(against)
+        """The rate over the other's: the median of the rounds' quotients."""
+        pairs = zip(self.samples[name], self.samples[against], strict=True)
+        return statistics.median(one.rate / other.rate for one, other in pairs)
 
     def cpus(self, name: str, against: str) -> float:
         """CPU for an operation over the other's: the median of the rounds' quotients."""
