@@ -8,9 +8,13 @@ import msgspec
 
 from cluster.objects import JobStatus, Service, Task
 from cluster.schedule import schedule
+from cluster.seams import SECOND
 from cluster.states import TaskState
 from manager.orchestrator.plan import Desire, Plan
 from manager.orchestrator.situation import Situation, Slot, iteration, stopped
+
+FAR_AHEAD = 24 * 3600 * SECOND
+"""An execution that lies so far in the future was dated by a wrong clock."""
 
 
 def is_job(service: Service) -> bool:
@@ -31,9 +35,13 @@ def executed(service: Service, now: int) -> Service:
 
 
 def next_execution(service: Service, now: int) -> JobStatus:
-    """One more than those that a job had."""
+    """One more than those that a job had. A leader whose clock is behind does not date it before the last:
+    the times of a schedule between the two would be due once more."""
     before = service.job_status
-    return JobStatus(job_iteration=0 if before is None else before.job_iteration + 1, last_execution=now)
+    if before is None:
+        return JobStatus(last_execution=now)
+    at = before.last_execution if now < before.last_execution < now + FAR_AHEAD else now
+    return JobStatus(job_iteration=before.job_iteration + 1, last_execution=at)
 
 
 def never_ran(service: Service) -> bool:

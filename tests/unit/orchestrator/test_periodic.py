@@ -104,6 +104,18 @@ def test_a_change_runs_nothing_and_force_runs_it_now() -> None:
     assert len(cluster.at(20)) == 2
 
 
+@pytest.mark.parametrize(("ahead", "runs"), [(60, 2), (365 * 24 * 60, 3)])
+def test_a_forced_run_makes_no_time_due_again_unless_the_clock_was_far_ahead(ahead: int, runs: int) -> None:
+    cluster = Cluster(job())
+    assert len(cluster.at(ahead)) == 1
+    cluster.complete()
+    cluster.at(1)
+    cluster.service(job(force=1))
+    assert len(cluster.at(2)) == 2
+    cluster.complete()
+    assert len(cluster.at(61)) == runs
+
+
 def test_no_time_runs_twice_whatever_the_clock_does() -> None:
     rng = random.Random(3)
     for _ in range(30):
