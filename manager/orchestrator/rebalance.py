@@ -3,7 +3,8 @@
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from cluster.objects import Service, Task
+from cluster.objects import Node, Service, Task
+from cluster.states import NodeState
 from manager.orchestrator.moving import moves_under_way
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.situation import dirty, group, update_paused
@@ -23,13 +24,14 @@ def moves(
 ) -> Iterator[tuple[Service, Task, str] | None]:
     """For each service the task that moves now and where it goes, or None.
 
-    A node takes part in one move at a time: what is even afterwards stays so.
+    A service, and a node, takes part in one move at a time: what is even afterwards stays so.
     """
     under_way = [new for each in services for new in moves_under_way(view.tasks_of_service(each.id))]
     busy = {new.node_id for new in under_way}
     busy |= {old.node_id for new in under_way if (old := view.get(Task, new.moves)) is not None}
     for service in services:
-        found = better_off(service, view.tasks_of_service(service.id), table, now)
+        tasks = view.tasks_of_service(service.id)
+        found = None if moving(view, tasks) else better_off(service, tasks, table, now)
         if found is None or busy & {found[0].node_id, found[1]}:
             yield None
             continue
@@ -37,12 +39,20 @@ def moves(
         yield service, *found
 
 
+def moving(view: View, tasks: Sequence[Task]) -> bool:
+    """Whether a service with these tasks is amid a move: it lasts until the old task has stopped."""
+    replaced = {task.moves for task in tasks}
+    stopping = (task for task in tasks if task.id in replaced and task.desired_state.stops)
+    nodes = (view.get(Node, task.node_id) for task in stopping if not task.status.state.terminal)
+    return bool(moves_under_way(tasks)) or any(node and node.status.state != NodeState.DOWN for node in nodes)
+
+
 def better_off(
     service: Service, tasks: Sequence[Task], table: NodeTable, now: int
 ) -> tuple[Task, str] | None:
     """The task to move, and the node where it would go; None: all are well where they are.
 
-    One at a time, and none while the service is updated. When a new task failed and the old one stayed,
+    None while the service is updated. When a new task failed and the old one stayed,
     nothing is moved until the service is updated. `now`: monotonic, in ns.
     """
     status = service.update_status
@@ -51,8 +61,6 @@ def better_off(
     slots = group(tasks, lambda task: (task.slot, "")).values()
     wanted = {task.id: task for slot in slots for task in slot.runnable}
     if any(task.moves in wanted and task.status.state in ENDED_BY_ITSELF for task in tasks):
-        return None
-    if moves_under_way(tasks):
         return None
     running = [slot.runnable[0] for slot in slots if len(slot.runnable) == 1 and slot.running]
     placed = [(task, info) for task in running if (info := table.get(task.node_id)) is not None]

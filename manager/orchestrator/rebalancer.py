@@ -10,10 +10,10 @@ from collections.abc import Callable
 from cluster.objects import Node, Service
 from cluster.rebalancing import may_move
 from cluster.seams import MILLISECOND, SECOND, Clock, Random
-from manager.orchestrator.moving import Move, moves_under_way
+from manager.orchestrator.moving import Move
 from manager.orchestrator.orchestrator import node_matters
 from manager.orchestrator.plan import Plan
-from manager.orchestrator.rebalance import moves
+from manager.orchestrator.rebalance import moves, moving
 from manager.orchestrator.replicated import is_replicated
 from manager.orchestrator.situation import TaskFactory
 from manager.scheduler.table import NodeTable
@@ -73,7 +73,7 @@ class Rebalancer:
             log.info("a task moves", extra={"service": service.spec.name, "task": task.id, "reason": reason})
         self._took = self._clock.monotonic() - begun
         await self._store.batch(plan.writes())
-        return bool(plan.steps) or any(moves_under_way(view.tasks_of_service(s.id)) for s in services)
+        return bool(plan.steps) or any(moving(view, view.tasks_of_service(s.id)) for s in services)
 
 
 def _matters(event: Event) -> bool:

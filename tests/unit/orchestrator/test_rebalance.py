@@ -113,6 +113,21 @@ def test_a_node_that_joins_gets_its_share() -> None:
     assert cluster.moves == 2
 
 
+def test_the_next_move_waits_until_the_last_old_task_has_stopped() -> None:
+    cluster = Cluster("a")
+    cluster.service(spec())
+    cluster.work()
+    cluster.node("b")
+    assert cluster.begin(*cluster.view.all(Service)) == 1
+    cluster.work()
+    cluster.now += 2 * SECOND
+    cluster.tick()
+    (old,) = (task for task in cluster.tasks() if task.desired_state.stops)
+    assert cluster.begin(*cluster.view.all(Service)) == 0
+    cluster.report(old, TaskState.SHUTDOWN)
+    assert cluster.begin(*cluster.view.all(Service)) == 1
+
+
 def test_services_of_one_task_each_share_the_nodes_too() -> None:
     cluster = Cluster("a")
     for number in range(12):
