@@ -144,6 +144,9 @@ class Operator:
                     await self._keep_another(node)
             elif "ManagerStatus" not in seen:
                 await client.write("DELETE", f"/nodes/{node_id}?force=1", None, client.op())
+            elif not node.refused:  # it stays a member while a broken manager is in the way
+                for broken in [each for each in self.world.nodes if each.refused and each.powered]:
+                    await self.replace(broken)
             await asyncio.sleep(1)
         while not node.gone:  # it learns it from the managers, or its operator makes it leave
             await asyncio.sleep(1)
