@@ -17,6 +17,9 @@ log = logging.getLogger("shoal.garbage")
 
 LONG_SECONDS = 0.02
 """Seconds that a full collection may take before what survived it is set aside."""
+THRESHOLDS = (300, 2, 30)
+"""Python's own are 700, 10, 10. What thousands of sessions wait with is replaced all the time, which counts
+as no growth, and piles up among the young objects: so collections are more frequent, and shorter."""
 
 
 class _Watch:
@@ -56,5 +59,6 @@ def keep_collections_short() -> None:
     """Set aside what is there now, and from now on whatever makes a full collection long."""
     gc.collect()
     gc.freeze()
+    gc.set_threshold(*THRESHOLDS)
     if not any(isinstance(callback, _Watch) for callback in gc.callbacks):
         gc.callbacks.append(_Watch())

@@ -1,7 +1,7 @@
 """An ordered map whose versions share memory: what the store's immutable views are made of.
 
 A version is a large shared `base` and a small `delta` of what changed since. Changing a few keys copies the
-delta only; once the delta holds more than the square root of the whole, it is folded into a new base. Taking
+delta only; once those copies have cost as much as one of the whole, it is folded into a new base. Taking
 a version costs nothing, reading one costs one or two dict look-ups.
 """
 
@@ -18,6 +18,7 @@ class _Absent:
 
 ABSENT: Final = _Absent()
 _SMALLEST_FOLD = 32
+_LARGE_CHANGE = 32
 
 
 class PersistentMap(Generic[K, V]):
@@ -87,7 +88,7 @@ class PersistentMap(Generic[K, V]):
                     base, delta = _fold(base, delta), {}
                 length += not present
                 delta[key] = value
-        if len(delta) > _SMALLEST_FOLD and len(delta) ** 2 > length:
+        if len(delta) > _SMALLEST_FOLD and len(delta) ** 2 > length * min(len(changes), _LARGE_CHANGE):
             base, delta = _fold(base, delta), {}
         result: PersistentMap[K, V] = PersistentMap.__new__(PersistentMap)
         result._base, result._delta, result._length = base, delta, length

@@ -92,10 +92,12 @@ class Store:
         write came first (see `update_retrying`), Conflict for a taken name, InvalidArgument beyond 200
         changes or 1.5 MiB, Unavailable without a leader or quorum.
         """
-        self._single_until = self._clock.monotonic() + SINGLE_WRITES
         transaction = Transaction(self._view)
         result = change(transaction)
-        await self._propose(transaction)
+        if transaction.touched:
+            self._single_until = self._clock.monotonic() + SINGLE_WRITES
+            with self.turns.held():
+                await self._propose(transaction)
         return result
 
     async def update_retrying(self, change: Callable[[Transaction], R], attempts: int = ATTEMPTS) -> R:

@@ -7,7 +7,8 @@ take turns, one of them in each round; and what takes much longer is done beside
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
 from cluster.seams import MILLISECOND, Clock
@@ -18,6 +19,8 @@ LARGE = 500
 """Objects; to look at so many takes some ten milliseconds."""
 AT_ONCE = 4 * MILLISECOND
 """What takes longer is done in steps, so that others have their turn."""
+HELD_SECONDS = 0.015
+"""So long at most nobody has a turn for the sake of a single write."""
 
 
 class Turns:
@@ -28,19 +31,45 @@ class Turns:
         """Whether what is large is done in threads: not in a simulation."""
         self._waiting: deque[asyncio.Future[None]] = deque()
         self._giving = False
+        self._held = False
+        self._free_until = 0.0
+
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        """Give no turn while somebody waits for an answer; but for half of the time at most."""
+        loop = asyncio.get_running_loop()
+        begun = loop.time()
+        if self._held or begun < self._free_until:
+            yield
+            return
+
+        def release() -> None:
+            if not timer.cancelled():
+                timer.cancel()
+                self._held, self._free_until = False, 2 * loop.time() - begun
+                loop.call_soon(self._begin, loop)
+
+        self._held, timer = True, loop.call_later(HELD_SECONDS, release)
+        try:
+            yield
+        finally:
+            release()
 
     async def take(self) -> None:
         """Return when it is the caller's turn, which is over when it next awaits something."""
         loop = asyncio.get_running_loop()
         turn: asyncio.Future[None] = loop.create_future()
         self._waiting.append(turn)
+        self._begin(loop)
+        await turn
+
+    def _begin(self, loop: asyncio.AbstractEventLoop) -> None:
         if not self._giving:
             self._giving = True
             self._give(loop)
-        await turn
 
     def _give(self, loop: asyncio.AbstractEventLoop) -> None:
-        while self._waiting:
+        while self._waiting and not self._held:
             turn = self._waiting.popleft()
             if not turn.done():  # who waited for it may have been cancelled
                 turn.set_result(None)
@@ -48,12 +77,12 @@ class Turns:
                 return
         self._giving = False
 
-    async def paced(self, steps: Iterable[T], clock: Clock) -> AsyncIterator[T]:
+    async def paced(self, steps: Iterable[T], clock: Clock, at_once: int = AT_ONCE) -> AsyncIterator[T]:
         """The results of these steps. Others have their turn whenever some took long together."""
         begun = clock.monotonic()
         for step in steps:
             yield step
-            if clock.monotonic() - begun >= AT_ONCE:
+            if clock.monotonic() - begun >= at_once:
                 await asyncio.sleep(0)
                 await self.take()
                 begun = clock.monotonic()

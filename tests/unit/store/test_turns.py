@@ -4,8 +4,9 @@ import asyncio
 import threading
 from collections.abc import Iterator
 
-from manager.store.turns import AT_ONCE, LARGE, Turns
+from manager.store.turns import AT_ONCE, HELD_SECONDS, LARGE, Turns
 from tests.fakes.clock import ManualClock
+from tests.simulator.loop import VirtualLoop
 
 
 async def test_one_of_them_computes_in_each_round_of_the_loop() -> None:
@@ -56,3 +57,24 @@ async def test_others_have_their_turn_between_long_steps() -> None:
         done.append(step)
     await waiting
     assert done == ["0", "1", "other", "2", "3"]
+
+
+def test_a_single_write_goes_first_but_not_for_long_and_not_always() -> None:
+    turns, loop = Turns(), VirtualLoop()
+
+    async def write(seconds: float) -> None:
+        with turns.held():
+            await asyncio.sleep(seconds)
+
+    async def waited(seconds: float) -> float:
+        writing, begun = asyncio.create_task(write(seconds)), loop.time()
+        await asyncio.sleep(0)
+        await turns.take()
+        took = loop.time() - begun
+        await writing
+        return round(took, 6)
+
+    async def main() -> list[float]:
+        return [await waited(seconds) for seconds in (0.004, 0.005, 60)]
+
+    assert loop.run(main()) == [0.004, 0, HELD_SECONDS]
