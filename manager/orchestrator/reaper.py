@@ -18,6 +18,7 @@ from manager.orchestrator.controller import Controller
 from manager.orchestrator.job import is_job, of_iteration
 from manager.orchestrator.node_down import holds_addresses
 from manager.orchestrator.plan import Delete, Desire, Plan
+from manager.orchestrator.replicated import is_replicated, replicas
 from manager.orchestrator.replicated_job import is_replicated_job, total_completions
 from manager.orchestrator.situation import Slot, age
 from manager.store import Event, View
@@ -47,8 +48,8 @@ def reap(view: View, service_id: str) -> Plan:
         else:
             slots.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
     plan.steps = [step for step in plan.steps if not _done(step[0])]
-    if limit >= 0:
-        for (number, node_id), tasks in slots.items():
+    for (number, node_id), tasks in slots.items():
+        if 0 <= limit < len(tasks):
             _trim(plan, service, Slot(number, node_id, tuple(sorted(tasks, key=age))), limit)
     return plan
 
@@ -87,9 +88,13 @@ def _bereft(view: View, service: Service | None, task: Task) -> bool:
     return _ended(task) and not done
 
 
-def _is_only(view: View, task: Task) -> bool:
-    """Whether the task's service is there and has no other: a new one makes none needless then."""
-    return view.get(Service, task.service_id) is not None and view.count_of_service(task.service_id) == 1
+def _fills_a_gap(view: View, task: Task) -> bool:
+    """Whether a new task's service has no more tasks than slots. Where one slot has a history all the same,
+    another has no task yet, and that one's will be looked at."""
+    service = view.get(Service, task.service_id)
+    if service is None:
+        return False
+    return view.count_of_service(service.id) <= (replicas(service) if is_replicated(service) else 1)
 
 
 def _trim(plan: Plan, service: Service | None, slot: Slot, limit: int) -> None:
@@ -120,7 +125,7 @@ class Reaper(Controller):
                 return {service.id} if event.new is None else set()
             case Task() as task if task.service_id and event.new is not None:
                 ended = task.status.state.terminal or task.desired_state.stops
-                joins = event.old is None and not _is_only(view, task)
+                joins = event.old is None and not _fills_a_gap(view, task)
                 return {task.service_id} if ended or joins else set()
             case Node() as node if event.new is None:
                 return {task.service_id for task in view.tasks_on_node(node.id) if task.service_id}

@@ -59,6 +59,8 @@ class Rebalancer:
         """Move what would be better off elsewhere; whether anything moves now."""
         begun, view = self._clock.monotonic(), self._store.view()
         services = [each for each in view.all(Service) if _movable(each)]
+        if services and not self._table():
+            return True  # the scheduler of a new leader is still reading
         plan = Plan()
         for count, found in enumerate(moves(services, view, self._table(), self._clock.monotonic()), 1):
             if count % _BREATH == 0:

@@ -119,19 +119,23 @@ class Situation:
     factory: TaskFactory
 
     @cached_property
-    def _removed(self) -> tuple[Task, ...]:
-        return tuple(
-            task for task in self.tasks if task.desired_state >= TaskState.REMOVE and not stopped(self, task)
-        )
+    def _removed(self) -> dict[int, list[Task]]:
+        found: dict[int, list[Task]] = {}
+        for task in self.tasks:
+            if task.desired_state >= TaskState.REMOVE and not stopped(self, task):
+                found.setdefault(task.slot, []).append(task)
+        return found
 
     def dirty(self, task: Task) -> bool:
         """True when the task is not what the service's spec asks for now."""
+        if task.spec_version and task.spec_version == self.service.spec_version:
+            return False
         return dirty(self.service, task, self.nodes.get(task.node_id))
 
     def holder(self, number: int, node_id: str = "") -> Task | None:
         """A task that was removed from this place, as by scaling down, and has not stopped yet."""
-        for task in self._removed:
-            if task.slot == number and node_id in ("", task.node_id):
+        for task in self._removed.get(number, ()):
+            if node_id in ("", task.node_id):
                 return task
         return None
 
@@ -192,6 +196,8 @@ def dirty(service: Service, task: Task, node: Node | None) -> bool:
     if task.spec_version and task.spec_version == service.spec_version:
         return False
     wanted = task_spec(service)
+    if _at_a_glance(task.spec) != _at_a_glance(wanted):
+        return True
     if task.spec != wanted:
         made_of, asked = task_with_defaults(task.spec), task_with_defaults(wanted)
         if made_of != msgspec.structs.replace(asked, placement=made_of.placement):
@@ -205,6 +211,11 @@ def dirty(service: Service, task: Task, node: Node | None) -> bool:
     return _bound(service.spec.endpoint_spec, service.spec.labels) != _bound(
         task.endpoint.spec, task.service_labels
     )
+
+
+def _at_a_glance(spec: TaskSpec) -> tuple[int, str]:
+    """What most updates change. It has no defaults, which take long to fill in for thousands of tasks."""
+    return spec.force_update, spec.container_spec.image if spec.container_spec else ""
 
 
 def update_paused(service: Service) -> bool:

@@ -68,8 +68,8 @@ def progress(situation: Situation, slots: Sequence[Slot], busy: Collection[str])
         config = replace(config, order="start-first")  # no task can stop before its successor runs
     since = status.started_version
     failed = [task for slot in slots if (task := _failure(situation, slot, since, config)) is not None]
-    updated = sum(1 for slot in slots if _attempts(situation, slot, since) or slot in todo)
-    too_many = bool(failed) and len(failed) / updated > config.max_failure_ratio + _ROUNDING
+    updated = (1 for slot in slots if _attempts(situation, slot, since) or _outdated(situation, slot))
+    too_many = bool(failed) and len(failed) / sum(updated) > config.max_failure_ratio + _ROUNDING
     if too_many:
         cause = f"due to failure or early termination of task {failed[0].id}"
     elif status.failing and not _rolls_back(situation):
@@ -91,7 +91,8 @@ def progress(situation: Situation, slots: Sequence[Slot], busy: Collection[str])
         if until is not None and until > now:
             plan.wake(until, config.delay)
     room = (config.parallelism or len(slots)) - len(under_way)
-    untried = [slot for slot in todo if slot.name not in busy and not _tried(situation, slot, config)]
+    open_to_it = (slot for slot in todo if slot.name not in busy and (room > 0 or slot.name in double))
+    untried = [slot for slot in open_to_it if not _tried(situation, slot, config)]
     stops_first = config.order != "start-first"
     can_stop = left - len(busy) if left is not None and stops_first else len(slots)
     for slot in untried:
@@ -122,7 +123,7 @@ def _outdated(situation: Situation, slot: Slot) -> bool:
 
 def _attempts(situation: Situation, slot: Slot, since: int) -> list[Task]:
     """The up-to-date tasks that this update has put into the slot, oldest first."""
-    return [task for task in _clean(situation, slot) if task.created_version > since]
+    return [task for task in slot.tasks if task.created_version > since and not situation.dirty(task)]
 
 
 def _clean(situation: Situation, slot: Slot) -> list[Task]:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
-from cluster.objects import FollowingVolume, Network, Node, Service, Task, TaskStatus, Volume
+from cluster.objects import Network, Node, Service, Task, TaskStatus
 from cluster.seams import Random
 from cluster.spec import UpdateConfig
 from cluster.states import NodeState, TaskState
@@ -42,9 +42,7 @@ class Simulation:
         """Why the tasks that have no node have none, by task id."""
         self._factory = TaskFactory(rng).of(view.cluster())
         self._wakes: list[int] = []
-        self._table = NodeTable(
-            view.all(Node), view.all(Task), view.all(Network), view.all(Volume), view.all(FollowingVolume)
-        )
+        self._table = NodeTable.of(view)
         self._allocations = Allocations.of(view)
         self._waiting = {task.id: task for task in view.all(Task) if _to_place(task)}
 

@@ -56,7 +56,7 @@ def decide(table: NodeTable, group: Sequence[Task], now: int) -> Decision:
     index, preferences = table.index, spread_keys(first)
     if reason := waits_for(table, first):
         return Decision((), tuple(group), f"no suitable node ({reason})")
-    running = index.levels(table.running(first.service_id))
+    running = table.levels(first.service_id)
     found = fitting(index, needs, running)
     refusals = found.refusals
     failing = index.levels(table.faulty(first, now))

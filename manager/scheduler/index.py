@@ -15,6 +15,8 @@ K = TypeVar("K")
 V = TypeVar("V")
 _MOST_KEYS = 64
 """Of so many keys the nodes' values are kept; then the oldest go, as users name keys as they like."""
+_MOST_SERVICES = 4
+"""The same for services with tasks on many nodes. Each costs something at every change of a node."""
 
 _NO_PORTS: frozenset[HostPort] = frozenset()
 
@@ -51,6 +53,7 @@ class NodeIndex:
         # These are made when a decision first asks for them.
         self._free_generic: dict[str, Numbers] = {}
         self._values: dict[tuple[Read, str], Groups[str | None]] = {}
+        self._running: dict[str, Groups[int]] = {}
 
     # --- keeping it up --------------------------------------------------------------------------------
 
@@ -84,6 +87,7 @@ class NodeIndex:
         yield from (self.active, self.free_cpus, self.free_memory, self.ports, self.kinds)
         yield from self._free_generic.values()
         yield from self._values.values()
+        yield from self._running.values()
 
     def _put(self, at: int, info: NodeInfo) -> None:
         self.active.put(at, info.active)
@@ -92,6 +96,8 @@ class NodeIndex:
         self.ports.put(at, frozenset(info.ports) if info.ports else _NO_PORTS)
         for kind, free in self._free_generic.items():
             free.put(at, info.free_generic(kind))
+        for service_id, running in self._running.items():
+            running.put(at, (info.active_by_service.get(service_id, 0),))
         if self._described[at] is not info.node:
             self._described[at] = info.node
             self.kinds.put(at, (_kind(info.node),))
@@ -124,6 +130,14 @@ class NodeIndex:
             rest ^= node
         return [(0, rest), *sorted(levels.items())]
 
+    def running(self, service_id: str) -> list[tuple[int, Bits]]:
+        """As `levels`, by how many tasks of a service should run there. Kept for its next tasks."""
+        running = self._running.get(service_id)
+        if running is None:
+            running = Groups((self._nodes[id].active_by_service.get(service_id, 0),) for id in self._ids)
+            _keep(self._running, service_id, running, _MOST_SERVICES)
+        return sorted({0: 0, **dict(running.items())}.items())
+
     def satisfying(self, wanted: Constraint) -> Bits:
         """The nodes that meet a constraint."""
         if wanted.by_address:
@@ -145,8 +159,8 @@ class NodeIndex:
         return values
 
 
-def _keep(columns: dict[K, V], key: K, column: V) -> None:
-    if len(columns) >= _MOST_KEYS:
+def _keep(columns: dict[K, V], key: K, column: V, most: int = _MOST_KEYS) -> None:
+    if len(columns) >= most:
         del columns[next(iter(columns))]
     columns[key] = column
 

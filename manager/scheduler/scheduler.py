@@ -16,7 +16,7 @@ from manager.scheduler.decide import Decision, Placement, confirm, decide
 from manager.scheduler.preemption import victims
 from manager.scheduler.queue import TaskQueue
 from manager.scheduler.table import NodeTable
-from manager.store import Event, Store, Transaction, Watch, restarting
+from manager.store import Event, Store, Transaction, View, Watch, restarting
 
 log = logging.getLogger("shoal.scheduler")
 
@@ -50,7 +50,7 @@ class Scheduler:
 
     @property
     def table(self) -> NodeTable:
-        """What it knows of the nodes, kept up to date while it runs."""
+        """What it knows of the nodes, kept up to date while it runs; empty until it has read them."""
         return self._table
 
     async def run(self) -> None:
@@ -60,13 +60,10 @@ class Scheduler:
     async def _session(self) -> None:
         view, watch = self._store.watch(Task, Node, Network, Volume, FollowingVolume)
         with watch:
-            self._table = NodeTable(
-                view.all(Node), (), view.all(Network), view.all(Volume), view.all(FollowingVolume)
-            )
+            self._table, waiting = await self._store.turns.compute(lambda: _known(view), view.count(Task))
             self._fresh, self._waiting, self._changed_at = TaskQueue(), TaskQueue(), None
             self._writing = asyncio.ensure_future(self._write((), ()))
-            for task in view.all(Task):
-                self._note_task(task)
+            self._fresh.put(*waiting)
             try:
                 while True:
                     await self._tick()
@@ -270,6 +267,11 @@ class Scheduler:
                     "refusals": filters.names(decision.refusals),
                 },
             )
+
+
+def _known(view: View) -> tuple[NodeTable, list[Task]]:
+    """The nodes, and the tasks that wait for one."""
+    return NodeTable.of(view), list(filter(_to_place, view.all(Task)))
 
 
 def _to_place(task: Task) -> bool:

@@ -5,10 +5,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from cluster.objects import FollowingVolume, Network, Node, Task, Volume
 from cluster.priority import priority
 from cluster.states import TaskState
+from manager.scheduler.bitmaps import Bits
 from manager.scheduler.failures import Failures
 from manager.scheduler.index import NodeIndex
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.volumes import Volumes
+from manager.store import View
+
+WIDESPREAD = 0.1
+"""A service with tasks on this part of the nodes is not counted anew for each decision."""
 
 
 class NodeTable:
@@ -45,6 +50,13 @@ class NodeTable:
         for task in tasks:
             self.put_task(task)
 
+    @classmethod
+    def of(cls, view: View) -> "NodeTable":
+        """As a state has them."""
+        return cls(
+            view.all(Node), view.all(Task), view.all(Network), view.all(Volume), view.all(FollowingVolume)
+        )
+
     def __iter__(self) -> Iterator[NodeInfo]:
         return iter(self._nodes.values())
 
@@ -69,6 +81,12 @@ class NodeTable:
         """How many tasks of the service should run, by node; without those that have none."""
         nodes = self._nodes_of_service.get(service_id, ())
         return {node_id: self._nodes[node_id].active_by_service[service_id] for node_id in nodes}
+
+    def levels(self, service_id: str) -> list[tuple[int, Bits]]:
+        """The same as sets of the index, from those that have none on."""
+        if len(self._nodes_of_service.get(service_id, ())) > WIDESPREAD * len(self):
+            return self.index.running(service_id)
+        return self.index.levels(self.running(service_id))
 
     def faulty(self, task: Task, now: int) -> dict[str, int]:
         """The nodes where tasks like this one keep failing, with how many did lately; now: monotonic ns."""

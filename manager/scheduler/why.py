@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from cluster.errors import InvalidArgument
-from cluster.objects import FollowingVolume, Network, Node, Task, Volume
+from cluster.objects import Node, Task
 from cluster.states import NodeState
 from manager.scheduler import constraint, filters
 from manager.scheduler.content import waits_for
@@ -35,9 +35,7 @@ class Nodes:
     @cached_property
     def _table(self) -> NodeTable:
         view = self._view
-        return NodeTable(
-            view.all(Node), view.all(Task), view.all(Network), view.all(Volume), view.all(FollowingVolume)
-        )
+        return NodeTable.of(view)
 
     def waits_for(self, task: Task) -> str:
         """What no node can have at present: the content of the task's volumes. "" if there is nothing."""
