@@ -119,7 +119,7 @@ def engine_app(access: Access, *extra: web.RouteDef) -> web.Application:
     """The Engine API's cluster part, with and without a version prefix; `extra` routes have no prefix."""
     app = web.Application(middlewares=[errors], client_max_size=MAX_BODY)
     app[ACCESS] = access
-    app[ENCODED] = Encoded()
+    app[ENCODED] = Encoded(access.store.turns)
     app[reads.VISIBLE] = Visible()
     app[overview.OVERVIEWS] = Overviews()
     app.cleanup_ctx.append(events.event_log)

@@ -16,17 +16,20 @@ from cluster.engine_json import Json, service_json, tasks_json
 from cluster.objects import Network, Node, Service, StoreObject, Task
 from manager.explain.ports import Notices
 from manager.store import View
+from manager.store.turns import Turns
 
 T = TypeVar("T", bound=StoreObject)
 MAX_ANSWERS = 16
 MAX_BYTES = 16 << 20
 """Of all answers kept together. One that is larger is not kept."""
 _SLACK = 100
+_CHEAPER = 10
+"""So many tasks are listed in the time that it takes to decide about one."""
 _encoder = msgspec.json.Encoder()
 
 
 class Pieces(Generic[T]):
-    """The JSON of single objects. `others`: what else an object's JSON is made of."""
+    """The JSON of single objects. `others`: what else an object's JSON is made of. For any thread."""
 
     def __init__(self, kind: type[T]) -> None:
         self._kind = kind
@@ -55,29 +58,33 @@ class Pieces(Generic[T]):
             result[place] = piece = _encoder.encode(value)
             self._known[obj.id] = (obj, made_of, piece)
         if len(self._known) > 2 * view.count(self._kind) + _SLACK:
-            self._known = {id: known for id, known in self._known.items() if view.get(self._kind, id)}
+            self._known = {id: known for id, known in self._known.copy().items() if view.get(self._kind, id)}
         return result
 
 
 class Encoded:
     """A manager's encoded lists."""
 
-    def __init__(self) -> None:
+    def __init__(self, turns: Turns) -> None:
+        self._turns = turns
         self._answers: OrderedDict[Hashable, tuple[tuple[object, ...], bytes]] = OrderedDict()
         self._bytes = 0
         self._tasks = Pieces(Task)
         self._services = Pieces(Service)
 
-    def answer(
+    async def answer(
         self, what: Hashable, view: View, kinds: tuple[type[StoreObject], ...], make: Callable[[], bytes]
     ) -> bytes:
-        """The answer to `what`, which `make` makes of the view's tables of these kinds and nothing else."""
+        """The answer to `what`, which `make` makes of the view's tables of these kinds and nothing else.
+
+        In a large cluster that takes seconds, and is done in a thread: agents would miss their manager.
+        """
         tables = tuple(view.table(kind.kind) for kind in kinds)
         kept = self._answers.get(what)
         if kept is not None and all(a is b for a, b in zip(kept[0], tables, strict=True)):
             self._answers.move_to_end(what)
             return kept[1]
-        made = make()
+        made = await self._turns.compute(make, view.count(Task) // _CHEAPER)
         self._forget(what)
         if len(made) <= MAX_BYTES:
             self._answers[what] = (tables, made)

@@ -58,7 +58,7 @@ async def list_services(request: web.Request) -> web.Response:
         return encoded.services(view, services, partial(_status, view) if with_status else None)
 
     what = ("services", request.query.get("filters", ""), with_status)
-    return encoded_answer(encoded.answer(what, view, OF_SERVICES, made))
+    return encoded_answer(await encoded.answer(what, view, OF_SERVICES, made))
 
 
 def _listed(service: Service, filters: Filters) -> bool:

@@ -37,7 +37,9 @@ async def list_tasks(request: web.Request) -> web.Response:
             tasks = [task for task in tasks if _listed(view, task, filters, desired, fresh)]
         return encoded.tasks(view, tasks)
 
-    return encoded_answer(encoded.answer(("tasks", request.query.get("filters", "")), view, OF_TASKS, made))
+    return encoded_answer(
+        await encoded.answer(("tasks", request.query.get("filters", "")), view, OF_TASKS, made)
+    )
 
 
 def _past(view: View, task: Task) -> bool:

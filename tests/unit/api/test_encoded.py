@@ -17,6 +17,7 @@ from cluster.states import TaskState
 from manager.api import encoded
 from manager.api.encoded import MAX_ANSWERS, OF_TASKS, Encoded
 from manager.store import View
+from manager.store.turns import Turns
 from tests.unit.api.manager import Api, start
 
 NUMBERS = st.integers(0, 3)
@@ -107,20 +108,20 @@ async def test_what_has_not_changed_is_not_encoded_again(api: Api, monkeypatch: 
     assert described == [5, 1]
 
 
-def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    kept, view = Encoded(), View.empty()
+async def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    kept, view = Encoded(Turns()), View.empty()
     for number in range(100):
-        assert kept.answer(number, view, OF_TASKS, lambda: b"x" * 100) == b"x" * 100
+        assert await kept.answer(number, view, OF_TASKS, lambda: b"x" * 100) == b"x" * 100
     assert (len(kept._answers), kept._bytes) == (MAX_ANSWERS, 100 * MAX_ANSWERS)
     monkeypatch.setattr(encoded, "MAX_BYTES", 250)
-    kept.answer("one more", view, OF_TASKS, lambda: b"x" * 100)
+    await kept.answer("one more", view, OF_TASKS, lambda: b"x" * 100)
     assert (len(kept._answers), kept._bytes) == (2, 200)
-    kept.answer("too large", view, OF_TASKS, lambda: b"x" * 1000)
+    await kept.answer("too large", view, OF_TASKS, lambda: b"x" * 1000)
     assert (len(kept._answers), kept._bytes) == (2, 200)
 
 
 async def test_pieces_of_what_is_gone_are_forgotten(api: Api) -> None:
-    kept = Encoded()
+    kept = Encoded(Turns())
     for round in range(5):
         tasks = [Task(id=f"t{round}-{number}") for number in range(100)]
         await api.put(*tasks)
