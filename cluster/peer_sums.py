@@ -4,8 +4,10 @@ Peers are in groups by their id, and each group has a sum of its records, which 
 node says its sums; what it lacks are the groups whose sums are others.
 """
 
+import struct
 from collections.abc import Iterable, Mapping
 from hashlib import blake2b
+from itertools import chain
 from typing import Any
 from zlib import crc32
 
@@ -57,7 +59,7 @@ class PeerSums:
     def __init__(self, peers: Mapping[str, PeerRecord]) -> None:
         self._peers = peers
         self._sums: dict[int, list[int]] = {}
-        self._groups: dict[int, list[dict[str, None]]] = {}
+        self._groups: dict[int, list[dict[str, PeerRecord]]] = {}
 
     def changed(self, node_id: str, before: PeerRecord | None, now: PeerRecord | None) -> None:
         """A record changed, came or went."""
@@ -68,20 +70,21 @@ class PeerSums:
             if now is None:
                 self._groups[groups][group].pop(node_id, None)
             else:
-                self._groups[groups][group][node_id] = None
+                self._groups[groups][group][node_id] = now
 
-    def lacking(self, said: bytes) -> tuple[Mapping[str, PeerRecord], bytes]:
+    def lacking(self, said: bytes) -> tuple[tuple[PeerRecord, ...], bytes]:
         """The peers that a node must be told of that said these sums, and the sums of all."""
         groups = len(said) // _SIZE
         if groups not in self._sums:
             self._sums[groups] = _sums(self._peers.values(), groups)
             self._groups[groups] = [{} for _ in range(groups)]
-            for node_id in self._peers:
-                self._groups[groups][_group(node_id, groups)][node_id] = None
+            for node_id, record in self._peers.items():
+                self._groups[groups][_group(node_id, groups)][node_id] = record
         now = self._sums[groups]
         others = [group for group, each in enumerate(_parted(said)) if each != now[group]]
-        ids = (node_id for group in others for node_id in self._groups[groups][group])
-        return {node_id: self._peers[node_id] for node_id in ids}, _joined(now)
+        return tuple(chain.from_iterable(self._groups[groups][each].values() for each in others)), _joined(
+            now
+        )
 
 
 def sound(said: bytes) -> bool:
@@ -118,8 +121,8 @@ def _sums(peers: Iterable[PeerRecord], groups: int) -> list[int]:
 
 
 def _joined(found: list[int]) -> bytes:
-    return b"".join(each.to_bytes(_SIZE) for each in found)
+    return struct.pack(f">{len(found)}Q", *found)
 
 
 def _parted(said: bytes) -> list[int]:
-    return [int.from_bytes(said[at : at + _SIZE]) for at in range(0, len(said), _SIZE)]
+    return list(struct.unpack_from(f">{len(said) // _SIZE}Q", said))

@@ -6,11 +6,12 @@ when something that the manager decides about it changed, never for what the nod
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import filterfalse
 from typing import TypeVar
 
 from msgspec.structs import replace
 
-from cluster.dataplane import DataplaneChanges, NetworkRecord, PeerRecord
+from cluster.dataplane import DataplaneChanges, NetworkRecord
 from cluster.http_routes import HttpKeys
 from cluster.messages import Assignments
 from cluster.objects import Config, Node, Secret, Task
@@ -168,9 +169,10 @@ class Told:
         """
         uses = self.uses
         networks = {id for id in touched.networks if id in uses} | gained | lost
-        endpoints = {key for key in touched.endpoints if key[0] in uses or key[0] in lost}
-        services = {key for key in touched.services if key[0] in uses or key[0] in lost}
-        for network_id in gained | lost:
+        followed = (uses - gained) | lost
+        endpoints = {key for key in touched.endpoints if key[0] in followed}
+        services = {key for key in touched.services if key[0] in followed}
+        for network_id in lost:
             known = index.networks.get(network_id)
             if known is not None:
                 endpoints.update((network_id, task_id) for task_id in known.endpoints)
@@ -181,18 +183,22 @@ class Told:
             return known.network if known else None
 
         new_networks, gone_networks = _difference(self.networks, {id: network(id) for id in networks})
-        peers: Mapping[str, PeerRecord | None]
-        peers, peer_sums = {id: index.peers.get(id) for id in touched.peers}, b""
+        new_peers, peer_sums = tuple(filter(None, map(index.peers.get, touched.peers))), b""
+        gone_peers = tuple(filterfalse(index.peers.__contains__, touched.peers))
         if full:
             said = self._peer_sums
-            peers, peer_sums = index.peer_sums.lacking(said) if said else (index.peers, b"")
-        new_peers, gone_peers = _parted(peers)
+            new_peers, peer_sums = (
+                index.peer_sums.lacking(said) if said else (tuple(index.peers.values()), b"")
+            )
         new_endpoints, gone_endpoints = _parted(
             {key: index.endpoint(key) if key[0] in uses else None for key in endpoints}
         )
         new_services, gone_services = _parted(
             {key: index.service(key) if key[0] in uses else None for key in services}
         )
+        for whole in filter(None, map(index.networks.get, sorted(gained))):
+            new_endpoints += tuple(whole.endpoints.values())
+            new_services += tuple(whole.services.values())
         return DataplaneChanges(
             full=full,
             networks=new_networks,

@@ -6,12 +6,13 @@ from typing import NamedTuple, Protocol
 
 from cluster.codec import UNREADABLE
 from cluster.errors import ShoalError
-from cluster.messages import AgentMessage, ManagerMessage, UnknownMessage, agent_messages, manager_messages
+from cluster.messages import AgentMessage, ManagerMessage, UnknownMessage, agent_messages
 from cluster.states import Role
+from manager.dispatcher.encoding import frame_of
 
 log = logging.getLogger("shoal.rpc")
 
-_sent, _received = manager_messages(), agent_messages()
+_received = agent_messages()
 
 
 class ChannelClosed(ShoalError):
@@ -54,7 +55,7 @@ class FrameChannel(ABC):
 
     async def send(self, message: ManagerMessage) -> None:
         """Send one message; waits while the agent is slow to read. Raises ChannelClosed."""
-        await self.send_frame(_sent.encode(message))
+        await self.send_frame(frame_of(message))
 
     async def receive(self) -> AgentMessage:
         """The next message, passing over those of a newer agent's that this version does not have; raises

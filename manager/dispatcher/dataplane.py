@@ -93,7 +93,8 @@ class DataplaneIndex:
         for service in view.all(Service):
             self._service(view, service.id, delta)
         for task in view.all(Task):
-            self._task(view, task.id, delta)
+            if task.networks or task.id in self.admitted:
+                self._task(view, task.id, delta)
         for node in view.all(Node):
             self._containers(node, node.id, delta)
         for node_id in silent:

@@ -25,6 +25,7 @@ from cluster.objects import Node, Task
 from cluster.seams import SECOND, Clock, Random
 from manager.addresses import manager_addresses
 from manager.dispatcher.channel import Channel, ChannelClosed, PeerIdentity
+from manager.dispatcher.liveness import SLOWEST, heartbeat_period
 from manager.dispatcher.observed import Observed
 from manager.dispatcher.registration import register, sound
 from manager.dispatcher.relay.passing import Relay
@@ -42,7 +43,7 @@ HELLO_WITHIN_SECONDS = 5.0
 HELLO_AGAIN_WITHIN_SECONDS = 10.0
 """Seconds that an agent has to do so again, after a change of leader: it may be at work."""
 LEADER_WITHIN = 4 * SECOND
-"""So long the next leader is waited for: a little more than an election takes."""
+"""So long the next leader is waited for: more than an election takes; at least a heartbeat's period."""
 RATE_WINDOW = 8 * SECOND
 RATE_LIMIT = 5
 """A node that opens more sessions than this within the window is made to wait a second for each."""
@@ -75,6 +76,7 @@ class Dispatcher:
         self._term: Term | None = None
         self.visits = Visits(clock)
         self._registrations: dict[str, deque[int]] = {}
+        self._in_line: set[str] = set()
 
     @property
     def connected(self) -> frozenset[str]:
@@ -220,6 +222,9 @@ class Dispatcher:
             if address:
                 await channel.send(SessionRedirect(leader=address, managers=managers))
                 return False
+        if many(view) and not await self._stand_in_line(peer.node_id):
+            await channel.send(SessionRedirect(leader="", managers=managers))
+            return False
         await self._slow_down(peer.node_id)
         try:
             node = await self._store.update_retrying(lambda tx: register(tx, peer, hello))
@@ -250,13 +255,27 @@ class Dispatcher:
             term.closed(session)
         return False
 
+    async def _stand_in_line(self, node_id: str) -> bool:
+        """Wait for a node's turn. False when it waits already, by way of another manager: its second session
+        would end the first, which is the one that it takes."""
+        if node_id in self._in_line:
+            return False
+        self._in_line.add(node_id)
+        try:
+            await self._store.turns.take()
+        finally:
+            self._in_line.remove(node_id)
+        return True
+
     async def _await_leader(self) -> None:
         """Wait, but not for ever, until a session can go on here."""
-        until = self._clock.monotonic() + LEADER_WITHIN
+        view = self._store.view()
+        period = heartbeat_period(view.cluster(), view.count(Node))
+        until = self._clock.monotonic() + max(LEADER_WITHIN, period)
         while self._term is None and not (self._relay is not None and self._relay.ready):
             if self._clock.monotonic() >= until:
                 return
-            await self._clock.sleep(SECOND // 10)
+            await self._clock.sleep(min(period, SLOWEST) // 10)
 
     async def _slow_down(self, node_id: str) -> None:
         now = self._clock.monotonic()

@@ -37,38 +37,75 @@ STARTING = 30 * SECOND
 But its daemon starts the manager first, and on a small machine the rest takes a while."""
 
 
+IN_LINE, JUST_IN_LINE = 2.0, 0.5
+"""After a change of leader thousands of nodes stand in line. None of them is down, or silent, until so many
+periods have passed in which no other came."""
+MOST_SILENT = 256
+"""More nodes that fall silent at once are not avoided: each node would have to be told of each, by a leader
+that is more likely busy or cut off than they are gone."""
+
+
+class _Times(dict[str, int]):
+    """A time for each node. Nearly all are put off before they come, so they are looked through seldom."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.soonest = 0
+        """None of them is earlier."""
+
+    def set(self, node_id: str, time: int) -> None:
+        self[node_id] = time
+        if len(self) == 1 or time < self.soonest:
+            self.soonest = time
+
+    def take(self, now: int) -> list[str]:
+        """Remove those whose time has come."""
+        if now < self.soonest:
+            return []
+        due = [node_id for node_id, time in self.items() if time <= now]
+        for node_id in due:
+            del self[node_id]
+        self.soonest = min(self.values(), default=0)
+        return due
+
+
 class Liveness:
     """Deadlines of nodes by the monotonic clock. Pure: the time is an argument."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
-        self._deadlines: dict[str, int] = {}
+        self._deadlines = _Times()
         self._periods: dict[str, int] = {}
-        self._doubts: dict[str, int] = {}  # when a node will have been silent; without those that are
+        self._doubts = _Times()  # when a node will have been silent; without those that are
+        self._expected: set[str] = set()
+        self._line_moved = 0
 
     def expect(self, node_ids: Iterable[str], period: int, now: int) -> None:
         """Wait for these nodes to open a session, as after a change of leader."""
         for node_id in node_ids:
+            self._expected.add(node_id)
             self._periods[node_id] = period
-            self._deadlines[node_id] = now + GRACE * period + self._patience(period)
-            self._doubts[node_id] = now + int(SILENT * period)
+            self._deadlines.set(node_id, now + GRACE * period + self._patience(period))
+            self._doubts.set(node_id, now + int(SILENT * period))
 
     def starting(self, node_id: str, now: int) -> None:
         """The leader's own node, which is expected, may have just been started."""
         if node_id in self._periods:
-            patience = self._patience(self._periods[node_id])
-            self._deadlines[node_id] = now + max(STARTING, patience)
+            self._deadlines.set(node_id, max(now + STARTING, self._deadlines[node_id]))
 
     def opened(self, node_id: str, period: int, now: int) -> None:
         """A session began, with this heartbeat period."""
         self._periods[node_id] = period
         self.heard(node_id, now)
+        if node_id in self._expected:
+            self._expected.remove(node_id)
+            self._line_moved = now
 
     def heard(self, node_id: str, now: int) -> None:
         """Anything came from the node."""
         if node_id in self._periods:
-            self._deadlines[node_id] = now + self._patience(self._periods[node_id])
-            self._doubts[node_id] = now + int(SILENT * self._periods[node_id])
+            self._deadlines.set(node_id, now + self._patience(self._periods[node_id]))
+            self._doubts.set(node_id, now + int(SILENT * self._periods[node_id]))
 
     def parted(self, node_id: str, now: int) -> None:
         """The node's session was closed, so its kernel lives, and its containers too: its daemon, which was
@@ -76,17 +113,19 @@ class Liveness:
         the whole machine goes down."""
         if node_id in self._periods:
             patience = self._patience(self._periods[node_id])
-            self._doubts[node_id] = now + patience
-            self._deadlines[node_id] = now + max(RESTART, patience)
+            self._doubts.set(node_id, now + patience)
+            self._deadlines.set(node_id, now + max(RESTART, patience))
 
     def forget(self, node_id: str) -> None:
         """The node is removed, or known to be down."""
+        self._expected.discard(node_id)
         self._deadlines.pop(node_id, None)
         self._periods.pop(node_id, None)
         self._doubts.pop(node_id, None)
 
     def delayed(self, lag: int) -> None:
         """This process itself stood still for so long: that is no node's fault."""
+        self._line_moved += lag
         for node_id in self._deadlines:
             self._deadlines[node_id] += lag
         for node_id in self._doubts:
@@ -94,22 +133,28 @@ class Liveness:
 
     def silent(self, now: int) -> list[str]:
         """Nodes that have become silent; each is told once, until it is heard of again."""
-        found = [node_id for node_id, doubt in self._doubts.items() if doubt <= now]
-        for node_id in found:
-            del self._doubts[node_id]
-        return found
+        found = self._missed(self._doubts, now, JUST_IN_LINE)
+        return found if len(found) <= MOST_SILENT else []
 
     def expired(self, now: int) -> list[str]:
         """Nodes that were not heard of in time; they are forgotten."""
-        silent = [node_id for node_id, deadline in self._deadlines.items() if deadline <= now]
+        silent = self._missed(self._deadlines, now, IN_LINE)
         for node_id in silent:
             self.forget(node_id)
         return silent
 
     @property
     def next_deadline(self) -> int | None:
-        """When the next node would be silent, or expire."""
-        return min((*self._doubts.values(), *self._deadlines.values()), default=None)
+        """When the next node would be silent, or expire, at the earliest."""
+        return min((each.soonest for each in (self._doubts, self._deadlines) if each), default=None)
+
+    def _missed(self, times: _Times, now: int, periods: float) -> list[str]:
+        due = times.take(now)
+        for node_id in filter(self._expected.__contains__, due):
+            until = self._line_moved + int(periods * self._periods[node_id])
+            if now < until:
+                times.set(node_id, until)
+        return [node_id for node_id in due if node_id not in times]
 
     def _patience(self, period: int) -> int:
         """Three periods, and up to a tenth of one more so that not all expire at once."""

@@ -4,16 +4,12 @@ A change costs the sessions that it concerns: of the nodes that run the task, or
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import islice
 
 from cluster.messages import ManagerMessage
 from cluster.objects import Task
 from manager.dispatcher.dataplane import DataplaneIndex, Delta
 from manager.dispatcher.session import Session
 from manager.store import View
-
-AT_ONCE = 16
-"""Agents that are told something before the manager does other things."""
 
 
 class Sessions(dict[str, Session]):
@@ -77,17 +73,16 @@ class Sessions(dict[str, Session]):
         for session in self.values():
             session.send(message)
 
-    def tell_some(self, view: View, index: DataplaneIndex, held: Mapping[str, Task]) -> bool:
-        """Tell some agents what they do not know yet; whether there are more.
+    def due(self) -> Iterator[Session]:
+        """Those that are to be told something, until there are none. Each must be told before the next."""
+        while self._due:
+            yield from (self[node_id] for node_id in list(self._due) if node_id in self._due)
+
+    def tell(self, session: Session, view: View, index: DataplaneIndex, held: Mapping[str, Task]) -> None:
+        """Tell one agent what it does not know yet. One that does not keep up is told later.
 
         Args: held: tasks as their nodes are still to see them (manager.dispatcher.withdrawals).
         """
-        for node_id in list(islice(self._due, AT_ONCE)):
-            self.tell(self[node_id], view, index, held)
-        return bool(self._due)
-
-    def tell(self, session: Session, view: View, index: DataplaneIndex, held: Mapping[str, Task]) -> None:
-        """Tell one agent what it does not know yet. One that does not keep up is told later."""
         self._due.pop(session.node_id, None)
         self._later.pop(session.node_id, None)
         if session.congested or session.closing or not (session.tasks_touched or session.touched):

@@ -23,6 +23,8 @@ from manager.store import OVERTAKEN, Store, Transaction
 log = logging.getLogger("shoal.dispatcher.statuses")
 
 RETRY_AFTER = 200 * MILLISECOND
+AT_ONCE = 100
+"""Reports in a batch: their acknowledgements all go out before the manager does anything else."""
 
 
 class _Report(NamedTuple):
@@ -65,9 +67,7 @@ class StatusWriter:
             await self._arrived.wait()
             self._arrived.clear()
             while self._reports:
-                batch = list(self._reports)
-                self._reports.clear()
-                await self._write(batch)
+                await self._write([self._reports.popleft() for _ in range(min(AT_ONCE, len(self._reports)))])
 
     async def _write(self, batch: list[_Report]) -> None:
         changes = [
@@ -85,7 +85,7 @@ class StatusWriter:
                 for update in updates
                 if (task := view.get(Task, update.task_id)) is None or task.node_id != session.node_id
             )
-            if unknown:
+            if unknown and session.told.sequence:  # else its first assignment says so
                 self._remove(session, unknown)
 
     async def _commit(self, changes: Sequence[Callable[[Transaction], None]]) -> None:

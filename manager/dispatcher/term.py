@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial
+from itertools import filterfalse
 
 from cluster.errors import ShoalError
 from cluster.messages import (
@@ -48,6 +49,8 @@ LONGEST_DEBOUNCE = SECOND
 NEW_NODES_PAUSE = 10
 """So many times as long as it takes to tell all agents of new nodes is waited until they are told of more:
 where thousands join, each would otherwise be told to thousands."""
+TELLING = MILLISECOND
+"""So long agents are told before others have their turn. To send it, and read their answers, takes longer."""
 LONGEST_SLEEP = SECOND // 4
 WATCHED = (Task, Service, Node, Network, Secret, Config, Cluster)
 REMOVED = "this node was removed from the cluster"
@@ -119,7 +122,7 @@ class Term:
     # --- sessions -------------------------------------------------------------------------------------
 
     def opened(self, session: Session) -> None:
-        """A session whose node is registered and which was welcomed: tell it everything."""
+        """A session whose node is registered and which was welcomed: it is told everything in its turn."""
         older = self.sessions.get(session.node_id)
         if older is not None:
             self.closed(older)
@@ -134,7 +137,8 @@ class Term:
         self._withdrawals.opened(session.node_id, session.id)
         self._admissions.opened(session.node_id, session.id)
         self._catch_up()
-        self.sessions.tell(session, self._view, self._index, self._withdrawals.held)
+        self.sessions.touch_tasks((session.node_id,))
+        self._news.set()
 
     def closed(self, session: Session) -> None:
         """A session ended. Its node is down only if no other begins in time."""
@@ -224,7 +228,7 @@ class Term:
     async def _follow_store(self) -> None:
         while True:
             await self._watch.ready()
-            self._news.set()
+            self._catch_up()
             await self._clock.sleep(DEBOUNCE)
 
     async def _tell_news(self) -> None:
@@ -237,8 +241,8 @@ class Term:
             some_later = self.sessions.some_later and begun >= self._new_nodes_at
             if some_later:
                 self.sessions.hurry()
-            while self.sessions.tell_some(self._view, self._index, self._withdrawals.held):
-                await self._store.turns.take()
+            async for session in self._store.turns.paced(self.sessions.due(), self._clock, TELLING):
+                self.sessions.tell(session, self._view, self._index, self._withdrawals.held)
             self._go_on(lambda rounds: rounds.tell(self.sessions, self._away, self._index.networks_of))
             took = self._clock.monotonic() - begun
             if some_later:
@@ -319,7 +323,10 @@ class Term:
 
     def _away(self) -> list[str]:
         """The nodes that are between two sessions."""
-        return [node.id for node in self._view.all(Node) if _ready(node) and node.id not in self.sessions]
+        absent = map(
+            self._view.by_id(Node).get, filterfalse(self.sessions.__contains__, self._view.by_id(Node))
+        )
+        return [node.id for node in absent if node is not None and _ready(node)]
 
     # --- nodes ----------------------------------------------------------------------------------------
 

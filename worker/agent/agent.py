@@ -277,6 +277,10 @@ class Agent:
         """Pass on to the daemon, which keeps them on disk."""
         self._events.managers_changed(managers)
 
+    def peers(self) -> int:
+        """How many nodes this one knows of."""
+        return len(self._records.peers)
+
     def other_places(self, ports: Iterable[str]) -> Sequence[str]:
         """Where managers were, and the nodes that share a network with this one: by the routing mesh, all."""
         nodes = [peer.address for peer in self._records.peers.values()]

@@ -29,7 +29,7 @@ NEXT_AFTER = 250 * MILLISECOND
 GIVE_UP_AFTER = 5 * SECOND
 SHARE = 10
 """In a large cluster the managers have thousands of nodes to answer at once. There the next one is asked
-after this part of a heartbeat's period, and nobody gives up before a whole one."""
+after this part of a heartbeat's period, and nobody gives up before two whole ones."""
 
 
 class SessionClosed(ShoalError):
@@ -114,7 +114,7 @@ class Seeker:
         waiting, asked = deque(dict.fromkeys((*addresses, *guesses))), {but}
         knocking: dict[asyncio.Task[Found | SessionRedirect], str] = {}
         reason, unsure = "no manager's address is known", set(guesses) - set(addresses)
-        deadline = self._clock.monotonic() + max(GIVE_UP_AFTER, period)
+        deadline = self._clock.monotonic() + max(GIVE_UP_AFTER, 2 * period)
         pause = max(NEXT_AFTER, period // SHARE)
         try:
             while (waiting or knocking) and self._clock.monotonic() < deadline:
@@ -148,7 +148,7 @@ class Seeker:
         SessionClosed when it finds none, or does not answer in time."""
         knocking = asyncio.ensure_future(self._introduce(found.address, found.channel))
         try:
-            await self._answers({knocking: found.address}, max(GIVE_UP_AFTER, period))
+            await self._answers({knocking: found.address}, max(GIVE_UP_AFTER, 2 * period))
             if not knocking.done():
                 raise SessionClosed(f"manager {found.address} finds no other leader")
             answer = knocking.result()

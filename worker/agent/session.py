@@ -28,6 +28,9 @@ RETRY_MIN = 100 * MILLISECOND
 RETRY_MAX = SECOND
 """Longest pause between two searches; a new leader waits one heartbeat period longer for agents than for a
 heartbeat, so that none is taken for dead. In clusters with a longer period, that."""
+SPREAD = 2 * MILLISECOND
+"""For each node of the cluster. Those of a lost manager come to the others at any time within that: all at
+once, their handshakes would be in each other's way."""
 ANSWER_WITHIN = 500 * MILLISECOND
 """A heartbeat not answered for so long makes the agent ask the other managers who leads; in a large cluster,
 one not answered for a tenth of its period."""
@@ -39,6 +42,8 @@ POLL = 20 * MILLISECOND
 """Seconds that taking leave may take."""
 FORMER_MANAGERS = 16
 """How many a node remembers."""
+GUESSES = 64
+"""Other nodes that are asked in one search: without a leader, each of thousands would ask all."""
 
 
 class SessionHandler(Protocol):
@@ -56,8 +61,11 @@ class SessionHandler(Protocol):
     def managers_changed(self, managers: Sequence[ManagerAddress]) -> None:
         """Remember these managers for the next start."""
 
+    def peers(self) -> int:
+        """How many nodes this one knows of."""
+
     def other_places(self, ports: Iterable[str]) -> Sequence[str]:
-        """Further addresses where a manager may be that this node does not know as one."""
+        """Further addresses where a manager may be that this node does not know as one; former ones first."""
 
 
 class Session:
@@ -126,7 +134,8 @@ class Session:
                     log.info("session ended", extra={"reason": str(error)})
                 if self.leader or self._found or self._kept:
                     continue
-                await self._clock.sleep(delay // 2 + self._rng.randrange(delay))
+                spread = min(SPREAD * self._handler.peers(), self._longest_pause)
+                await self._clock.sleep(delay // 2 + self._rng.randrange(max(delay, spread)))
                 delay = min(2 * delay, self._longest_pause)
         finally:
             for found in filter(None, (self._found, self._kept)):
@@ -151,6 +160,8 @@ class Session:
         known = [manager.address for manager in self._managers]
         leader, self.leader = self.leader, ""
         others = self._handler.other_places({address.rpartition(":")[2] for address in known})
+        if len(others) > FORMER_MANAGERS + GUESSES:
+            others = [*others[:FORMER_MANAGERS], *self._turned(others[FORMER_MANAGERS:])[:GUESSES]]
         return [*filter(None, (leader,)), *self._turned(known)], self._turned(others)
 
     def _turned(self, addresses: Sequence[str]) -> list[str]:

@@ -5,10 +5,11 @@ from collections.abc import Callable, Coroutine, Mapping
 from typing import Any
 
 from cluster.errors import Unavailable
-from cluster.messages import HeartbeatAck, ManagerMessage, manager_messages
+from cluster.messages import HeartbeatAck, ManagerMessage
 from cluster.objects import Node
 from cluster.seams import MILLISECOND, SECOND, Clock
 from manager.dispatcher.channel import Channel, ChannelClosed, FrameChannel
+from manager.dispatcher.encoding import frame_of
 from manager.dispatcher.relay.streams import Opening, Stream, StreamClosed, Streams, Wire
 from manager.store import View
 
@@ -101,9 +102,6 @@ def fewest(own: int, others: Mapping[str, int]) -> str:
     return chosen if chosen and others[chosen] * HARDLY < own else ""
 
 
-_messages = manager_messages()
-
-
 class _Relayed(FrameChannel):
     """An agent's connection that another manager has."""
 
@@ -113,7 +111,7 @@ class _Relayed(FrameChannel):
 
     async def send(self, message: ManagerMessage) -> None:
         # The other manager answers heartbeats, too.
-        await self._send(_messages.encode(message), hurry=not isinstance(message, HeartbeatAck))
+        await self._send(frame_of(message), hurry=not isinstance(message, HeartbeatAck))
 
     async def send_frame(self, frame: bytes) -> None:
         await self._send(frame, hurry=True)

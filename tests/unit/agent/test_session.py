@@ -24,7 +24,7 @@ from cluster.objects import NodeDescription
 from cluster.seams import MILLISECOND, SECOND
 from tests.fakes.clock import ManualClock, settle
 from worker.agent.seek import Channel, OneSession, SessionClosed
-from worker.agent.session import FAREWELL_PATIENCE, FORMER_MANAGERS, Session, former_managers
+from worker.agent.session import FAREWELL_PATIENCE, FORMER_MANAGERS, GUESSES, Session, former_managers
 
 MANAGERS = tuple(ManagerAddress(name, name) for name in ("a", "b", "c"))
 
@@ -115,6 +115,9 @@ class World:
 
     def managers_changed(self, managers: Sequence[ManagerAddress]) -> None:
         assert set(managers) >= set(MANAGERS)
+
+    def peers(self) -> int:
+        return len(self.others)
 
     def other_places(self, ports: Iterable[str]) -> Sequence[str]:
         return self.others
@@ -320,3 +323,35 @@ def test_former_managers_are_remembered_the_latest_first() -> None:
     assert former_managers(("c", "b"), before, now) == ("a", "c")
     many = tuple(str(number) for number in range(40))
     assert former_managers(many, before, now) == ("a", *many[: FORMER_MANAGERS - 1])
+
+
+async def test_without_a_leader_a_node_asks_some_of_thousands_and_others_later() -> None:
+    world = World()
+    world.leader, world.others = "", tuple(f"n{number}" for number in range(5000))
+    running = asyncio.create_task(world.session.run())
+    await settle(5000)
+    first = {channel.address for channel in world.channels}
+    await world.clock.advance(2 * SECOND)
+    await settle(5000)
+    running.cancel()
+    await asyncio.wait((running,))
+    assert len(first) == len(MANAGERS) + FORMER_MANAGERS + GUESSES
+    assert set(world.others[:FORMER_MANAGERS]) < first < {channel.address for channel in world.channels}
+
+
+@pytest.mark.parametrize(("nodes", "back"), [(5, range(20, 21)), (5000, range(1, 10))])
+async def test_thousands_of_nodes_do_not_all_come_back_at_once(nodes: int, back: range) -> None:
+    soon = 0
+    for seed in range(20):
+        world = World()
+        world.others = tuple(map(str, range(nodes)))
+        running = asyncio.create_task(Session(world, world, MANAGERS, world.clock, random.Random(seed)).run())
+        await settle(200)
+        await world.given[0].close()
+        await settle(200)
+        await world.clock.advance(SECOND // 4)
+        await settle(200)
+        soon += len(world.sessions) == 2
+        running.cancel()
+        await asyncio.wait((running,))
+    assert soon in back

@@ -16,7 +16,7 @@ def peers(count: int) -> dict[str, PeerRecord]:
 
 def told(manager: PeerSums, said: bytes) -> DataplaneChanges:
     lacking, of_all = manager.lacking(said)
-    return DataplaneChanges(full=True, peers=tuple(lacking.values()), peer_sums=of_all)
+    return DataplaneChanges(full=True, peers=lacking, peer_sums=of_all)
 
 
 def test_a_node_that_knows_all_is_told_nothing() -> None:

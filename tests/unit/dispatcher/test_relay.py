@@ -22,6 +22,7 @@ from cluster.states import NodeState, Role, TaskState
 from manager.dispatcher.relay import relays
 from manager.dispatcher.relay.relays import fewest
 from manager.dispatcher.relay.streams import WINDOW, Opening, Stream, StreamClosed, Streams
+from manager.store import turns
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.relaying import Agent, MemoryWire, Spread
 
@@ -281,3 +282,15 @@ async def test_streams_keep_their_order_and_end_with_what_was_sent() -> None:
     await asyncio.gather(*running, return_exceptions=True)
     with pytest.raises(StreamClosed):
         here.open(Opening(b"y"))
+
+
+async def test_a_node_stands_in_line_once(managers: Spread, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(relays, "MANY", 1)
+    first, second = (Agent(managers.all["a"], "n1", stays=False) for _ in range(2))
+    monkeypatch.setattr(turns, "HELD_SECONDS", 600)
+    monkeypatch.setattr(managers.all["a"].store, "turns", turns.Turns())
+    with managers.all["a"].store.turns.held():
+        await settle()
+        assert (kinds(first.listen()), kinds(second.listen())) == ([], [SessionRedirect])
+    await managers.pass_time(SECOND)
+    assert kinds(first.listen()) == [Welcome, Assignments]

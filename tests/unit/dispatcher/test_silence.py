@@ -8,7 +8,7 @@ from cluster.messages import Heartbeat
 from cluster.objects import Node
 from cluster.seams import MILLISECOND, SECOND
 from cluster.states import NodeState
-from manager.dispatcher.liveness import Liveness
+from manager.dispatcher.liveness import MOST_SILENT, Liveness
 from tests.fakes.agent import FakeAgent
 from tests.fakes.dispatching import Cluster, running
 
@@ -122,3 +122,28 @@ def test_the_leaders_own_node_has_time_to_start_after_a_change_of_leader() -> No
     assert liveness.expired(5 * SECOND) == ["other"]
     assert not liveness.expired(29 * SECOND)
     assert liveness.expired(30 * SECOND) == ["own"]
+    liveness.expect(["own"], 10 * SECOND, 0)
+    liveness.starting("own", 0)
+    assert not liveness.expired(39 * SECOND), "it has no less than others"
+
+
+def test_nobody_is_missed_while_the_line_at_a_new_leader_moves() -> None:
+    liveness, nodes = Liveness(random.Random(1)), [f"n{number}" for number in range(100)]
+    liveness.expect([*nodes, "dead"], 10 * SECOND, 0)
+    for second, node_id in enumerate(nodes):
+        liveness.opened(node_id, 10 * SECOND, second * SECOND)
+        for each in nodes[1:second]:
+            liveness.heard(each, second * SECOND)
+        assert liveness.silent(second * SECOND) == (["n0"] if second == 15 else []), "it came, and then died"
+        assert liveness.expired(second * SECOND) == (["n0"] if second == 31 else [])
+    liveness.opened("n1", 10 * SECOND, 103 * SECOND)  # who comes a second time puts nothing off
+    assert liveness.expired(118 * SECOND) == []
+    assert liveness.expired(119 * SECOND) == ["dead"]
+
+
+def test_hundreds_that_fall_silent_at_once_are_not_told_of_but_are_down_in_time() -> None:
+    for count, avoided in ((MOST_SILENT, MOST_SILENT), (MOST_SILENT + 1, 0)):
+        liveness = Liveness(random.Random(1))
+        liveness.expect(map(str, range(count)), SECOND, 0)
+        assert len(liveness.silent(2 * SECOND)) == avoided
+        assert len(liveness.expired(5 * SECOND)) == count

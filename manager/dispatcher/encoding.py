@@ -1,0 +1,45 @@
+"""Messages to agents as frames. A record that goes to thousands of nodes is encoded once."""
+
+from collections.abc import Sequence
+
+from msgspec import Raw
+from msgspec.structs import replace
+
+from cluster import codec
+from cluster.messages import Assignments, ManagerMessage
+
+FEW = 8
+"""Records in a message, up to which they are not looked up."""
+KEPT = 1 << 17
+"""Records; beyond that, all are forgotten."""
+
+_encoded: dict[int, Raw] = {}
+_records: list[object] = []
+"""Those whose identities are the keys: they are frozen, and while they live no other has the same."""
+
+
+def frame_of(message: ManagerMessage) -> bytes:
+    """The same bytes as `cluster.messages.manager_messages` gives."""
+    if isinstance(message, Assignments):
+        changes = message.dataplane
+        if len(changes.peers) + len(changes.endpoints) > FEW:
+            changes = replace(changes, peers=_each(changes.peers), endpoints=_each(changes.endpoints))
+            message = replace(message, dataplane=changes)
+    return codec.encode(message)
+
+
+def _each(records: Sequence[object]) -> tuple[Raw, ...]:
+    try:
+        return tuple(map(_encoded.__getitem__, map(id, records)))
+    except KeyError:
+        _learn(records)
+    return _each(records)
+
+
+def _learn(records: Sequence[object]) -> None:
+    if len(_records) > KEPT:
+        _records.clear()
+        _encoded.clear()
+    for record in [each for each in records if id(each) not in _encoded]:
+        _records.append(record)
+        _encoded[id(record)] = Raw(codec.encode(record))
