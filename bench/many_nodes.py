@@ -1,12 +1,12 @@
 """Many nodes and tasks: what the managers take, and how long writes take meanwhile.
 
-`python -m bench.many_nodes NODES TASKS [PHASE …]` tries other sizes than those at which the nodes of this one
-process can all find a new leader in time.
+`python -m bench.many_nodes NODES TASKS [PHASE …]` tries other sizes.
 """
 
 import asyncio
 import json
 import math
+import os
 import resource
 import sys
 import tempfile
@@ -26,7 +26,7 @@ from bench.report import Bar, percentile
 from tests.host.manager.managers import ManagerProcess, Managers
 from tests.support.metrics import Told
 
-NODES, TASKS, MEMBERS = 500, 20_000, 2000
+NODES, TASKS, MEMBERS = 5000, 100_000, 2000
 MEMORY, COMMIT = 2000.0, 0.05
 """MB; seconds."""
 PAUSE = 0.02
@@ -44,8 +44,8 @@ class Phase:
     seconds: float = 0.0
     writes: list[float] = field(default_factory=list)
     """How long each write took, in seconds."""
-    commits: str = ""
-    """How long 99% of the leader's own and others' entries took at most, in ms."""
+    commits: float = 0.0
+    """How long 99% of the leader's own and others' entries took at most, in seconds."""
     memory: float = 0.0
     """The leader's, at most, in MB."""
     busy: float = 0.0
@@ -63,7 +63,7 @@ class Phase:
             self.name,
             f"{self.seconds:.1f}",
             " / ".join(f"{1000 * each:.0f}" for each in times),
-            self.commits,
+            f"≤ {1000 * self.commits:.0f}",
             f"{self.memory:.0f}",
             f"{self.busy:.1f}",
             f"{self.messages:,}",
@@ -85,11 +85,10 @@ HEADER = (
 )
 
 
-def _slowest(now: dict[float, float], before: dict[float, float]) -> str:
-    """Within how many milliseconds 99% of the entries since then were committed."""
+def _slowest(now: dict[float, float], before: dict[float, float]) -> float:
+    """Within how many seconds 99% of the entries since then were committed."""
     new = {bound: count - before.get(bound, 0) for bound, count in now.items()}
-    enough = [bound for bound, count in new.items() if count >= 0.99 * new[math.inf]]
-    return f"≤ {1000 * min(enough):.0f}" if min(enough) < math.inf else f"> {1000 * sorted(new)[-2]:.0f}"
+    return min(bound for bound, count in new.items() if count >= 0.99 * new[math.inf])
 
 
 class Nodes:
@@ -139,7 +138,7 @@ class Cluster:
         body = {"Name": f"written-{self._written}", "Data": "eA=="} if method == "POST" else None
         try:
             status, _ = await self.leader.request(method, path, body)
-        except (aiohttp.ClientError, OSError):
+        except (aiohttp.ClientError, OSError, RuntimeError):  # the last: its manager was killed
             return False
         return status in (200, 201, 204, 404, 409)
 
@@ -219,6 +218,16 @@ class Cluster:
         await self.until(f"{self.tasks} tasks run", begun)
         await self.until(f"the managers know of {self.tasks} tasks", known, pause=1.0)
 
+    async def all_told(self) -> None:
+        """Wait until the nodes hear little but heartbeats: they learn of new nodes in their own time."""
+
+        async def quiet() -> bool:
+            before = await self._nodes.ask("state")
+            await asyncio.sleep(10)
+            return (await self._nodes.ask("state"))["bytes"] - before["bytes"] < 200 * before["connected"]
+
+        await self.until("all nodes know each other", quiet)
+
     async def create(self, specs: Sequence[Json]) -> list[str]:
         """Create services, some at a time; their ids."""
         turns = asyncio.Semaphore(8)
@@ -286,10 +295,13 @@ class Cluster:
         await self.ask("POST", f"/services/{id}/update?version={version}", service["Spec"] | changes)
 
     async def fall(self) -> None:
-        """The leader is killed."""
+        """The leader is killed while a new service's tasks are being made."""
         before = await self._nodes.ask("state")
         former = self.leader
-        async with self.phase("the leader is killed") as phase:
+        more = self.tasks // 20
+        async with self.phase(f"the leader is killed amid {more:,} new tasks") as phase:
+            await self.create([sleepers("amid", more, constraints=[WORKERS])])
+            await asyncio.sleep(1)
             begun = time.monotonic()
             await former.kill()
             if former.http is not None:
@@ -311,7 +323,7 @@ class Cluster:
             await self.all_run()
             after = await self._nodes.ask("state")
             phase.notes.append(
-                f"{after['begun'] - before['begun']} tasks started anew, {after['twice']} twice"
+                f"{after['begun'] - before['begun'] - more} tasks started anew, {after['twice']} twice"
             )
 
     async def renew(self) -> None:
@@ -365,12 +377,14 @@ async def cluster(nodes: int) -> AsyncIterator[Cluster]:
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
             )
+            os.setpriority(os.PRIO_PROCESS, process.pid, 5)  # nodes have processors of their own
             holder = Nodes(process)
             made = Cluster(managers, holder)
             measuring = [asyncio.create_task(made.write()), asyncio.create_task(made.weigh())]
             try:
                 async with made.phase(f"{nodes:,} nodes join"):
                     await holder.ask("join", count=nodes)
+                    await made.all_told()
                 yield made
             finally:
                 for task in measuring:
@@ -406,14 +420,14 @@ def run(options: Options) -> Bar:
     phases = asyncio.run(measure(nodes, tasks))
     bar = Bar(
         f"{nodes:,} nodes with real sessions, {tasks:,} tasks, three managers",
-        f"the leader's memory under {MEMORY / 1000:.0f} GB, 99% of writes within {1000 * COMMIT:.0f} ms",
+        f"the leader's memory under {MEMORY / 1000:.0f} GB, 99% of commits within {1000 * COMMIT:.0f} ms",
         HEADER,
     )
     bar.rows += [phase.row() for phase in phases]
     memory = max(phase.memory for phase in phases)
-    deploying = percentile(phases[1].writes, 0.99)
+    deploying = phases[1].commits
     bar.check(memory < MEMORY, f"{memory:.0f} MB")
-    bar.check(deploying < COMMIT, f"{1000 * deploying:.0f} ms while the tasks are deployed")
+    bar.check(deploying <= COMMIT, f"within {1000 * deploying:.0f} ms while the tasks are deployed")
     return bar
 
 

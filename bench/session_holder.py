@@ -17,11 +17,14 @@ from typing import Any
 
 import msgspec
 
+from cluster import peer_sums
+from cluster.dataplane import DataplaneChanges, PeerRecord
 from cluster.errors import Unavailable
 from cluster.identity import Identity, create_csr
 from cluster.joining import JoinAnswer, JoinRequest
 from cluster.messages import (
     Applied,
+    Assignments,
     Hello,
     ManagerAddress,
     ManagerMessage,
@@ -30,7 +33,7 @@ from cluster.messages import (
     manager_messages,
 )
 from cluster.objects import EngineDescription, NodeDescription, TaskStatus
-from cluster.seams import SystemClock
+from cluster.seams import SECOND, SystemClock
 from cluster.spec import Platform, Resources
 from cluster.states import TaskState
 from manager import garbage
@@ -43,6 +46,8 @@ from worker.agent.seek import Channel
 from worker.agent.session import Session
 from worker.agent.transport import TLSConnector, WebSocketChannel
 
+GROUPS = 512
+"""Of peers, as an agent has them among 5,000 nodes."""
 AT_ONCE = 5
 PAUSE = 0.5
 """Seconds between nodes that join: the managers take so many connections from one address."""
@@ -60,10 +65,6 @@ class _Task(msgspec.Struct):
     status: _Status = _Status()
 
 
-class _Dataplane(msgspec.Struct, frozen=True):
-    peer_sums: bytes = b""
-
-
 class _Assignments(msgspec.Struct):
     """What these nodes read of an assignment: the rest would cost them more than the managers."""
 
@@ -71,7 +72,6 @@ class _Assignments(msgspec.Struct):
     sequence: int = 0
     tasks: tuple[_Task, ...] = ()
     removed_tasks: tuple[str, ...] = ()
-    dataplane: _Dataplane = _Dataplane()
 
 
 _assignments, _others = msgspec.msgpack.Decoder(_Assignments), manager_messages()
@@ -88,6 +88,18 @@ class Work:
         self.messages = 0
         self.bytes = 0
         self.sessions = 0
+        self.peers: dict[str, PeerRecord] = {}
+        self._sums = peer_sums.PeerSums(self.peers)
+
+    def learn(self, changes: DataplaneChanges) -> None:
+        """All nodes are told of the same peers, so one reads that for all. None is ever removed here."""
+        for each in changes.peers:
+            self._sums.changed(each.node_id, self.peers.get(each.node_id), each)
+            self.peers[each.node_id] = each
+
+    def peer_sums(self) -> bytes:
+        """What a node says that had a session before."""
+        return self._sums.lacking(bytes(8 * GROUPS))[1]
 
     def begin(self, task_id: str, node: str) -> None:
         """A node starts a task."""
@@ -111,6 +123,8 @@ class _Channel(WebSocketChannel):
         self.connector.work.messages += 1
         self.connector.work.bytes += len(frame)
         found = _assignments.decode(frame)
+        if self.connector.reads_peers and isinstance(whole := _others.decode(frame), Assignments):
+            self.connector.work.learn(whole.dataplane)
         return found if found.t == "assignments" else _others.decode(frame)
 
 
@@ -118,7 +132,7 @@ class _Connector(TLSConnector):
     """A node's way to the managers, until it is lost."""
 
     work: Work
-    lost = False
+    lost = reads_peers = False
 
     async def connect(self, address: str) -> WebSocketChannel:
         if self.lost:
@@ -138,7 +152,6 @@ class Node:
         self._channel: Channel | None = None
         self._reports = 0
         self._known: dict[str, TaskState] = {}
-        self._peer_sums = bytes(8 * 64)  # it knows no peers, and later those that it was told of first
 
     def hello(self) -> Hello:
         """Eight CPUs, 32 GB."""
@@ -148,7 +161,8 @@ class Node:
             resources=Resources(nano_cpus=8 * 10**9, memory_bytes=32 << 30),
             engine=EngineDescription(),
         )
-        return Hello(description=description, address=self._address, stays=True, peer_sums=self._peer_sums)
+        sums = peer_sums.sums({}) if self._channel is None else self._work.peer_sums()
+        return Hello(description=description, address=self._address, stays=True, peer_sums=sums)
 
     async def opened(self, channel: Channel) -> None:
         """Tasks run on."""
@@ -159,7 +173,6 @@ class Node:
         """Answer at once."""
         if not isinstance(message, _Assignments) or self._channel is None:
             return
-        self._peer_sums = message.dataplane.peer_sums or self._peer_sums
         await self._channel.send(Applied(sequence=message.sequence))
         updates = []
         for task in message.tasks:
@@ -191,6 +204,10 @@ class Node:
 
     def managers_changed(self, managers: Sequence[ManagerAddress]) -> None:
         """They stay."""
+
+    def peers(self) -> int:
+        """All."""
+        return len(self._work.peers)
 
     def other_places(self, ports: Iterable[str]) -> Sequence[str]:
         """None."""
@@ -236,6 +253,7 @@ class Holder:
                 answer = msgspec.json.decode(answered.text, type=JoinAnswer)
                 identity = Identity(answer.certificate.encode(), key, answer.root_ca.encode())
                 self.keep(identity, f"n{number}", _address(number), answer.managers)
+                await self._sessions[-1].connected_within(60 * SECOND)  # as `swarm join` does
 
         async with posting(first.identity) as post:
             await asyncio.gather(*(join_some(post) for _ in range(AT_ONCE_HERE)))
@@ -258,7 +276,7 @@ class Holder:
         context.check_hostname = False
         cluster_id = identity.peer.cluster_id
         connector = _Connector(lambda: context, lambda: cluster_id)
-        connector.work = self._work
+        connector.work, connector.reads_peers = self._work, not self._sessions
         known = managers or (ManagerAddress("", self._manager),)
         node = Node(name, address, self._work)
         session = Session(connector, node, known, self._clock, random.Random(name))
