@@ -357,7 +357,6 @@ def addresses_at(places: Sequence[str]) -> list[str]:
     """The addresses of this host that places mean (addresses, subnets, interfaces), in the order of these;
     link-local ones of IPv6 are left out."""
     with _route("looking for an address") as route:
-        names = {each["index"]: each.get_attr("IFLA_IFNAME") for each in route.get_links()}
         held = [
             (ipaddress.ip_address(each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")), each["index"])
             for each in route.get_addr()
@@ -368,7 +367,7 @@ def addresses_at(places: Sequence[str]) -> list[str]:
         for address, index in held:
             if address.version == 6 and address.is_link_local:
                 continue
-            if place == names.get(index) or (subnet is not None and address in subnet):
+            if place == name_of(index) or (subnet is not None and address in subnet):
                 found[str(address)] = None
     return list(found)
 
@@ -383,10 +382,9 @@ def routed_subnets(ignore: set[str]) -> list[ipaddress.IPv4Network]:
     """Subnets that the host has routes to, except through the links named in `ignore`."""
     found: list[ipaddress.IPv4Network] = []
     with _route("listing routes") as route:
-        names = {each["index"]: each.get_attr("IFLA_IFNAME") for each in route.get_links()}
         for each in route.get_routes(family=2, table=254):
             destination = each.get_attr("RTA_DST")
-            if destination and names.get(each.get_attr("RTA_OIF")) not in ignore:
+            if destination and name_of(each.get_attr("RTA_OIF")) not in ignore:
                 found.append(ipaddress.IPv4Network(f"{destination}/{each['dst_len']}", strict=False))
     return found
 
@@ -395,14 +393,21 @@ def connected_subnets(version: int) -> list[tuple[str, ipaddress.IPv4Network | i
     """The subnets of an IP version that the host has on its links, with the links' names."""
     found: list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]] = []
     with _route("listing routes") as route:
-        names = {each["index"]: each.get_attr("IFLA_IFNAME") for each in route.get_links()}
         for each in route.get_routes(family=2 if version == 4 else 10, table=254):
-            destination, link = each.get_attr("RTA_DST"), names.get(each.get_attr("RTA_OIF"), "")
+            destination, link = each.get_attr("RTA_DST"), name_of(each.get_attr("RTA_OIF"))
             on_link = each["scope"] == _SCOPE_LINK if version == 4 else not each.get_attr("RTA_GATEWAY")
             if not destination or not on_link or destination.startswith("fe80:"):
                 continue
             found.append((link, ipaddress.ip_network(f"{destination}/{each['dst_len']}", strict=False)))
     return found
+
+
+def name_of(index: int | None) -> str:
+    """A link's name; "" if there is none. To list all takes long among many containers."""
+    try:
+        return socket.if_indextoname(index or 0)
+    except OSError:
+        return ""
 
 
 def _broadcast(address: str) -> str:

@@ -1,6 +1,7 @@
 """The subnets that this host lives in, for the managers: the cluster's networks keep out of them."""
 
 import ipaddress
+import socket
 
 from cluster.objects import NodeSubnet
 from netplane.kernel import links
@@ -20,7 +21,7 @@ def surroundings() -> tuple[NodeSubnet, ...]:
         if link and not is_overlay(link)
     }
     near = {subnet for subnet, _ in connected}
-    own = {name for name in links.list_links() if is_overlay(name)}
+    own = {name for _, name in socket.if_nameindex() if is_overlay(name)}
     far = ipaddress.collapse_addresses(each for each in links.routed_subnets(own) if each not in near)
     return (
         *(NodeSubnet(subnet=str(subnet), link=link) for subnet, link in sorted(connected, key=str)),

@@ -205,7 +205,10 @@ class Networks:
         sandboxes, specs = self._engine.network.sandboxes(), self._engine.network.specs()
         sandbox = sandboxes.get(config.id)
         address = next(iter(sandbox.addresses.values()), "").partition("/")[0] if sandbox else ""
-        for other, state in self._engine.runtime.list() if address else ():
+        for id in [each.id for each in specs.values() if each.extra_hosts] if address else ():
+            if not self._engine.runtime.known(id):
+                continue
+            other, state = self._engine.runtime.get(id)
             record, spec = record_of(other), specs.get(other.id)
             if record is None or not record.host.links or spec is None or not state.running:
                 continue
