@@ -12,7 +12,7 @@ from pathlib import Path
 
 from netplane.errors import NetworkError
 from netplane.kernel import netns
-from netplane.kernel.links import own_mac
+from netplane.kernel.links import name_of, own_mac
 from netplane.kernel.netlink import child, route
 from netplane.kernel.netlink.route_events import PORTS
 from netplane.kernel.netlink.wire import ROUTE, NetlinkError, NetlinkSocket
@@ -26,6 +26,12 @@ LEFT = 0x53484F41
 def port_name(sandbox_id: str, number: int) -> str:
     """The name of a sandbox's port on a bridge: at most 15 characters, the same on every run."""
     return f"{PORT_PREFIX}{hashlib.blake2b(sandbox_id.encode(), digest_size=5).hexdigest()}{number:x}"
+
+
+def free_port_name(sandbox_id: str, number: int) -> str:
+    """That name, or another if its number is another link's: once in a million, among a thousand ports."""
+    name = port_name(sandbox_id, number)
+    return name if name_of(port_index(name)) in ("", name) else free_port_name(f"{sandbox_id}/", number)
 
 
 @functools.lru_cache(4096)

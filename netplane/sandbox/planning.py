@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from cluster.dataplane import address6_for
 from netplane.errors import InvalidNetwork, NetworkError
-from netplane.kernel.ends import port_name
+from netplane.kernel.ends import free_port_name
 from netplane.model import (
     DNS,
     Attachment,
@@ -80,7 +80,7 @@ def interface(
         network_id=segment.network_id,
         device=device,
         index=FIRST_INDEX + number,
-        port="" if child is not None else port_name(sandbox_id, number),
+        port="" if child is not None else free_port_name(sandbox_id, number),
         mtu=segment.mtu,
         address=address,
         prefix=subnet.prefixlen if subnet is not None else 0,

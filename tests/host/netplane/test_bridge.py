@@ -7,7 +7,7 @@ import pytest
 
 from cluster.dataplane import Protocol
 from cluster.spec import NetworkSpec
-from netplane.kernel.ends import port_name
+from netplane.kernel.ends import port_index, port_name
 from netplane.model import DNS, Attachment, HostPort, Mode, SandboxSpec
 from tests.support.cluster import eventually
 from tests.support.network_lab import Host, Lab, PlaneError, await_file
@@ -257,3 +257,13 @@ def test_a_killed_daemon_leaves_no_neighbours(lab: Lab) -> None:
     host.run("ip neigh add 172.17.0.9 lladdr 02:42:ac:11:00:09 dev shoal0 nud permanent")
     host.start_plane()
     assert host.run("ip neigh show nud permanent") == neighbours
+
+
+def test_two_containers_whose_ports_would_have_one_number(lab: Lab) -> None:
+    ids, host = ("c15819", "c29772"), lab.host("host1", "192.0.2.1")
+    assert len({port_index(port_name(id, 0)) for id in ids}) == 1
+    one, other = (host.create(SandboxSpec(id=id, attachments=(Attachment("bridge"),))) for id in ids)
+    lab.serve(host.pid, "other", other["netns"])
+    (address,) = other["addresses"].values()
+    (answer,) = lab.peer(host.pid, "ask", address.partition("/")[0], 80, 1, "tcp", 0, netns=one["netns"])
+    assert answer.startswith("other ")
