@@ -192,6 +192,10 @@ class FakeRuntime:
             self.end(id, 128 + _SIGKILL)
         self._table.drop(entry)
 
+    def known(self, id: str) -> bool:
+        """Whether there is such a container."""
+        return self._table.known(id)
+
     def get(self, id: str) -> tuple[ContainerConfig, ContainerState]:
         """Config and state."""
         entry = self._table.find(id)
