@@ -181,7 +181,8 @@ def test_events_of_this_node_and_of_the_cluster(node: Cluster) -> None:
     assert shown("type=volume", "volume=data", "event=create") == ["volume create"]
     containers = {each for each in every if each.startswith("container")}
     assert set(shown("image=busybox", "type=container")) == containers
-    assert set(shown("scope=swarm")) == {"secret create"}
+    # The node tells the managers of its subnets at any time, and a new bridge has one.
+    assert set(shown("scope=swarm")) - {"node update"} == {"secret create"}
     assert shown("network=shop", "event=create") == ["network create"]
 
 

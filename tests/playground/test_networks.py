@@ -92,10 +92,9 @@ def test_names_and_traffic_across_hosts(cluster: Cluster) -> None:
         assert cluster.enter(client, f"ping -c 1 -W 3 {each}")
     straight = {cluster.enter(client, f"timeout 5 wget -q -O - http://{each}/") for each in own}
     assert straight == names
-    answers = cluster.enter(
-        client, "for i in 1 2 3 4 5 6 7 8 9; do timeout 5 wget -q -O - http://web/; done"
-    ).split()
-    assert set(answers) == names  # in turn, by the virtual address
+    nine = "for i in 1 2 3 4 5 6 7 8 9; do timeout 5 wget -q -O - http://web/; done"
+    # In its first second a task is spared, if others serve.
+    eventually("each task has its turn", lambda: set(cluster.enter(client, nine).split()) == names)
 
     cluster.docker("service", "scale", "--detach", "web=1")
     eventually("names follow the tasks", lambda: len(lookup(cluster, client, "tasks.web")) == 1)

@@ -3,7 +3,7 @@
 import json
 import subprocess
 import sys
-from collections import Counter
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -49,13 +49,15 @@ def test_every_host_answers_and_the_client_is_known(cluster: Cluster, web_image:
     options = ("--publish", "8080:80", "--constraint", "node.hostname!=host3")
     tasks = cluster.run("web", *options, image=web_image, replicas=2)
     names = {cluster.container(task)["Config"]["Hostname"] for task in tasks}
+
+    def spread(host: str) -> bool:
+        """Over both tasks. In its first second one is spared, if the other serves."""
+        answers = [answered(cluster, host, 8080).split() for _ in range(6)]
+        assert {(client, version) for _, client, version in answers} == {("203.0.113.10", "1")}
+        return {name for name, _, _ in answers} == names
+
     for host in cluster.hosts:  # host3 has no task
-        seen: Counter[str] = Counter()
-        for _ in range(6):
-            name, client, version = answered(cluster, host, 8080).split()
-            assert (client, version) == ("203.0.113.10", "1")
-            seen[name] += 1
-        assert set(seen) == names  # spread over both tasks
+        eventually(f"{host} leads to both tasks", partial(spread, host))
     assert cluster.docker("service", "ls", "--format", "{{.Ports}}") == "*:8080->80/tcp"
 
 
