@@ -6,7 +6,6 @@ when something that the manager decides about it changed, never for what the nod
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from itertools import filterfalse
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -80,6 +79,7 @@ class Told:
         self.node_id = node_id
         self._peer_sums = peer_sums
         self.sequence = 0
+        self.peers = 0  # its position in the index's `peer_log`
         self.tasks: dict[str, Task] = {}
         self.secrets: dict[str, int] = {}  # id → version
         self.configs: dict[str, int] = {}
@@ -98,8 +98,8 @@ class Told:
     ) -> Assignments | None:
         """The next message, or None when the node knows all already. The first one is full.
 
-        `touched` are the records that may have changed since the last message; `tasks_touched` whether
-        tasks, secrets or configs may have.
+        `touched` are the networks' records that may have changed since the last message; `tasks_touched`
+        whether tasks, secrets or configs may have.
         """
         full = self.sequence == 0
         tasks: list[Task] = []
@@ -183,13 +183,15 @@ class Told:
             return known.network if known else None
 
         new_networks, gone_networks = _difference(self.networks, {id: network(id) for id in networks})
-        new_peers, peer_sums = tuple(filter(None, map(index.peers.get, touched.peers))), b""
-        gone_peers = tuple(filterfalse(index.peers.__contains__, touched.peers))
-        if full:
-            said = self._peer_sums
-            new_peers, peer_sums = (
-                index.peer_sums.lacking(said) if said else (tuple(index.peers.values()), b"")
-            )
+        gone_peers: tuple[str, ...] = ()
+        peer_sums = b""
+        if not full:
+            new_peers, gone_peers = index.peer_log.since(self.peers)
+        elif self._peer_sums:
+            new_peers, peer_sums = index.peer_sums.lacking(self._peer_sums)
+        else:
+            new_peers = tuple(index.peers.values())
+        self.peers = index.peer_log.end
         new_endpoints, gone_endpoints = _parted(
             {key: index.endpoint(key) if key[0] in uses else None for key in endpoints}
         )
@@ -206,7 +208,7 @@ class Told:
             endpoints=new_endpoints,
             services=new_services,
             removed_networks=gone_networks,
-            removed_peers=() if full else gone_peers,
+            removed_peers=gone_peers,
             removed_endpoints=() if full else gone_endpoints,
             removed_services=() if full else gone_services,
             peer_sums=peer_sums,

@@ -17,6 +17,7 @@ from cluster.http_routes import HttpKeys, HttpRoute
 from cluster.objects import Cluster, Network, Node, Secret, Service, Task
 from cluster.peer_sums import PeerSums
 from cluster.states import NodeState, TaskState
+from manager.dispatcher.peer_log import PeerLog
 from manager.dispatcher.records import (
     NetworkRecords,
     container_records,
@@ -39,12 +40,12 @@ class Delta:
     """Keys whose record changed, appeared or went."""
 
     networks: set[str] = field(default_factory=set)
-    peers: set[str] = field(default_factory=set)
     endpoints: set[tuple[str, str]] = field(default_factory=set)  # (network, task)
     services: set[tuple[str, str]] = field(default_factory=set)  # (network, service)
     withdrawn: set[str] = field(default_factory=set)  # tasks with an endpoint that served and no longer does
     keys: bool = False  # what nodes that take HTTP requests need besides
-    urgent: bool = False  # not only that nodes are new: nothing is on them yet
+    peers: bool = False  # which: the index's `peer_log` says
+    urgent: bool = False  # of peers: not only that they are new, silent or heard of again
 
     @classmethod
     def of(cls, deltas: Sequence["Delta"]) -> "Delta":
@@ -81,6 +82,7 @@ class DataplaneIndex:
         self.networks: dict[str, NetworkRecords] = {}
         self.peers = peers(view)
         self.peer_sums = PeerSums(self.peers)
+        self.peer_log = PeerLog(self.peers)
         self.ingress = ingress_networks(view)
         self._of_task: dict[str, dict[str, EndpointRecord]] = {}
         self._of_service: dict[str, dict[str, ServiceRecord]] = {}
@@ -217,13 +219,14 @@ class DataplaneIndex:
         before = self.peers.get(node_id)
         if before == record:
             return
-        delta.peers.add(node_id)
-        delta.urgent |= not _is_new(before, record)
+        delta.peers = True
+        delta.urgent |= not _can_wait(before, record)
         if record is None:
             del self.peers[node_id]
         else:
             self.peers[node_id] = record
         self.peer_sums.changed(node_id, before, record)
+        self.peer_log.note(node_id)
 
     def _service(self, view: View, service_id: str, delta: Delta) -> None:
         service = view.get(Service, service_id)
@@ -268,17 +271,17 @@ class DataplaneIndex:
             del self.networks[network_id]
 
 
-def _is_new(before: PeerRecord | None, now: PeerRecord | None) -> bool:
-    """Whether a node has come, or was given its first addresses in networks."""
+def _can_wait(before: PeerRecord | None, now: PeerRecord | None) -> bool:
+    """Whether a node has only come, got its first addresses in networks, fell silent or is heard of again."""
     if before is None or now is None:
         return before is None
-    return not before.addresses and replace(before, addresses=now.addresses) == now
+    return replace(before, addresses=before.addresses or now.addresses, silent=now.silent) == now
 
 
-def difference(old: DataplaneIndex, new: DataplaneIndex) -> Delta:
-    """What changed from one to the other."""
-    keys = old.http_keys != new.http_keys
-    delta = Delta(peers=set(_changed(old.peers, new.peers)), keys=keys, urgent=True)
+def hand_over(old: DataplaneIndex, new: DataplaneIndex) -> Delta:
+    """Let an index take another's place; what changed from that to this."""
+    new.peer_log.take_over(old.peer_log, _changed(old.peers, new.peers))
+    delta = Delta(keys=old.http_keys != new.http_keys, peers=True, urgent=True)
     for network_id in {**old.networks, **new.networks}:
         before = old.networks.get(network_id, NetworkRecords())
         now = new.networks.get(network_id, NetworkRecords())

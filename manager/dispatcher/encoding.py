@@ -1,5 +1,6 @@
 """Messages to agents as frames. A record that goes to thousands of nodes is encoded once."""
 
+from collections import deque
 from collections.abc import Sequence
 
 from msgspec import Raw
@@ -16,6 +17,8 @@ KEPT = 1 << 17
 _encoded: dict[int, Raw] = {}
 _records: list[object] = []
 """Those whose identities are the keys: they are frozen, and while they live no other has the same."""
+_lists: deque[tuple[Sequence[object], Raw]] = deque(maxlen=8)
+"""The latest lists of peers, each as a whole: most nodes are sent the very same one."""
 
 
 def frame_of(message: ManagerMessage) -> bytes:
@@ -23,9 +26,19 @@ def frame_of(message: ManagerMessage) -> bytes:
     if isinstance(message, Assignments):
         changes = message.dataplane
         if len(changes.peers) + len(changes.endpoints) > FEW:
-            changes = replace(changes, peers=_each(changes.peers), endpoints=_each(changes.endpoints))
+            changes = replace(changes, peers=_whole(changes.peers), endpoints=_each(changes.endpoints))
             message = replace(message, dataplane=changes)
     return codec.encode(message)
+
+
+def _whole(records: Sequence[object]) -> Raw | tuple[()]:
+    if not records:
+        return ()
+    encoded = next((encoded for each, encoded in _lists if each is records), None)
+    if encoded is None:
+        encoded = Raw(codec.encode(_each(records)))
+        _lists.appendleft((records, encoded))
+    return encoded
 
 
 def _each(records: Sequence[object]) -> tuple[Raw, ...]:

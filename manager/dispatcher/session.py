@@ -34,7 +34,7 @@ class Session:
         self.period = 0
         """The heartbeat period that the agent was told last, in ns."""
         self.touched: list[Delta] = []
-        """What of its networks, and of all nodes, changed since it was told."""
+        """What of its networks changed since it was told."""
         self.tasks_touched = True  # a new session knows nothing
         self._channel = channel
         self._outgoing: asyncio.Queue[ManagerMessage | None] = asyncio.Queue()

@@ -1,15 +1,22 @@
 """The open sessions, and what each of their agents is still to be told.
 
 A change costs the sessions that it concerns: of the nodes that run the task, or have the network.
+What concerns all of them is a change of a node's own record.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
 
 from cluster.messages import ManagerMessage
 from cluster.objects import Task
+from cluster.seams import MILLISECOND
 from manager.dispatcher.dataplane import DataplaneIndex, Delta
+from manager.dispatcher.peer_log import PeerLog
 from manager.dispatcher.session import Session
 from manager.store import View
+
+PAUSE_FOR_EACH = 2 * MILLISECOND
+"""When all nodes were told of peers, news that can wait does so for this long a node: some ten times what
+telling one takes. Else a busy leader would miss heartbeats, tell thousands of each, and miss yet more."""
 
 
 class Sessions(dict[str, Session]):
@@ -19,8 +26,10 @@ class Sessions(dict[str, Session]):
         super().__init__()
         self._due: dict[str, None] = {}
         """The nodes that are to be told something."""
-        self._later: dict[str, None] = {}
-        """Those that are only to be told of new nodes."""
+        self.peers_changed = False
+        """Whether all are yet to be told of that."""
+        self._peers_at = 0
+        """Not before this time (monotonic, ns)."""
         self._with: dict[str, dict[str, None]] = {}
         """The nodes that were told of a network, by its id."""
 
@@ -32,7 +41,6 @@ class Sessions(dict[str, Session]):
         """It ended."""
         del self[session.node_id]
         self._due.pop(session.node_id, None)
-        self._later.pop(session.node_id, None)
         self._follow(session.node_id, session.told.uses, frozenset())
 
     def knowing(self, networks: Iterable[str]) -> Iterator[Session]:
@@ -44,21 +52,20 @@ class Sessions(dict[str, Session]):
 
     def touch(self, delta: Delta) -> None:
         """Records of the network plane have changed. `delta` is kept, and must stay as it is."""
-        networks = delta.of_networks()
-        due = self._due if delta.urgent or networks else self._later
-        for session in self.values() if delta.peers else self.knowing(networks):
+        for session in self.knowing(delta.of_networks()):
             session.touched.append(delta)
-            due[session.node_id] = None
+            self._due[session.node_id] = None
+        self.peers_changed |= delta.peers
+        if delta.urgent:
+            self._peers_at = 0
 
-    @property
-    def some_later(self) -> bool:
-        """Whether there are agents that are only to be told of new nodes."""
-        return bool(self._later)
-
-    def hurry(self) -> None:
-        """Let those be told with the others."""
-        self._due.update(self._later)
-        self._later.clear()
+    def touch_all(self, log: PeerLog, now: int) -> None:
+        """Have all be told of changed peers, if it is time. Before, each hears of them with other news."""
+        if self.peers_changed and now >= self._peers_at:
+            self.peers_changed, self._peers_at = False, now + PAUSE_FOR_EACH * len(self)
+            self._due.update(dict.fromkeys(self))
+            told = (session.told.peers for session in self.values() if session.told.sequence)
+            log.forget(min(told, default=log.end))
 
     def touch_tasks(self, node_ids: Iterable[str]) -> bool:
         """Something about the tasks of these nodes may have changed; whether any of them has a session."""
@@ -84,8 +91,8 @@ class Sessions(dict[str, Session]):
         Args: held: tasks as their nodes are still to see them (manager.dispatcher.withdrawals).
         """
         self._due.pop(session.node_id, None)
-        self._later.pop(session.node_id, None)
-        if session.congested or session.closing or not (session.tasks_touched or session.touched):
+        lacks = session.tasks_touched or session.touched or session.told.peers != index.peer_log.end
+        if session.congested or session.closing or not lacks:
             return
         before = session.told.uses
         message = session.told.next(

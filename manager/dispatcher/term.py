@@ -27,7 +27,7 @@ from cluster.seams import MILLISECOND, SECOND, Clock, Random
 from cluster.states import NodeState
 from manager.addresses import manager_addresses
 from manager.dispatcher.admissions import Admissions, awaits
-from manager.dispatcher.dataplane import DataplaneIndex, Delta, difference
+from manager.dispatcher.dataplane import DataplaneIndex, Delta, hand_over
 from manager.dispatcher.descriptions import DescriptionWriter
 from manager.dispatcher.inquiries import Inquiries
 from manager.dispatcher.liveness import Liveness, heartbeat_period
@@ -46,9 +46,6 @@ DEBOUNCE = 10 * MILLISECOND
 """Pause after a round of messages, in which further commits gather. The first goes out at once."""
 LONGEST_DEBOUNCE = SECOND
 """Where a round takes longer than that, the pause is as long as the round, up to this."""
-NEW_NODES_PAUSE = 10
-"""So many times as long as it takes to tell all agents of new nodes is waited until they are told of more:
-where thousands join, each would otherwise be told to thousands."""
 TELLING = MILLISECOND
 """So long agents are told before others have their turn. To send it, and read their answers, takes longer."""
 LONGEST_SLEEP = SECOND // 4
@@ -84,8 +81,6 @@ class Term:
         self._admissions = Admissions()
         self._news = asyncio.Event()
         """Set when agents are to be told something."""
-        self._new_nodes_at = 0
-        """When agents are told of new nodes next, if of nothing else."""
         self._liveness = Liveness(rng)
         expected = (node.id for node in self._view.all(Node) if node.status.state != NodeState.DOWN)
         self._liveness.expect(expected, self.period(), clock.monotonic())
@@ -238,15 +233,13 @@ class Term:
             begun = self._clock.monotonic()
             self._catch_up()
             self._news.clear()
-            some_later = self.sessions.some_later and begun >= self._new_nodes_at
-            if some_later:
-                self.sessions.hurry()
+            self.sessions.touch_all(self._index.peer_log, begun)
             async for session in self._store.turns.paced(self.sessions.due(), self._clock, TELLING):
                 self.sessions.tell(session, self._view, self._index, self._withdrawals.held)
             self._go_on(lambda rounds: rounds.tell(self.sessions, self._away, self._index.networks_of))
             took = self._clock.monotonic() - begun
-            if some_later:
-                self._new_nodes_at = begun + NEW_NODES_PAUSE * took
+            if self.sessions.peers_changed:
+                self._news.set()
             await self._clock.sleep(min(max(DEBOUNCE, took), LONGEST_DEBOUNCE))
 
     def _start_afresh(self) -> None:
@@ -258,7 +251,7 @@ class Term:
         for node_id, session in list(self.sessions.items()):
             if self._view.get(Node, node_id) is None:
                 session.close(Removed(message=REMOVED))
-        self._touch(difference(old, self._index))
+        self._touch(hand_over(old, self._index))
         self.sessions.touch_tasks(self.sessions)
         self._managers_maybe_changed()
 
@@ -367,8 +360,6 @@ class Term:
             planned = max(planned, now + MILLISECOND)
             await self._clock.sleep(planned - now)
             now = self._clock.monotonic()
-            if self.sessions.some_later and now >= self._new_nodes_at:
-                self._news.set()
             late = now - planned
             if late > LONGEST_SLEEP:
                 log.warning("the dispatcher was held up", extra={"milliseconds": late // MILLISECOND})

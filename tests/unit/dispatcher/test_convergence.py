@@ -183,7 +183,6 @@ def test_a_session_knows_what_the_store_says(seed: int, rounds: int) -> None:
         for node_id in NODES:
             mine = touched[node_id]
             mine.networks |= delta.networks
-            mine.peers |= delta.peers
             mine.endpoints |= delta.endpoints
             mine.services |= delta.services
             if world.rng.random() < 0.3:

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from cluster.dataplane import DataplaneChanges, PeerRecord
+from cluster.dataplane import DataplaneChanges, EndpointRecord, PeerRecord
 from cluster.messages import Assignments, manager_messages
 from manager.dispatcher import encoding
 
@@ -17,3 +17,12 @@ def test_frames_are_the_same_while_records_change_and_are_forgotten(monkeypatch:
         message = Assignments(sequence=number, dataplane=DataplaneChanges(peers=tuple(peers)))
         assert encoding.frame_of(message) == manager_messages().encode(message)
         assert len(encoding._encoded) <= 50
+
+
+def test_a_list_of_peers_that_many_get_stays_apart_from_the_rest_of_their_frames() -> None:
+    many = tuple(PeerRecord(f"n{number}", "10.0.0.1") for number in range(20))
+    endpoints = tuple(EndpointRecord("net", f"t{n}", "web.1", "web", "n1", "10.9.0.3/24") for n in range(20))
+    for sequence, peers in enumerate((many, many, (), many[1:], many)):
+        changes = DataplaneChanges(peers=peers, endpoints=endpoints[sequence:])
+        message = Assignments(sequence=sequence, dataplane=changes)
+        assert encoding.frame_of(message) == manager_messages().encode(message)

@@ -34,7 +34,7 @@ from cluster.objects import (
     TaskStatus,
 )
 from cluster.seams import MILLISECOND, SECOND
-from cluster.spec import ClusterSpec, DispatcherConfig
+from cluster.spec import ClusterSpec, DispatcherConfig, NodeSpec
 from cluster.states import NodeState, Role, TaskState
 from manager.dispatcher.session import MAX_QUEUED, MAX_REPORTS
 from manager.store import Store
@@ -303,9 +303,12 @@ async def test_a_slow_agent_gets_few_larger_messages_and_catches_up(cluster: Clu
 
 async def test_after_a_snapshot_replaced_the_state_sessions_get_the_difference(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2")
+    await cluster.put(Node(id="n3", spec=NodeSpec(), data_path_address="10.0.0.3"))
     await cluster.web()
     async with running(cluster):
         agent = await cluster.agent("n1")
+        await cluster.talk()
+        assert "n3" in agent.knows.peers
         other = Store(cluster.clock, random.Random(9))
         other.restore(cluster.proposer.index, iter(list(cluster.store.snapshot())))
         proposer = LocalProposer(other)
@@ -314,9 +317,11 @@ async def test_after_a_snapshot_replaced_the_state_sessions_get_the_difference(c
         assert task is not None
         await other.update(lambda tx: tx.delete(Task, task.id))
         await other.update(lambda tx: tx.create(task_on("n1", 1)))
+        await other.update(lambda tx: tx.delete(Node, "n3"))
         cluster.store.restore(proposer.index, iter(list(other.snapshot())))
         await cluster.talk()
         assert set(agent.knows.endpoints) == {("net", "t1")}
+        assert "n3" not in agent.knows.peers
         expect_task_set(agent, cluster)
 
 
