@@ -1,5 +1,6 @@
 """Which nodes are still heard of. A node that misses three heartbeats is down; before that it is silent."""
 
+from collections import deque
 from collections.abc import Iterable
 
 from cluster.defaults import HEARTBEAT_PERIOD
@@ -41,8 +42,8 @@ IN_LINE, JUST_IN_LINE = 2.0, 0.5
 """After a change of leader thousands of nodes stand in line. None of them is down, or silent, until so many
 periods have passed in which no other came."""
 MOST_SILENT = 256
-"""More nodes that fall silent at once are not avoided: each node would have to be told of each, by a leader
-that is more likely busy or cut off than they are gone."""
+"""More nodes that fall silent within three periods are not avoided: each node would have to be told of each,
+by a leader that is more likely busy or cut off than they are gone."""
 
 
 class _Times(dict[str, int]):
@@ -79,6 +80,7 @@ class Liveness:
         self._doubts = _Times()  # when a node will have been silent; without those that are
         self._expected: set[str] = set()
         self._line_moved = 0
+        self._lately: deque[int] = deque(maxlen=MOST_SILENT + 1)  # until when each silence counts
 
     def expect(self, node_ids: Iterable[str], period: int, now: int) -> None:
         """Wait for these nodes to open a session, as after a change of leader."""
@@ -134,7 +136,8 @@ class Liveness:
     def silent(self, now: int) -> list[str]:
         """Nodes that have become silent; each is told once, until it is heard of again."""
         found = self._missed(self._doubts, now, JUST_IN_LINE)
-        return found if len(found) <= MOST_SILENT else []
+        self._lately.extend(now + MISSED * self._periods[node_id] for node_id in found)
+        return [] if len(self._lately) > MOST_SILENT and self._lately[0] >= now else found
 
     def expired(self, now: int) -> list[str]:
         """Nodes that were not heard of in time; they are forgotten."""

@@ -69,7 +69,7 @@ class End:
         self._loss: OSError | None = None
         self.certificate = Certificate("", "", "")
         """The other end's."""
-        self.web_socket = False
+        self.pings = False
 
     def send(self, data: bytes) -> None:
         """Send bytes, in order."""
@@ -259,7 +259,7 @@ class SimNetwork:
     def stopped(self, process: Process) -> None:
         """A process was stopped: its kernel goes on acknowledging, but nobody answers a WebSocket's ping."""
         for end in self.ends:
-            if end.peer.process is process and end.web_socket:
+            if end.peer.process is process and end.pings:
                 self.later(PONG_WITHIN, self._unanswered, end, process)
 
     def _unanswered(self, end: End, process: Process) -> None:

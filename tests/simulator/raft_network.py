@@ -94,7 +94,6 @@ class _Channel:
     def __init__(self, end: End, decode: Any, closed: type[Exception]) -> None:
         self._end, self._decode, self._closed = end, decode, closed
         self._frames: asyncio.Queue[bytes | None] = asyncio.Queue()
-        end.web_socket = True
         end.attach(self)
 
     def arrived(self, data: bytes) -> None:
@@ -137,6 +136,7 @@ class RelayWire(_Channel):
 
     def __init__(self, end: End) -> None:
         super().__init__(end, bytes, StreamClosed)
+        end.pings = True
 
     async def send(self, message: bytes) -> None:
         await self.send_frame(message)

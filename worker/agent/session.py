@@ -33,8 +33,11 @@ SPREAD = 2 * MILLISECOND
 once, their handshakes would be in each other's way."""
 ANSWER_WITHIN = 500 * MILLISECOND
 """A heartbeat not answered for so long makes the agent ask the other managers who leads; in a large cluster,
-one not answered for a tenth of its period."""
-LOOK_EVERY = 100 * MILLISECOND
+one not answered for a tenth of its period or half of the spread: handshakes slow a busy manager more."""
+LOOKS = 5
+"""In such a time, at most."""
+MISSED, HANGS_AFTER = 3, 7 * SECOND
+"""A manager that is silent for so many periods, and that long at least, is left even if no other leads."""
 FAREWELL_SECONDS = 1.0
 FAREWELL_PATIENCE = 2 * SECOND
 """So long a node that leaves waits for a session that is being opened, as after its demotion."""
@@ -134,13 +137,15 @@ class Session:
                     log.info("session ended", extra={"reason": str(error)})
                 if self.leader or self._found or self._kept:
                     continue
-                spread = min(SPREAD * self._handler.peers(), self._longest_pause)
-                await self._clock.sleep(delay // 2 + self._rng.randrange(max(delay, spread)))
+                await self._clock.sleep(delay // 2 + self._rng.randrange(max(delay, self._spread())))
                 delay = min(2 * delay, self._longest_pause)
         finally:
             for found in filter(None, (self._found, self._kept)):
                 self._seeker.close_soon(found.channel)
             await self._seeker.stop()
+
+    def _spread(self) -> int:
+        return min(SPREAD * self._handler.peers(), self._longest_pause)
 
     async def _next(self) -> Found:
         if self._kept is not None:
@@ -244,11 +249,13 @@ class Session:
         """Return when the manager at `address` is silent and another one leads: its session is `_found`.
 
         A leader that lost power closes nothing. One that is only slow keeps its session: the others name it.
+        Raises SessionClosed when it seems to hang.
         """
         while True:
-            longest = self._period + max(ANSWER_WITHIN, self._period // SHARE)
+            patience = max(ANSWER_WITHIN, self._period // SHARE, self._spread() // 2)
+            longest = self._period + patience
             silent = self._clock.monotonic() - self._heard
-            await self._clock.sleep(max(LOOK_EVERY, longest - silent))
+            await self._clock.sleep(max(patience // LOOKS, longest - silent))
             silent = self._clock.monotonic() - self._heard
             if self._handling or silent <= longest:
                 continue
@@ -258,6 +265,9 @@ class Session:
                 log.debug("the leader is silent", extra={"manager": address, "elsewhere": str(error)})
             else:
                 return
+            silent = self._clock.monotonic() - self._heard
+            if not self._handling and silent > max(HANGS_AFTER, MISSED * self._period):
+                raise SessionClosed(f"manager {address} has not answered for {silent // SECOND} s")
 
     def _hear_of(self, managers: Sequence[ManagerAddress]) -> None:
         """From a manager that does not lead. It may be far behind, so nobody is forgotten by its word: those

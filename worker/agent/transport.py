@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import socket
 import ssl
 from collections.abc import Callable
 
@@ -19,9 +20,14 @@ _sent, _received = agent_messages(), manager_messages()
 CONNECT_TIMEOUT_SECONDS = (
     10.0  # with the handshake, for which a new leader may have a long line; others are asked too
 )
-# Ping at this interval; no pong within half of it means that the leader is gone (power loss sends no FIN).
-# Answers to heartbeats tell the same sooner, but where these are far apart. A thousand nodes ping one leader.
-PING_SECONDS = 5.0
+# A manager that lost power closes nothing. Its kernel is asked (tcp(7)), not its process by WebSocket's
+# pings: a busy one would lose its sessions, and then have their handshakes to do, too.
+_KEEPALIVE = (
+    (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 5),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1),
+    (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 7000),
+)
 # A full assignment of a big node fits; anything larger is not ours.
 MAX_FRAME = 64 << 20
 
@@ -32,12 +38,20 @@ def peer_subject(certificate: dict[str, object] | None) -> dict[str, str]:
     return {name: value for part in subject for name, value in part}  # type: ignore[attr-defined]
 
 
+def _new_socket(address: aiohttp.AddrInfoType) -> socket.socket:
+    family, kind, protocol, _, _ = address
+    made = socket.socket(family, kind, protocol)
+    for option in _KEEPALIVE:
+        made.setsockopt(*option)
+    return made
+
+
 class WebSocketChannel:
     """Implements `session.Channel`."""
 
-    def __init__(self, http: aiohttp.ClientSession, socket: aiohttp.ClientWebSocketResponse) -> None:
+    def __init__(self, http: aiohttp.ClientSession, websocket: aiohttp.ClientWebSocketResponse) -> None:
         self._http = http
-        self._socket = socket
+        self._socket = websocket
 
     async def send(self, message: AgentMessage) -> None:
         """Send one frame."""
@@ -96,13 +110,12 @@ class TLSConnector:
         except OSError as error:  # too many open files, say: later it may do
             raise SessionClosed(f"can't use this node's certificate: {error}") from error
         http = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(ssl=context, limit=1),
+            connector=aiohttp.TCPConnector(ssl=context, limit=1, socket_factory=_new_socket),
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_SECONDS),
         )
         try:
-            socket = await http.ws_connect(
+            websocket = await http.ws_connect(
                 f"https://{self._nearest(address)}/session",
-                heartbeat=PING_SECONDS,
                 max_msg_size=MAX_FRAME,
                 timeout=aiohttp.ClientWSTimeout(ws_close=1.0),
             )
@@ -117,13 +130,13 @@ class TLSConnector:
         except asyncio.CancelledError:
             await http.close()
             raise
-        tls = socket.get_extra_info("ssl_object")  # None when the connection is gone again
+        tls = websocket.get_extra_info("ssl_object")  # None when the connection is gone again
         subject = peer_subject(tls.getpeercert() if tls is not None else None)
         if (
             subject.get("organizationalUnitName") != Role.MANAGER.organizational_unit
             or subject.get("organizationName") != self._cluster_id()
         ):
-            await socket.close()
+            await websocket.close()
             await http.close()
             raise SessionClosed(f"{address} did not prove to be a manager of this cluster")
-        return WebSocketChannel(http, socket)
+        return WebSocketChannel(http, websocket)

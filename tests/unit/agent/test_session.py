@@ -24,7 +24,14 @@ from cluster.objects import NodeDescription
 from cluster.seams import MILLISECOND, SECOND
 from tests.fakes.clock import ManualClock, settle
 from worker.agent.seek import Channel, OneSession, SessionClosed
-from worker.agent.session import FAREWELL_PATIENCE, FORMER_MANAGERS, GUESSES, Session, former_managers
+from worker.agent.session import (
+    FAREWELL_PATIENCE,
+    FORMER_MANAGERS,
+    GUESSES,
+    HANGS_AFTER,
+    Session,
+    former_managers,
+)
 
 MANAGERS = tuple(ManagerAddress(name, name) for name in ("a", "b", "c"))
 
@@ -226,6 +233,34 @@ async def test_a_leader_that_is_only_slow_keeps_its_sessions(world: World) -> No
     await world.clock.advance(4 * SECOND)
     assert len(world.sessions) == 1
     assert world.open() == ["a"]
+    await stop(world, running)
+
+
+async def test_a_manager_that_hangs_is_left_though_no_other_leads(world: World) -> None:
+    running = await start(world)
+    world.dark = {"a"}
+    await world.clock.advance(HANGS_AFTER - SECOND)
+    assert world.session.connected
+    await world.clock.advance(2 * SECOND)
+    assert not world.session.connected
+    assert world.session.error == "manager a has not answered for 7 s"
+    world.dark = set()
+    await world.clock.advance(5 * SECOND)
+    assert world.open() == ["a"]
+    await stop(world, running)
+
+
+async def test_among_thousands_a_busy_manager_is_given_seconds_before_others_are_asked(world: World) -> None:
+    world.period, world.others = 10 * SECOND, ("b",) * 5000
+    running = await start(world)
+    await world.clock.advance(30 * SECOND)
+    asked, answered = len(world.channels), world.beats[-1]
+    world.dark = {"a"}
+    await world.clock.advance(answered + 14 * SECOND - world.clock.monotonic())
+    assert len(world.channels) == asked
+    await world.clock.advance(4 * SECOND)
+    assert asked < len(world.channels) <= asked + 2 * 4, "two managers, once a second"
+    assert world.session.connected
     await stop(world, running)
 
 

@@ -147,3 +147,15 @@ def test_hundreds_that_fall_silent_at_once_are_not_told_of_but_are_down_in_time(
         liveness.expect(map(str, range(count)), SECOND, 0)
         assert len(liveness.silent(2 * SECOND)) == avoided
         assert len(liveness.expired(5 * SECOND)) == count
+
+
+def test_a_leader_that_keeps_missing_heartbeats_stops_telling_of_it_until_that_is_over() -> None:
+    liveness, told = Liveness(random.Random(1)), 0
+    for tenth in range(200):  # ten nodes fall silent in every tenth of a second
+        now = tenth * SECOND // 10
+        for number in range(10):
+            liveness.opened(f"{tenth}-{number}", 10 * SECOND, now - 15 * SECOND)
+        told += len(liveness.silent(now))
+    assert told == MOST_SILENT // 10 * 10
+    liveness.opened("later", 10 * SECOND, 40 * SECOND)
+    assert liveness.silent(55 * SECOND) == ["later"]
