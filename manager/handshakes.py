@@ -16,7 +16,8 @@ from cluster.cancellation import owning
 AT_ONCE = 64
 """Some 0.1 s of computing."""
 STALLED_SECONDS = 0.5
-"""Who has taken so long gives way to the next in line."""
+"""Who has taken so long gives its place to the next in line, and goes on without one until its time is up.
+Were it ended, slow nodes would never get through while there is a line."""
 LONGEST_LINE = 8192
 """Connections; beyond that, the first is closed."""
 _ESTABLISHED = 1
@@ -24,12 +25,14 @@ _ESTABLISHED = 1
 
 
 class Handshakes:
-    """Has `shake` done with each connection that comes, in turn. It owns the socket from then on."""
+    """Has `shake` done with each connection that comes, in turn. It owns the socket from then on, and
+    must end in time."""
 
     def __init__(self, shake: Callable[[socket.socket], Coroutine[Any, Any, None]]) -> None:
         self._shake = shake
         self._line: deque[socket.socket] = deque()
         self._begun: dict[asyncio.Task[None], float] = {}
+        self._stalled: set[asyncio.Task[None]] = set()
         self._look: asyncio.TimerHandle | None = None
 
     def take(self, sock: socket.socket) -> None:
@@ -43,7 +46,7 @@ class Handshakes:
         """End all that is not through."""
         while self._line:
             self._line.popleft().close()
-        for task in list(self._begun):
+        for task in (*self._begun, *self._stalled):
             task.cancel()
         if self._look is not None:
             self._look.cancel()
@@ -59,6 +62,7 @@ class Handshakes:
     def _begin(self, sock: socket.socket) -> None:
         def done(task: asyncio.Task[None]) -> None:
             self._begun.pop(task, None)
+            self._stalled.discard(task)
             self._go_on()
 
         task = owning(sock, self._shake)
@@ -73,7 +77,7 @@ class Handshakes:
         oldest, begun = next(iter(self._begun.items()))
         if loop.time() >= begun + STALLED_SECONDS:
             del self._begun[oldest]
-            oldest.cancel()
+            self._stalled.add(oldest)
             return True
         if self._look is not None:
             self._look.cancel()

@@ -56,7 +56,9 @@ async def test_some_at_a_time_and_the_others_in_their_order(listener: socket.soc
         far.close()
 
 
-async def test_who_stalls_gives_way(listener: socket.socket, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_who_stalls_gives_way_and_goes_on(
+    listener: socket.socket, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(handshakes, "STALLED_SECONDS", 0.02)
     door = Door()
     shakes = Handshakes(door.shake)
@@ -66,7 +68,8 @@ async def test_who_stalls_gives_way(listener: socket.socket, monkeypatch: pytest
     async with asyncio.timeout(10):
         while len(door.begun) <= AT_ONCE:
             await asyncio.sleep(0.01)
-    assert pairs[0][1].fileno() == -1
+    await asyncio.sleep(0.01)
+    assert pairs[0][1].fileno() >= 0
     shakes.close()
     await asyncio.sleep(0.01)
     assert all(near.fileno() == -1 for _, near in pairs)
