@@ -112,7 +112,14 @@ class Core:
         self.relays = Relays(clock)
         self._relay = Relay(node_id, self._shares, self.leader_member, self.dial_relay, clock)
         self._dispatcher = Dispatcher(
-            self.store, clock, rng, node_id, self.leader_address, self._relay, self.relays
+            self.store,
+            clock,
+            rng,
+            node_id,
+            self.leader_address,
+            self._relay,
+            self.relays,
+            confirm=self.barrier,
         )
         self._prometheus = Prometheus(prometheus)
         self._autoscaler: Autoscaler | None = None

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 
 from cluster.csi import Order, Outcome
 from cluster.diagnosis import ClusterDiagnosis, NodeReport, TraceQuery
@@ -53,7 +53,8 @@ class Dispatcher:
     """Serves agents. Lives as long as the manager; `run` is the part that only the leader does.
 
     `node_id`: this manager's own node. `leader_address` says where the leader is ("ip:port"), or "" when that
-    is not known. `relay` passes sessions on to it, and `relays` takes those that others pass on.
+    is not known. `relay` passes sessions on to it, and `relays` takes those that others pass on. `confirm`
+    returns when the store has all that any leader has acknowledged, and raises Unavailable if that is unsure.
     """
 
     def __init__(
@@ -65,12 +66,15 @@ class Dispatcher:
         leader_address: Callable[[], str],
         relay: Relay | None = None,
         relays: Relays | None = None,
+        *,
+        confirm: Callable[[], Awaitable[object]],
     ) -> None:
         self._store = store
         self._clock = clock
         self._rng = rng
         self._node_id = node_id
         self._leader_address = leader_address
+        self._confirm = confirm
         self._relay = relay
         self._relays = relays or Relays(clock)
         self._term: Term | None = None
@@ -222,11 +226,13 @@ class Dispatcher:
             if address:
                 await channel.send(SessionRedirect(leader=address, managers=managers))
                 return False
-        if many(view) and not await self._stand_in_line(peer.node_id):
-            await channel.send(SessionRedirect(leader="", managers=managers))
-            return False
-        await self._slow_down(peer.node_id)
         try:
+            # Another may lead by now. By an old state, a new node would leave, and others drop new tasks.
+            await self._confirm()
+            if many(view) and not await self._stand_in_line(peer.node_id):
+                await channel.send(SessionRedirect(leader="", managers=managers))
+                return False
+            await self._slow_down(peer.node_id)
             node = await self._store.update_retrying(lambda tx: register(tx, peer, hello))
         except OVERTAKEN:
             await channel.send(SessionRedirect(leader="", managers=managers))

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
+from cluster.errors import Unavailable
 from cluster.objects import (
     Endpoint,
     Network,
@@ -37,9 +38,20 @@ class Cluster:
         self.store = Store(self.clock, random.Random(1))
         self.proposer = LocalProposer(self.store)
         self.dispatcher = Dispatcher(
-            self.store, self.clock, random.Random(2), "manager", lambda: "10.0.0.1:2377"
+            self.store,
+            self.clock,
+            random.Random(2),
+            "manager",
+            lambda: "10.0.0.1:2377",
+            confirm=self._confirm,
         )
         self.agents: list[FakeAgent] = []
+        self.deposed = False
+        """Another manager leads, and this one has not heard of it."""
+
+    async def _confirm(self) -> None:
+        if self.deposed:
+            raise Unavailable("this manager does not lead")
 
     async def put(self, *objects: StoreObject) -> None:
         def change(tx):  # type: ignore[no-untyped-def]

@@ -69,7 +69,14 @@ class Manager:
         self.relay = Relay(name, lambda: True, managers.known, self._dial, self.clock)
         address = lambda: (managers.known() or ("", ""))[1]  # noqa: E731
         self.dispatcher = Dispatcher(
-            self.store, self.clock, random.Random(name), name, address, self.relay, self.relays
+            self.store,
+            self.clock,
+            random.Random(name),
+            name,
+            address,
+            self.relay,
+            self.relays,
+            confirm=lambda: asyncio.sleep(0),
         )
         self.running: list[asyncio.Task[None]] = [asyncio.create_task(self.relay.run())]
         self.leading: asyncio.Task[None] | None = None

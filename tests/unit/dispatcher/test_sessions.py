@@ -74,6 +74,21 @@ async def test_unknown_node_is_told_that_it_was_removed(cluster: Cluster) -> Non
         assert isinstance(agent.messages[0], Removed)
 
 
+async def test_a_leader_that_was_deposed_unawares_tells_no_node_anything_of_its_old_state(
+    cluster: Cluster,
+) -> None:
+    """A node that has joined since would leave the cluster; one that has new tasks would end them."""
+    await cluster.nodes("n1")
+    async with running(cluster):
+        await cluster.agent("n1")
+        cluster.deposed = True
+        for node_id in ("n1", "n2"):
+            agent = await cluster.agent(node_id)
+            await cluster.talk()
+            assert [type(message) for message in agent.messages] == [SessionRedirect]
+            assert agent.channel.closed
+
+
 async def test_statuses_are_written_and_acknowledged(cluster: Cluster) -> None:
     await cluster.nodes("n1")
     async with running(cluster):

@@ -67,7 +67,12 @@ class Leader:
         self.store = Store(self.clock, random.Random(1))
         self.proposer = Refusing(self.store)
         self.dispatcher = Dispatcher(
-            self.store, self.clock, random.Random(2), "manager", lambda: "10.0.0.1:2377"
+            self.store,
+            self.clock,
+            random.Random(2),
+            "manager",
+            lambda: "10.0.0.1:2377",
+            confirm=lambda: asyncio.sleep(0),
         )
 
     def controllers(self) -> list[Runnable]:
