@@ -52,7 +52,11 @@ def test_targets_appear_and_vanish(cluster: Cluster, targets: Targets) -> None:
     def known(role: str) -> list[dict[str, str]]:
         return [each for each in targets(role) if each.get(f"{META}service_name") == "web"]
 
-    eventually("both tasks are targets", lambda: ids(known("tasks")) == {t["ID"] for t in tasks}, pause=0.2)
+    def started() -> set[str]:
+        """Prometheus may have looked last while they were starting."""
+        return ids([each for each in known("tasks") if each[f"{META}task_state"] == "running"])
+
+    eventually("both tasks are targets", lambda: started() == {task["ID"] for task in tasks}, pause=0.2)
     places = {
         f"{attached['Addresses'][0].partition('/')[0]}:8170"  # its way: a task's address, a service's port
         for task in tasks
