@@ -7,6 +7,7 @@ from the service, where this leaves it.
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 
 from msgspec.structs import replace
@@ -15,13 +16,15 @@ from cluster.objects import Node, Service
 from cluster.release import release
 from cluster.seams import SECOND, Clock
 from cluster.states import UpdateState
-from cluster.usage import RequestUsage
+from cluster.usage import NodeUsage, RequestUsage
 from manager.dispatcher.usages import Used
 from manager.store import Store, Transaction, View, restarting
 
 PERIOD = 5 * SECOND
+ANSWERED = SECOND
+"""By then the nodes that were asked have counted."""
 COUNTS = 12
-"""Errors are a share of the requests between so many counts: of the last minute."""
+"""Errors are a share of the requests of so many periods: of the last minute."""
 FEWEST = 20
 """Of fewer requests nothing is said."""
 
@@ -29,16 +32,37 @@ Asked = Callable[[Collection[str]], Mapping[str, Used]]
 """As `Dispatcher.requests`."""
 
 
-def too_many(counts: Collection[RequestUsage], limit: float) -> str:
-    """What is wrong with a service whose requests were counted so, the latest last; "" if nothing is."""
-    found = [*counts]
-    if not found:
+def between(before: Mapping[str, NodeUsage], now: Mapping[str, NodeUsage], service_id: str) -> RequestUsage:
+    """A service's requests from one count of the nodes to the next. A node's numbers reach back to its
+    proxy's start, so they say nothing where it has no earlier count, or has begun anew."""
+    found = []
+    for node_id in before.keys() & now.keys():
+        old, new = (each[node_id].requests.get(service_id, RequestUsage()) for each in (before, now))
+        if new.requests >= old.requests and new.failed >= old.failed:
+            found.append(RequestUsage(new.requests - old.requests, new.failed - old.failed))
+    return _sum(found)
+
+
+def too_many(periods: Iterable[RequestUsage], limit: float) -> str:
+    """What is wrong with a service that had these requests; "" if nothing is."""
+    found = _sum(periods)
+    if found.requests < FEWEST or found.failed <= limit * found.requests:
         return ""
-    requests = found[-1].requests - found[0].requests
-    failed = found[-1].failed - found[0].failed
-    if requests < FEWEST or failed <= limit * requests:
-        return ""
-    return f"{failed / requests:.0%} of its HTTP requests fail"
+    return f"{found.failed / found.requests:.0%} of its HTTP requests fail"
+
+
+@dataclass
+class _Watch:
+    """One update's requests. `since` is when it was first seen, by the monotonic clock."""
+
+    since: int
+    counted: Mapping[str, NodeUsage] = field(default_factory=dict)
+    periods: deque[RequestUsage] = field(default_factory=lambda: deque(maxlen=COUNTS))
+
+    def note(self, used: Mapping[str, Used], service_id: str) -> None:
+        counted = {id: each.usage for id, each in used.items() if each.heard >= self.since}
+        self.periods.append(between(self.counted, counted, service_id))
+        self.counted = counted
 
 
 class RequestErrors:
@@ -48,7 +72,7 @@ class RequestErrors:
         self._store = store
         self._clock = clock
         self._asked = asked
-        self._counts: dict[str, deque[RequestUsage]] = {}
+        self._watches: dict[tuple[str, int], _Watch] = {}
 
     async def run(self) -> None:
         """Work until cancelled."""
@@ -56,22 +80,29 @@ class RequestErrors:
 
     async def _session(self) -> None:
         while True:
-            view = self._store.view()
-            services = [each for each in view.all(Service) if _watched(each)]
-            self._counts = {each.id: self._counts.get(each.id, deque(maxlen=COUNTS)) for each in services}
+            view, now = self._store.view(), self._clock.monotonic()
+            services = {_update(each): each for each in view.all(Service) if _watched(each)}
+            self._watches = {key: self._watches.get(key) or _Watch(now) for key in services}
             if services:
-                await self._look(services, self._asked(_doors(view)))
-            await self._clock.sleep(PERIOD)
+                self._asked(_doors(view))
+                await self._clock.sleep(ANSWERED)
+                await self._look(services.values(), self._asked(_doors(view)))
+            await self._clock.sleep(PERIOD - ANSWERED if services else PERIOD)
 
     async def _look(self, services: Iterable[Service], used: Mapping[str, Used]) -> None:
         writes = []
         for service in services:
-            counts = self._counts[service.id]
-            counts.append(_sum(each.usage.requests.get(service.id) for each in used.values()))
-            if words := too_many(counts, release(service.spec.labels).errors):
+            watch = self._watches[_update(service)]
+            watch.note(used, service.id)
+            if words := too_many(watch.periods, release(service.spec.labels).errors):
                 writes.append(partial(_tell, service=service, words=words))
         if writes:
             await self._store.batch(writes)
+
+
+def _update(service: Service) -> tuple[str, int]:
+    """What tells one update from the next."""
+    return service.id, service.update_status.started_at if service.update_status is not None else 0
 
 
 def _watched(service: Service) -> bool:
@@ -85,8 +116,8 @@ def _doors(view: View) -> list[str]:
     return [id for id, description in ports if description.http_port or description.https_port]
 
 
-def _sum(found: Iterable[RequestUsage | None]) -> RequestUsage:
-    known = [each for each in found if each is not None]
+def _sum(found: Iterable[RequestUsage]) -> RequestUsage:
+    known = list(found)
     return RequestUsage(sum(each.requests for each in known), sum(each.failed for each in known))
 
 
