@@ -89,6 +89,13 @@ def _tried_at(slot: Slot, old: Task) -> int:
     return max((task.updated_at for task in slot.tasks if task.moves == old.id), default=0)
 
 
+def turned_away(task: Task) -> str:
+    """Why a new task can't go to the node that was chosen for it, or "". With the old task gone, its slot
+    must not wait for that node."""
+    refused = task.moves and task.node_id and task.status.state is TaskState.PENDING and task.status.error
+    return f"the node that it was to move to does not take it: {task.status.error}" if refused else ""
+
+
 def follow(situation: Situation, slot: Slot, kept: Collection[str] = ()) -> Plan | None:
     """The next step of a move. None: there is none in this slot, or its old task ended by itself or must go:
     then the new one is a task as any other. `kept`: the tasks that must go, but run on until others have

@@ -14,7 +14,7 @@ from cluster.objects import RestartHistory, Task
 from cluster.seams import MILLISECOND, SECOND, Random
 from cluster.spec import RestartPolicy
 from cluster.states import RestartCondition, TaskState
-from manager.orchestrator.moving import SETTLES_WITHIN, begin, follow
+from manager.orchestrator.moving import SETTLES_WITHIN, begin, follow, turned_away
 from manager.orchestrator.plan import Create, Desire, Plan
 from manager.orchestrator.situation import (
     Situation,
@@ -113,7 +113,10 @@ def supervise(situation: Situation, slot: Slot, kept: Collection[str] = ()) -> P
     service, now = situation.service, situation.now
     if len(slot.runnable) == 1 and (old := slot.runnable[0]).id in kept:
         return begin(situation, slot, old, misplaced(situation, old))
-    lost = {task.id: "" if task.id in kept else misplaced(situation, task) for task in slot.runnable}
+    lost = {
+        task.id: "" if task.id in kept else misplaced(situation, task) or turned_away(task)
+        for task in slot.runnable
+    }
     gone = [task for task in slot.runnable if task.status.state.terminal or lost[task.id]]
     alive = [task for task in slot.runnable if task not in gone]
 

@@ -264,3 +264,18 @@ def test_the_label_is_checked() -> None:
         check_rebalancing(replace(spec(), labels={LABEL: "always"}))
     with pytest.raises(InvalidArgument, match="replicated services only"):
         check_rebalancing(replace(spec(), mode=ServiceMode(global_=GlobalMode())))
+
+
+def test_a_slot_does_not_wait_for_a_node_that_refused_a_move_once_its_old_task_is_gone() -> None:
+    cluster = Cluster("a", "b")
+    service = cluster.service(spec(replicas=1))
+    cluster.work()
+    (old,) = cluster.running()
+    other = "b" if old.node_id == "a" else "a"
+    new = replace(Move.of(old, service, cluster.factory, cluster.now, "a user moves it").task, node_id=other)
+    cluster.put(new)
+    cluster.report(new, TaskState.PENDING, "no suitable node (missing device on 1 node)")
+    cluster.report(old, TaskState.FAILED)
+    cluster.settle()
+    (wanted,) = (task for task in cluster.tasks() if not task.desired_state.stops)
+    assert (wanted.node_id, wanted.moves) == ("", "")
