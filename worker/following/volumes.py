@@ -29,7 +29,7 @@ from worker.following import snapshot
 from worker.following.contents import Contents
 from worker.following.rsync import CopyFailed, Stream, give, take
 from worker.following.still import let_go, standing_still
-from worker.runtime.model import ContainerStatus
+from worker.following.writers import Checked, Writers
 from worker.runtime.oci import OCIRuntime
 from worker.runtime.syscalls import sync_file_system
 from worker.volumes.store import VolumeStore
@@ -44,6 +44,15 @@ _TRIES, _TRIES_AGAIN = 6, 2 * SECOND
 """Of the last copy, while nobody has the volume."""
 _STILL_SECONDS = 10.0
 """The longest that containers stand still."""
+
+
+def next_copy(every: int, took: int, failures: int) -> int:
+    """The pause (ns) after a copy that took so long. One that failed is tried again sooner, but not so that
+    the source's containers stand still for much of the time."""
+    left = every - took
+    if failures:
+        left = min(left, max(_TRIES_AGAIN << min(failures - 1, 20), 10 * took))
+    return max(left, _PAUSE)
 
 
 class Managers(Protocol):
@@ -125,10 +134,10 @@ class FollowingVolumes:
             while True:
                 self._changed.clear()
                 with suppress(ShoalError):
-                    duties = set(await self._duties())
-                    for duty in keeping.keys() - duties:
+                    duties = dict.fromkeys(await self._duties())
+                    for duty in [each for each in keeping if each not in duties]:
                         keeping.pop(duty).cancel()
-                    for duty in duties - keeping.keys():
+                    for duty in [each for each in duties if each not in keeping]:
                         keeping[duty] = asyncio.create_task(self._keep(duty), name=f"volume {duty.volume}")
                 with suppress(TimeoutError):
                     async with asyncio.timeout(ASK_EVERY / SECOND):
@@ -149,7 +158,7 @@ class FollowingVolumes:
 
     async def _keep(self, duty: Duty) -> None:
         """Copy a volume from time to time; or remove what is here."""
-        overtaken = False
+        overtaken, failures = False, 0
         while True:
             begun = self._clock.monotonic()
             try:
@@ -160,10 +169,13 @@ class FollowingVolumes:
                     elif await self._fulfil(duty):
                         return
                 self._failures.pop(duty.volume, None)
+                failures = 0
             except (ShoalError, OSError) as error:
-                self._tell(duty, str(error))
-            left = duty.every - (self._clock.monotonic() - begun)
-            await self._clock.sleep(_TRIES_AGAIN if overtaken else max(left, _PAUSE))
+                failures += 1
+                if failures > 1:  # a task that starts breaks one copy off
+                    self._tell(duty, str(error))
+            took = self._clock.monotonic() - begun
+            await self._clock.sleep(_TRIES_AGAIN if overtaken else next_copy(duty.every, took, failures))
 
     def _newer(self, duty: Duty) -> bool:
         """Whether what is here was the present content later than the managers' word."""
@@ -244,8 +256,7 @@ class FollowingVolumes:
                 since = self._clock.now()
                 await asyncio.to_thread(sync_file_system, str(data))
                 await stream.send(str(since).encode())
-                groups = self._groups(name) if still else []
-                await (self._give_still(data, groups, stream) if groups else give(data, stream))
+                await (self._give_still(name, data, stream) if still else give(data, stream))
         except TimeoutError:
             log.warning(
                 "volume %s could not be copied as it is at one moment: its container would have stood still "
@@ -256,29 +267,23 @@ class FollowingVolumes:
         except (ShoalError, OSError) as error:
             log.info("a volume is not given to another node", extra={"volume": name, "reason": str(error)})
 
-    async def _give_still(self, data: Path, groups: list[Path], stream: Stream) -> None:
+    async def _give_still(self, name: str, data: Path, stream: Stream) -> None:
         """Give a volume as it is while its containers stand still: from a snapshot, if one can be made."""
-        if not await asyncio.to_thread(snapshot.possible, data.parent):
-            async with asyncio.timeout(_STILL_SECONDS), standing_still(groups, data):
-                await give(data, stream)
+        snapshots = bool(self._running(name)) and await asyncio.to_thread(snapshot.possible, data.parent)
+        writers = Writers(self._store, self._runtime, name)
+        groups = [found.freezer(path) for found, path in map(self._runtime.cgroup, writers.running)]
+        if not snapshots:
+            async with asyncio.timeout(_STILL_SECONDS if groups else None), standing_still(groups, data):
+                await give(data, Checked(stream, writers))
             return
         async with snapshot.place_for(data) as place:
             async with asyncio.timeout(_STILL_SECONDS), standing_still(groups, data):
                 await snapshot.make(data, place)
+                await writers.check()
             await give(place, stream)
 
     def _running(self, name: str) -> list[str]:
-        users = self._store.users(name)
-        states = ((config.id, state) for config, state in self._runtime.list() if config.id in users)
-        return [id for id, state in states if state.running and state.status is not ContainerStatus.PAUSED]
-
-    def _groups(self, name: str) -> list[Path]:
-        """The control groups of the containers that use a volume."""
-        found = []
-        for id in self._running(name):
-            groups, path = self._runtime.cgroup(id)
-            found.append(groups.freezer(path))
-        return found
+        return Writers(self._store, self._runtime, name).running
 
     # --- users --------------------------------------------------------------------------------------------
 

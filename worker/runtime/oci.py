@@ -247,6 +247,11 @@ class OCIRuntime(Execs):
         # It may have ended before it was known to run; its word then came too early.
         self._ends.exit_written(entry.config.id)
 
+    async def settled(self, id: str) -> None:
+        """Wait until a start that is under way shows in the container's state."""
+        async with self._table.find(id).lock:
+            pass
+
     def start_failed(self, id: str, error: Exception, *, restarts: int = 0) -> None:
         """Record why a container could not start."""
         entry = self._table.find(id)

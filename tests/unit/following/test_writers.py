@@ -1,0 +1,93 @@
+"""A copy that a container begins to write to is broken off, and made again soon."""
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from cluster.errors import NotFound
+from cluster.seams import SECOND
+from worker.following.rsync import CopyFailed
+from worker.following.volumes import next_copy
+from worker.following.writers import Checked, Writers
+from worker.runtime.model import ContainerState, ContainerStatus
+
+CREATED = ContainerState()
+RUNNING = ContainerState(status=ContainerStatus.RUNNING, started_at=1)
+PAUSED = ContainerState(status=ContainerStatus.PAUSED, started_at=1)
+EXITED = ContainerState(status=ContainerStatus.EXITED, started_at=1)
+AGAIN = ContainerState(status=ContainerStatus.RUNNING, started_at=2)
+
+
+class Node:
+    """Store and runtime, with one volume that one container may use."""
+
+    def __init__(self, state: ContainerState | None) -> None:
+        self.state = state
+        self.starting = asyncio.Lock()
+        self.sent: list[bytes] = []
+        me: Any = self
+        self.stream = Checked(me, Writers(me, me, "data"))
+
+    def users(self, name: str) -> frozenset[str]:
+        return frozenset(["db"])
+
+    def get(self, id: str) -> tuple[object, ContainerState]:
+        if self.state is None:
+            raise NotFound(id)
+        return SimpleNamespace(id=id), self.state
+
+    async def settled(self, id: str) -> None:
+        async with self.starting:
+            self.get(id)
+
+    async def send(self, data: bytes) -> None:
+        self.sent.append(data)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [(None, RUNNING), (CREATED, RUNNING), (CREATED, EXITED), (PAUSED, RUNNING), (RUNNING, AGAIN)],
+)
+async def test_nothing_more_is_sent_once_another_container_has_run(
+    before: ContainerState | None, after: ContainerState
+) -> None:
+    node = Node(before)
+    await node.stream.send(b"first")
+    node.state = after
+    with pytest.raises(CopyFailed, match="began to use it"):
+        await node.stream.send(b"second")
+    assert node.sent == [b"first"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"), [(None, CREATED), (RUNNING, RUNNING), (RUNNING, EXITED), (EXITED, None)]
+)
+async def test_containers_that_write_nothing_do_not_matter(
+    before: ContainerState | None, after: ContainerState | None
+) -> None:
+    node = Node(before)
+    node.state = after
+    await node.stream.send(b"all")
+    assert node.sent == [b"all"]
+
+
+async def test_a_container_counts_whose_start_is_under_way() -> None:
+    node = Node(CREATED)
+    async with node.starting:
+        sending = asyncio.create_task(node.stream.send(b"last"))
+        await asyncio.sleep(0)
+        node.state = RUNNING
+    with pytest.raises(CopyFailed):
+        await sending
+
+
+def test_a_copy_that_failed_is_tried_again_before_its_next_time() -> None:
+    def pause(took: int, failures: int) -> float:
+        return next_copy(3600 * SECOND, took * SECOND, failures) / SECOND
+
+    assert pause(5, 0) == 3595
+    assert [pause(0, failures) for failures in (1, 2, 3, 1000)] == [2, 4, 8, 3600]
+    assert pause(10, 1) == 100, "its containers may have stood still for all that time"
+    assert pause(4000, 0) == 0.5
