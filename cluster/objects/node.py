@@ -163,6 +163,12 @@ class Node(StoreObject, frozen=True):
         """Those that it says it lives in."""
         return tuple(each for each in self.description.subnets if _is_subnet(each.subnet))
 
+    def stops_at(self, kind: str) -> bool:
+        """Whether it is a manager that may not know objects of this kind. One whose join broke off is none:
+        it has no state, and will never tell its version."""
+        there = self.manager_status is not None or self.description != NodeDescription()
+        return self.role is Role.MANAGER and there and kind not in self.description.engine.knows
+
 
 def _is_ip(text: str) -> bool:
     try:

@@ -10,7 +10,6 @@ from cluster.ids import new_id
 from cluster.objects import Node, Secret, Volume
 from cluster.request import body, flag, object_version, parse_filters
 from cluster.spec import ClusterVolumeSpec, Spec, VolumeSpec
-from cluster.states import Role
 from cluster.validate_volume import availability, checked
 from manager.api.access import ACCESS
 from manager.api.answer import answer
@@ -75,7 +74,7 @@ async def create_volume(request: web.Request) -> web.Response:
 def _check_managers(tx: Transaction) -> None:
     """A manager of an older version would stop at the first volume."""
     for node in tx.all(Node):
-        if node.role is Role.MANAGER and Volume.kind not in node.description.engine.knows:
+        if node.stops_at(Volume.kind):
             raise Unavailable(
                 f"manager {node.description.hostname or node.id} has a version of Shoal that knows no "
                 "cluster volumes: upgrade all managers first"

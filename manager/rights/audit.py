@@ -22,7 +22,6 @@ from cluster.objects import (
 )
 from cluster.rights import SHOAL, Caller
 from cluster.seams import Random
-from cluster.states import Role
 from cluster.stored_form import with_defaults
 from manager.history.kept import content, let_contents_go, specification
 from manager.rights.visible import stack_of
@@ -115,13 +114,7 @@ def _record(
 def _known(tx: Transaction) -> bool:
     """Whether no manager stops at them. Once there are some, each change must have one: an earlier state is
     told from them."""
-    return tx.count(AuditRecord) > 0 or all(
-        _knows(node) for node in tx.all(Node) if node.role is Role.MANAGER
-    )
-
-
-def _knows(manager: Node) -> bool:
-    return AuditRecord.kind in manager.description.engine.knows
+    return tx.count(AuditRecord) > 0 or not any(node.stops_at(AuditRecord.kind) for node in tx.all(Node))
 
 
 def told(old: StoreObject | None, new: StoreObject | None) -> Iterator[str]:

@@ -193,9 +193,7 @@ def _put(tx: Transaction, before: FollowingVolume | None, after: FollowingVolume
 def _check_managers(view: View) -> None:
     """Managers of a release that does not know such volumes would stop at the first one."""
     older = [
-        node.description.hostname or node.id
-        for node in view.all(Node)
-        if node.role is Role.MANAGER and FollowingVolume.kind not in node.description.engine.knows
+        node.description.hostname or node.id for node in view.all(Node) if node.stops_at(FollowingVolume.kind)
     ]
     if older:
         raise Unavailable(f"volumes that follow their tasks need newer managers: upgrade {', '.join(older)}")
