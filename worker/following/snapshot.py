@@ -36,7 +36,7 @@ def possible(folder: Path) -> bool:
 
 @asynccontextmanager
 async def place_for(data: Path) -> AsyncIterator[Path]:
-    """Where a snapshot of a volume's folder can be made; nothing is left there."""
+    """Where a snapshot of a volume's folder can be made, by one at a time; nothing is left there."""
     place = data.with_name("snapshot")
     await whole(asyncio.to_thread(_clear, place))
     try:

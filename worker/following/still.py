@@ -7,32 +7,68 @@ them go on when it is back.
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.errors import Unavailable
 from worker.runtime.cgroups import thaw
 
+LONGEST_SECONDS = 10.0
+"""The longest that containers stand still."""
 _MARK = "still"
 _POLL_SECONDS = 0.005
 _FREEZES_WITHIN_SECONDS = 2.0
 
 
-@asynccontextmanager
-async def standing_still(groups: Sequence[Path], data: Path) -> AsyncIterator[None]:
-    """Hold these control groups; `data` is the volume's folder. Raises Unavailable when they don't stop."""
-    mark = data.with_name(_MARK)
-    if groups:
-        mark.write_text("".join(f"{group}\n" for group in groups))
-    try:
-        for group in groups:
-            await _freeze(group)
-        yield
-    finally:
-        let_go(data)
+@dataclass(eq=False)
+class _Hold:
+    """One copy's; `until` is the loop's time."""
+
+    data: Path
+    groups: Sequence[Path]
+    until: float
+
+
+class Stillness:
+    """A container stands still as long as any copy needs it: several nodes may copy a volume at a time, and a
+    container may have several volumes."""
+
+    def __init__(self) -> None:
+        self._holds: list[_Hold] = []
+
+    @asynccontextmanager
+    async def holding(self, groups: Sequence[Path], data: Path) -> AsyncIterator[None]:
+        """Hold these control groups; `data` is the volume's folder. Raises Unavailable when they don't stop,
+        TimeoutError when one has stood still for the longest time, whichever copy began that."""
+        earlier = (each.until for each in self._holds if not set(each.groups).isdisjoint(groups))
+        hold = _Hold(data, groups, min(earlier, default=asyncio.get_running_loop().time() + LONGEST_SECONDS))
+        self._holds.append(hold)
+        try:
+            self._note(data)
+            async with asyncio.timeout_at(hold.until if groups else None):
+                for group in groups:
+                    await _freeze(group)
+                yield
+        finally:
+            self._holds.remove(hold)
+            for group in groups:
+                if not any(group in each.groups for each in self._holds):
+                    thaw(group)
+            with suppress(OSError):  # a full disk: the file names too many, which does no harm
+                self._note(data)
+
+    def _note(self, data: Path) -> None:
+        mark = data.with_name(_MARK)
+        if lines := [f"{group}\n" for each in self._holds if each.data == data for group in each.groups]:
+            new = data.with_name(f"{_MARK}.new")
+            new.write_text("".join(lines))
+            new.rename(mark)
+        else:
+            mark.unlink(missing_ok=True)
 
 
 def let_go(data: Path) -> None:
-    """Let the containers go on that stand still because of this volume."""
+    """Let the containers go on that a killed daemon has left standing still for this volume."""
     mark = data.with_name(_MARK)
     with suppress(FileNotFoundError):
         for line in mark.read_text().splitlines():

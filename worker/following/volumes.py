@@ -2,7 +2,8 @@
 
 import asyncio
 import logging
-from contextlib import AbstractAsyncContextManager, suppress
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Protocol, TypeVar
 
@@ -28,7 +29,7 @@ from cluster.seams import SECOND, Clock
 from worker.following import snapshot
 from worker.following.contents import Contents
 from worker.following.rsync import CopyFailed, Stream, give, take
-from worker.following.still import let_go, standing_still
+from worker.following.still import LONGEST_SECONDS, Stillness, let_go
 from worker.following.writers import Checked, Writers
 from worker.runtime.oci import OCIRuntime
 from worker.runtime.syscalls import sync_file_system
@@ -42,8 +43,6 @@ ASK_EVERY = 60 * SECOND
 _PAUSE = SECOND // 2
 _TRIES, _TRIES_AGAIN = 6, 2 * SECOND
 """Of the last copy, while nobody has the volume."""
-_STILL_SECONDS = 10.0
-"""The longest that containers stand still."""
 
 
 def next_copy(every: int, took: int, failures: int) -> int:
@@ -80,8 +79,11 @@ class FollowingVolumes:
         self._runtime = runtime
         self._managers = managers
         self._clock = clock
+        self._still = Stillness()
         self._changed = asyncio.Event()
         self._locks: dict[str, asyncio.Lock] = {}
+        self._snapshots: dict[str, asyncio.Lock] = {}
+        """A volume has one place for them."""
         self._giving: set[asyncio.Task[None]] = set()
         self._failures: dict[str, str] = {}
 
@@ -262,25 +264,29 @@ class FollowingVolumes:
                 "volume %s could not be copied as it is at one moment: its container would have stood still "
                 "for more than %d s",
                 name,
-                _STILL_SECONDS,
+                LONGEST_SECONDS,
             )
         except (ShoalError, OSError) as error:
             log.info("a volume is not given to another node", extra={"volume": name, "reason": str(error)})
 
     async def _give_still(self, name: str, data: Path, stream: Stream) -> None:
         """Give a volume as it is while its containers stand still: from a snapshot, if one can be made."""
-        snapshots = bool(self._running(name)) and await asyncio.to_thread(snapshot.possible, data.parent)
-        writers = Writers(self._store, self._runtime, name)
-        groups = [found.freezer(path) for found, path in map(self._runtime.cgroup, writers.running)]
-        if not snapshots:
-            async with asyncio.timeout(_STILL_SECONDS if groups else None), standing_still(groups, data):
+        if not (self._running(name) and await asyncio.to_thread(snapshot.possible, data.parent)):
+            async with self._standing_still(name, data) as writers:
                 await give(data, Checked(stream, writers))
             return
-        async with snapshot.place_for(data) as place:
-            async with asyncio.timeout(_STILL_SECONDS), standing_still(groups, data):
+        async with self._snapshots.setdefault(name, asyncio.Lock()), snapshot.place_for(data) as place:
+            async with self._standing_still(name, data) as writers:
                 await snapshot.make(data, place)
                 await writers.check()
             await give(place, stream)
+
+    @asynccontextmanager
+    async def _standing_still(self, name: str, data: Path) -> AsyncIterator[Writers]:
+        writers = Writers(self._store, self._runtime, name)
+        groups = [found.freezer(path) for found, path in map(self._runtime.cgroup, writers.running)]
+        async with self._still.holding(groups, data):
+            yield writers
 
     def _running(self, name: str) -> list[str]:
         return Writers(self._store, self._runtime, name).running
