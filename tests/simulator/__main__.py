@@ -6,10 +6,12 @@ import multiprocessing
 import os
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
 HASH_SEED = "0"
 PROGRESS = 250
+Names = frozenset[str] | None
 
 
 def fix_hashing() -> None:
@@ -19,13 +21,13 @@ def fix_hashing() -> None:
         os.execv(sys.executable, [sys.executable, "-m", "tests.simulator", *sys.argv[1:]])
 
 
-def run_one(arguments: "tuple[int, frozenset[str] | None]") -> "tuple[int, str, str, float, float]":
+def run_one(arguments: tuple[int, Names, Names]) -> "tuple[int, str, str, float, float]":
     """One seed, in a worker."""
     from tests.simulator.scenario import simulate
 
-    seed, kinds = arguments
+    seed, kinds, parts = arguments
     gc.disable()  # a tenth faster, and once after each seed is enough
-    result = simulate(seed, kinds=kinds)
+    result = simulate(seed, kinds=kinds, parts=parts)
     gc.collect()
     return seed, result.violation, result.digest, result.virtual, result.cpu
 
@@ -33,6 +35,7 @@ def run_one(arguments: "tuple[int, frozenset[str] | None]") -> "tuple[int, str, 
 def main() -> int:
     """Run seeds; the exit status is the number of those that failed, at most 100."""
     from tests.simulator.faults import KINDS, ROLE_CHANGES
+    from tests.simulator.parts import SHARES
 
     parser = argparse.ArgumentParser(prog="tests.simulator", description=__doc__)
     parser.add_argument("--start", type=int, default=1)
@@ -43,6 +46,11 @@ def main() -> int:
     parser.add_argument("--lines", type=int, default=60, help="lines of a failing seed's story")
     parser.add_argument("--only", default="", help="only these kinds of faults")
     parser.add_argument("--without", default="", help="all kinds of faults but these")
+    parser.add_argument(
+        "--parts",
+        type=lambda text: frozenset(SHARES if text == "all" else filter(None, text.split(","))),
+        help=f"these in every seed, and no others: all, or some of {','.join(SHARES)}",
+    )
     parser.add_argument(
         "--role-changes", action="store_true", help="promote and demote all the time, with partitions amid it"
     )
@@ -59,13 +67,17 @@ def main() -> int:
     kinds -= frozenset(given.without.split(","))
     if kinds - set(KINDS):
         parser.error(f"the kinds of faults are {', '.join(KINDS)}")
+    if not SHARES.keys() >= (given.parts or set()):
+        parser.error(f"the parts are {', '.join(SHARES)}")
     kinds |= {ROLE_CHANGES} if given.role_changes else set()
     chosen = None if kinds == set(KINDS) else kinds
     if given.verbose or given.minimise:
         return _look_closely(given, chosen)
     begun = time.monotonic()
     numbers = range(given.start, given.start + given.seeds)
-    seeds = [(seed, chosen) for seed in (map(int, given.list.split(",")) if given.list else numbers)]
+    seeds = [
+        (seed, chosen, given.parts) for seed in (map(int, given.list.split(",")) if given.list else numbers)
+    ]
     failed: list[int] = []
     virtual = cpu = 0.0
     pool = multiprocessing.Pool(given.jobs) if given.jobs > 1 else None
@@ -81,7 +93,7 @@ def main() -> int:
             failed.append(seed)
             print(f"seed {seed} FAILED: {violation.splitlines()[0]}", flush=True)
             if len(failed) <= 3:
-                _tell(seed, chosen, given.lines)
+                _tell(seed, chosen, given.parts, given.lines)
             if given.failed is not None:
                 with given.failed.open("a") as file:
                     file.write(f"{seed} {violation.splitlines()[0]}\n")
@@ -95,13 +107,13 @@ def main() -> int:
     return min(len(failed), 100)
 
 
-def _tell(seed: int, kinds: "frozenset[str] | None", lines: int) -> None:
+def _tell(seed: int, kinds: Names, parts: Names, lines: int) -> None:
     from tests.simulator.faults import ROLE_CHANGES
     from tests.simulator.scenario import simulate
 
-    result = simulate(seed, kinds=kinds)
-    print("\n".join(result.story[-lines:]))
+    print("\n".join(simulate(seed, kinds=kinds, parts=parts).story[-lines:]))
     again = "--role-changes " if kinds and ROLE_CHANGES in kinds else ""
+    again += "" if parts is None else f"--parts={','.join(sorted(parts))} "
     print(f"  again: python -m tests.simulator --start {seed} --seeds 1 {again}--verbose", flush=True)
 
 
@@ -113,7 +125,9 @@ def _see_planted(given: argparse.Namespace) -> int:
     for seed in range(given.start, given.start + given.seeds):
         with planted(given.plant):
             plant = PLANTS[given.plant]
-            result = simulate(seed, kinds=plant.faults, busy_for=plant.busy, haste=plant.haste)
+            result = simulate(
+                seed, kinds=plant.faults, busy_for=plant.busy, haste=plant.haste, parts=plant.parts
+            )
         if result.violation:
             print(f"seed {seed} sees {given.plant!r}: {result.violation.splitlines()[0]}")
             return 0
@@ -121,21 +135,22 @@ def _see_planted(given: argparse.Namespace) -> int:
     return 1
 
 
-def _look_closely(given: argparse.Namespace, kinds: "frozenset[str] | None") -> int:
+def _look_closely(given: argparse.Namespace, kinds: Names) -> int:
     from tests.simulator.faults import KINDS
     from tests.simulator.scenario import simulate
 
+    run = partial(simulate, given.start, parts=given.parts)
     if given.minimise:
-        if not simulate(given.start, kinds=kinds).violation:
+        if not run(kinds=kinds).violation:
             print(f"seed {given.start} does not fail")
             return 0
         left = set(kinds or KINDS)
         for kind in KINDS:
-            if kind in left and simulate(given.start, kinds=frozenset(left - {kind})).violation:
+            if kind in left and run(kinds=frozenset(left - {kind})).violation:
                 left.discard(kind)
         print(f"seed {given.start} still fails with only: {','.join(sorted(left)) or 'no fault at all'}")
         kinds = frozenset(left)
-    result = simulate(given.start, kinds=kinds, verbose=given.verbose)
+    result = run(kinds=kinds, verbose=given.verbose)
     print("\n".join(result.story if given.verbose else result.story[-given.lines :]))
     print(f"seed {given.start}: {result.violation or 'no promise broken'} (trace {result.digest})")
     return 1 if result.violation else 0

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from cluster.http_routes import ACME
 from cluster.objects import Service, StoreObject, Task
 from cluster.states import TaskState
 from manager.allocator.claims import ADDRESS, Claim, claims
@@ -10,8 +11,11 @@ from manager.store import Store, View, WatchLagged
 from manager.store.entry import decode
 from manager.store.tables import KINDS
 from tests.simulator.containers import Containers
+from tests.simulator.door import ReleasePromises
+from tests.simulator.following import ContentPromises
 from tests.simulator.load import ScalingPromises
 from tests.simulator.loop import Process
+from tests.simulator.moves import MovePromises
 from tests.simulator.periodic import SchedulePromises
 from tests.simulator.start_order import StartOrder
 
@@ -61,6 +65,9 @@ class Checks:
         self._refused_ops: set[str] = set()
         self._needs: dict[str, set[str]] = {}
         self.containers = Containers(self)
+        self.contents = ContentPromises(self)
+        self.moves = MovePromises(self)
+        self.releases = ReleasePromises(world)
         self._start_order = StartOrder()
         self._scaling = ScalingPromises(self)
         self._schedules = SchedulePromises(self)
@@ -109,7 +116,14 @@ class Checks:
             self.violated(f"{node.name} has another state at {index} than the others")
 
     def _committed(self, index: int, entry: bytes, before: View, after: View) -> None:
-        for change in decode(entry).changes:
+        changes = decode(entry).changes
+        self._check_claims(
+            [
+                (before.get(KINDS[each.kind], each.id), after.get(KINDS[each.kind], each.id))
+                for each in changes
+            ]
+        )
+        for change in changes:
             cls = KINDS[change.kind]
             old, new = before.get(cls, change.id), after.get(cls, change.id)
             if old is new:
@@ -119,7 +133,8 @@ class Checks:
                 if version in self._used or change.base != old.version:
                     self.violated(f"two updates won for version {change.base} of {change.kind} {change.id}")
                 self._used[version] = index
-            self._check_claims(old, new)
+            self.contents.committed(old, new, after)
+            self.releases.committed(old, new)
             self.containers.committed(old, new)
             if isinstance(new, Service):
                 self._scaling.written(old if isinstance(old, Service) else None, new)
@@ -156,17 +171,25 @@ class Checks:
         if old.status.state < TaskState.RUNNING and new.status.state == TaskState.RUNNING:
             self.containers.check_admitted(new)
 
-    def _check_claims(self, old: StoreObject | None, new: StoreObject | None) -> None:
-        was = claims(old) if old is not None else frozenset()
-        now = claims(new) if new is not None else frozenset()
-        obj = new if new is not None else old
-        assert obj is not None
-        for claim in was - now:
+    def _check_claims(self, written: list[tuple[StoreObject | None, StoreObject | None]]) -> None:
+        """Of one entry, in which a task that moves may hand its addresses over."""
+        taken: list[tuple[Claim, StoreObject]] = []
+        freed: list[tuple[Claim, StoreObject]] = []
+        for old, new in written:
+            was = claims(old) if old is not None else frozenset()
+            now = claims(new) if new is not None else frozenset()
+            taken += [(claim, new) for claim in sorted(now - was) if new is not None]
+            freed += [(claim, old) for claim in was - now if old is not None]
+        handed = {
+            (claim, end) for claim, obj in taken if isinstance(obj, Task) for end in (obj.id, obj.moves)
+        }
+        for claim, obj in freed:
             if self._holders.get(claim) == obj.id:
                 del self._holders[claim]
-            if isinstance(obj, Task) and claim[0] == ADDRESS:
+            moved = any(each == claim and end in (obj.id, getattr(obj, "moves", "")) for each, end in handed)
+            if isinstance(obj, Task) and claim[0] == ADDRESS and not moved:
                 self.containers.check_let_go(obj)
-        for claim in sorted(now - was):
+        for claim, obj in taken:
             holder = self._holders.get(claim)
             if holder is not None and holder != obj.id:
                 self.violated(f"{claim} is allocated to {holder} and to {obj.kind} {obj.id}")
@@ -246,8 +269,12 @@ class Checks:
     def assigned(self, node_id: str, message: "Assignments") -> None:
         """A node is told of tasks and secrets: only of its own, and of those that they use."""
         needed = self._needs.get(node_id, set())
+        node = self.world.node_of(node_id)
         for secret in message.secrets:
-            if secret.id not in needed:
+            if secret.spec.name.startswith(f"{ACME}."):
+                if node is not None and not node.machine.door.https:
+                    self.violated(f"the key {secret.spec.name} was sent to {node.name}, which takes no HTTPS")
+            elif secret.id not in needed:
                 self.violated(f"secret {secret.id} was sent to node {node_id}, no task of which uses it")
         for task in message.tasks:
             if task.node_id != node_id:

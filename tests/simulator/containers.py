@@ -12,6 +12,7 @@ from cluster.seams import SECOND
 from cluster.states import TaskState
 from manager.orchestrator.replicated_job import is_replicated_job, max_concurrent
 from manager.store import View
+from tests.simulator.devices import misses
 from tests.simulator.numbers import CALM, Numbers, running
 from tests.simulator.readiness import still_served
 
@@ -71,9 +72,14 @@ class Containers:
                 continue  # removed by force: its tasks are replaced at once, while it learns of that
             if other.task.service_id == task.service_id:
                 self._check_place(task, other.task)
-            shared = _addresses(task) & _addresses(other.task)
-            if shared:
+            shared = container.addresses.items() & other.addresses.items()
+            if shared and not container.silent and not other.silent:
                 self._violated(f"containers of {task.name} and {other.task.name} both have {sorted(shared)}")
+        if missing := misses(task, container.machine.number):
+            self._violated(f"{task.name} runs on {name}, which has no {missing[0]}")
+        self._checks.contents.started(container)
+        self._checks.moves.answers(container)
+        self._world.storage.started(container)
         self._numbers.check_surge(task)
         self._check_concurrency(task)
 
@@ -113,6 +119,7 @@ class Containers:
     def ended(self, name: str, container: "Container") -> None:
         """A container has ended."""
         self._world.story.note(name, f"container {container.task.name} ended ({container.exit_code})")
+        self._checks.contents.ended(container)
         if not container.stopping:
             self._numbers.ended(container.task.service_id)
 
@@ -161,6 +168,8 @@ class Containers:
         container = node.machine.containers.get(task.id) if node is not None else None
         if container is None or task.desired_state.stops or self._world.calm_for() < CALM:
             return
+        if container.with_connections:
+            return  # it has the address at which the old task was asked, and clients wait for it
         if self._world.loop.now - container.started_at >= WITHDRAWN_WITHIN:
             return
         leader, view = self._world.leader(), self._checks.newest()
@@ -203,7 +212,3 @@ class Containers:
             container.running and any(each.network_id == network_id for each in container.task.networks)
             for container in node.machine.containers.values()
         )
-
-
-def _addresses(task: Task) -> set[tuple[str, str]]:
-    return {(network.network_id, address) for network in task.networks for address in network.addresses}

@@ -12,7 +12,10 @@ from manager.orchestrator.replicated_job import is_replicated_job, total_complet
 from manager.orchestrator.situation import dirty
 from manager.store import View
 from tests.simulator.checks import same
+from tests.simulator.door import ERRING, unrouted
+from tests.simulator.following import copying, uncopied, without_content
 from tests.simulator.load import unscaled
+from tests.simulator.moves import held_still
 from tests.simulator.periodic import missed, under_way
 from tests.simulator.priorities import out_of_rank, ranked
 from tests.simulator.root_ca import ROOTS, Held
@@ -21,9 +24,11 @@ from tests.simulator.start_order import incomplete
 if TYPE_CHECKING:
     from tests.simulator.world import World
 
-STEADY = ("steady", "slow", "stubborn")
+STEADY = ("steady", "slow", "stubborn", ERRING)
 PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 UNDER_WAY = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+COPIES_AT_ONCE = 4
+"""While volumes are copied the log never rests, and a manager may not have heard of the last entries."""
 
 
 def lacking(world: "World") -> str:
@@ -36,12 +41,14 @@ def lacking(world: "World") -> str:
     view = leader.core.store.view()
     for node in world.cores():
         assert node.core is not None
-        if node.core.store.view().index != view.index:
-            return f"{node.name} is at {node.core.store.view().index}, the leader at {view.index}"
-        if not same(node.core.store.view(), view):
+        own = node.core.store.view()
+        if not view.index - (COPIES_AT_ONCE if copying(view) else 0) <= own.index <= view.index:
+            return f"{node.name} is at {own.index}, the leader at {view.index}"
+        if own.index == view.index and not same(own, view):
             return f"{node.name} has another state than the leader"
     found = _locks(world, view) or _certificates(world, view) or _roles(world, view) or _tasks(world, view)
-    return found or _services(world, view) or _machines(world, view)
+    found = found or _services(world, view) or _machines(world, view) or held_still(world, view)
+    return found or uncopied(world, view) or world.storage.unsettled(view) or unrouted(world, view)
 
 
 def _locks(world: "World", view: View) -> str:
@@ -121,6 +128,8 @@ def _services(world: "World", view: View) -> str:
         if is_job(service):
             if lacks := _job(world, view, service):
                 return lacks
+            continue
+        if without_content(view, service):
             continue
         if ranked(service):
             continue  # not all of its tasks may have room

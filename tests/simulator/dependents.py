@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 NUMBER = 191
-SEEDS_WITH_STACKS = 0.3
 
 
 class StackClient(Client):
@@ -26,7 +25,7 @@ class StackClient(Client):
         super().__init__(world, NUMBER)
         self.name = "stacks"
         self.rng = Random(f"{world.seed} stacks")
-        self.works = self.rng.random() < SEEDS_WITH_STACKS
+        self.works = "stacks" in world.parts
         self.names: list[str] = []
 
     async def work(self) -> None:

@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 NUMBER = 191
-SEEDS_WITH_TRAVEL = 0.3
 LOOKED_AT = 100
 """So many versions are compared at the end of a run."""
 
@@ -26,7 +25,7 @@ class Traveller(Client):
         super().__init__(world, NUMBER)
         self.name = "traveller"
         self.rng = Random(f"{world.seed} traveller")
-        self.works = self.rng.random() < SEEDS_WITH_TRAVEL
+        self.works = "traveller" in world.parts
 
     async def work(self) -> None:
         """Random journeys until cancelled; in some seeds only."""

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import msgspec
-from aiohttp import HttpVersion11, web
+from aiohttp import HttpVersion11, WSMsgType, web
 from aiohttp.http_parser import RawRequestMessage
 from multidict import CIMultiDict, CIMultiDictProxy
 from yarl import URL
@@ -101,8 +101,62 @@ _decoder = msgspec.msgpack.Decoder(Request)
 _answers = msgspec.msgpack.Decoder(tuple[int, dict[str, str], bytes])
 
 
+SWITCHING = 101
+
+
+class Socket:
+    """One end of a WebSocket, as `worker.following.rsync.Stream`."""
+
+    def __init__(self, end: End) -> None:
+        self._end = end
+        self._frames: asyncio.Queue[bytes] = asyncio.Queue()
+        end.attach(self)
+
+    def arrived(self, data: bytes) -> None:
+        self._frames.put_nowait(data)
+
+    def broken(self, error: OSError | None) -> None:
+        self._frames.put_nowait(b"")
+
+    def __aiter__(self) -> "Socket":
+        return self
+
+    async def __anext__(self) -> Any:
+        if data := await self._frames.get():
+            return data
+        self.broken(None)
+        raise StopAsyncIteration
+
+    async def send(self, data: bytes) -> None:
+        if not self._end.open:
+            raise ConnectionResetError(104, "the connection is gone")
+        self._end.send(data)
+
+    async def close(self) -> None:
+        self._end.abort()
+
+
+class AcceptedStream(Socket, web.StreamResponse):
+    """The manager's end, as aiohttp's WebSocketResponse."""
+
+    def __init__(self, end: End) -> None:
+        web.StreamResponse.__init__(self, status=SWITCHING)
+        end.send(_encoder.encode((SWITCHING, {}, b"")))
+        Socket.__init__(self, end)
+
+    async def __anext__(self) -> Any:
+        return SimpleNamespace(type=WSMsgType.BINARY, data=await super().__anext__())
+
+    send_bytes = Socket.send
+
+
+async def connected(request: web.Request) -> AcceptedStream:
+    """Stands in for manager.rpc.following.connected."""
+    return AcceptedStream(request.transport.end)  # type: ignore[union-attr]
+
+
 async def handle(
-    app: web.Application, request: Request, certificate: Certificate | None, client_max_size: int = 4 << 20
+    app: web.Application, request: Request, end: End, client_max_size: int = 4 << 20
 ) -> Response:
     """Let an application answer."""
     headers = CIMultiDict(request.headers)
@@ -112,10 +166,11 @@ async def handle(
     message = RawRequestMessage(
         request.method, request.path, HttpVersion11, proxy, raw, False, None, False, False, URL(request.path)
     )
-    tls = None if certificate is None else _Tls.__new__(_Tls)
-    if tls is not None and certificate is not None:
-        tls.__init__(to_der(certificate))  # type: ignore[misc]
-    transport = SimpleNamespace(get_extra_info=lambda name, default=None: {"ssl_object": tls}.get(name))
+    tls = _Tls.__new__(_Tls)
+    tls.__init__(to_der(end.certificate))  # type: ignore[misc]
+    transport = SimpleNamespace(
+        get_extra_info=lambda name, default=None: {"ssl_object": tls}.get(name), end=end
+    )
     protocol: Any = SimpleNamespace(transport=transport, ssl_context=None, peername=None, sockname=None)
     task: Any = asyncio.current_task()
     loop = asyncio.get_running_loop()
@@ -125,6 +180,8 @@ async def handle(
         message, payload, protocol, writer, task, loop, client_max_size=client_max_size, remote="10.9.9.9"
     )
     response = await app._handle(asked)
+    if isinstance(response, AcceptedStream):
+        return Response(SWITCHING)
     await label(asked, response)
     if not isinstance(response, web.Response):
         raise TypeError(f"{request.path} streams its answer: not simulated")
@@ -143,10 +200,13 @@ class Server:
         self._task = self._process.start(self._answer(_decoder.decode(data)), "request")
 
     async def _answer(self, request: Request) -> None:
-        response = await handle(self._app, request, self._end.certificate)
+        response = await handle(self._app, request, self._end)
         if response.status == 500:
             raise AssertionError(f"{request.method} {request.path} failed: {response.message}")
-        self._end.send(_encoder.encode((response.status, dict(response.headers), response.body)))
+        if self._end.receiver is self:
+            self._end.send(_encoder.encode((response.status, dict(response.headers), response.body)))
+        else:
+            self._end.close()  # it has become a WebSocket
 
     def broken(self, error: OSError | None) -> None:
         if self._task is not None:
@@ -193,6 +253,20 @@ class Caller:
                 return await exchange.answer
         finally:
             end.close()
+
+    async def upgrade(self, address: str, request: Request) -> Socket:
+        """A WebSocket. Raises OSError."""
+        end = await self.network.connect(self.process, self.host, self.service, address, self.certificate)
+        socket = Socket(end)
+        try:
+            await socket.send(_encoder.encode(request))
+            answer = await anext(socket, b"")
+            if not answer or _answers.decode(answer)[0] != SWITCHING:
+                raise ConnectionRefusedError(111, "Invalid response status")
+        except BaseException:
+            end.close()
+            raise
+        return socket
 
     async def post(self, manager: str, path: str, content: bytes) -> Answered:
         """Implements manager.rpc.join.Post."""

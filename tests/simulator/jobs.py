@@ -13,7 +13,6 @@ if TYPE_CHECKING:
 
 NUMBER = 190
 MOST_JOBS = 2
-SEEDS_WITH_JOBS = 0.4
 IMAGES = ("work", "work", "flaky")
 
 
@@ -24,7 +23,7 @@ class JobClient(Client):
         super().__init__(world, NUMBER)
         self.name = "jobs"
         self.rng = Random(f"{world.seed} jobs")
-        self.works = self.rng.random() < SEEDS_WITH_JOBS
+        self.works = "jobs" in world.parts
         self.jobs: list[str] = []
 
     async def work(self) -> None:

@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 NUMBER = 191
-SEEDS_WITH_LOAD = 0.3
 EACH = 100
 """So many connections are aimed at for each task."""
 CONNECTIONS = (0, 40, 150, 250, 350, 650)
@@ -29,7 +28,7 @@ class LoadClient(Client):
         super().__init__(world, NUMBER)
         self.name = "load"
         self.rng = Random(f"{world.seed} load")
-        self.works = self.rng.random() < SEEDS_WITH_LOAD
+        self.works = "load" in world.parts
         self.service = ""
 
     async def work(self) -> None:

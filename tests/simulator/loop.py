@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
-from cluster.seams import SECOND
+from cluster.seams import MILLISECOND, SECOND
 
 START = 1_000 * SECOND
 """The loop's first instant, ns."""
@@ -118,6 +118,17 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         else:
             self.free_tasks.append(task)
         return task
+
+    def run_in_executor(self, executor: object, work: Any, *args: Any) -> "asyncio.Future[Any]":
+        """What a thread would do is done in one step, a little later."""
+        future = self.create_future()
+
+        def run() -> None:
+            if not future.cancelled():
+                future.set_result(work(*args))
+
+        self.at(self.now + MILLISECOND, run)
+        return future
 
     def get_debug(self) -> bool:
         return False
@@ -305,6 +316,12 @@ class Process:
         """Raise Killed in code that goes on in a dead process."""
         if not self.alive:
             raise Killed
+
+    def unheard(self) -> list[str]:
+        """What tasks have raised for whose end nobody waited; asyncio would tell when they are collected."""
+        errors = [task.exception() for task in self._tasks if task._log_traceback]  # type: ignore[attr-defined]
+        found = [error for error in errors if error is not None and not isinstance(error, Killed)]
+        return [f"{error!r}\n{''.join(traceback.format_exception(error))}" for error in found]
 
     def tasks(self) -> "list[asyncio.Task[Any]]":
         """Tasks that have not ended."""

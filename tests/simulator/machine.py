@@ -7,14 +7,23 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.dataplane import DataplaneChanges
+from cluster.errors import ShoalError
+from cluster.following import volumes_of
 from cluster.objects import ContainerStatus, Task
 from cluster.seams import MILLISECOND, SECOND
 from cluster.usage import NodeUsage, TaskUsage
+from tests.simulator.door import ERRING, Door
+from tests.simulator.folders import Folders
 from tests.simulator.loop import Process, VirtualLoop
+from tests.simulator.moves import addresses
 from tests.simulator.network import NOBODY
 from tests.simulator.readiness import is_ready
+from worker.agent.cluster_volumes import ClusterVolumes
+from worker.agent.container import container_id
 from worker.agent.executor import Ended, Found, Started, TaskFailed, TaskRejected
 from worker.agent.records import DataplaneRecords
+from worker.following.memory import LiveMoves
+from worker.following.volumes import FollowingVolumes
 
 if TYPE_CHECKING:
     from tests.simulator.world import World
@@ -39,6 +48,7 @@ class Behaviour:
 
 BEHAVIOURS = {
     "steady": Behaviour(),
+    ERRING: Behaviour(),
     "slow": Behaviour(stops_after=4 * SECOND, start_takes=2 * SECOND),
     "stubborn": Behaviour(stops_after=GRACE),
     "crashing": Behaviour(lives=20 * SECOND),
@@ -55,27 +65,42 @@ def behaviour_of(image: str) -> Behaviour:
     return BEHAVIOURS[image.partition(":")[0]]
 
 
-@dataclass
+@dataclass(eq=False)
 class Container:
     """One container: created, running, exited."""
 
     task: Task
+    machine: "Machine"
+    addresses: dict[str, str]
     state: str = "created"
     exit_code: int = 0
     started_at: int = 0
     stopping: bool = False
     waiters: list[tuple[Process, "asyncio.Future[None]"]] = field(default_factory=list)
+    paused: bool = False
+    frozen: bool = False  # while it is paused, or its volume is copied
+    silent: bool = False
+    memory_of: str = ""  # the task from which it goes on
+    with_connections: bool = False
+    files: dict[str, bytes] = field(default_factory=dict)  # those beside it
 
     @property
     def running(self) -> bool:
         return self.state == "running"
 
+    @property
+    def answers(self) -> bool:
+        """Whether others hear of its program."""
+        return self.running and not self.paused and not self.silent
+
 
 class Machine:
     """Containers and kernel state of one node."""
 
-    def __init__(self, world: "World", name: str, loop: VirtualLoop, rng: Random) -> None:
-        self.world, self.name, self.loop, self.rng = world, name, loop, rng
+    def __init__(self, world: "World", number: int, loop: VirtualLoop, rng: Random) -> None:
+        self.world, self.number, self.name, self.loop, self.rng = world, number, f"h{number}", loop, rng
+        self.folders = Folders(self)
+        self.door = Door(self, number)
         self.containers: dict[str, Container] = {}
         self.images: set[str] = set()
         self.records = DataplaneRecords()
@@ -106,6 +131,11 @@ class Machine:
         for process, future in waiters:
             process.call(_resolve, future)
 
+    def thaw(self, container: Container) -> None:
+        """Its processes run again."""
+        container.frozen = container.paused = False
+        self.world.checks.moves.answers(container)
+
     def signal(self, container: Container) -> None:
         """SIGTERM, and SIGKILL when its grace period is over."""
         if container.running and not container.stopping:
@@ -125,7 +155,7 @@ class Machine:
             )
             if self.containers[id].running:
                 found[id] = TaskUsage(connections=self.world.connections.get(service, 0) // sharing)
-        return NodeUsage(at=self.loop.now, tasks=found)
+        return NodeUsage(at=self.loop.now, tasks=found, requests=self.door.count())
 
     async def visited(self) -> Collection[str]:
         """The services that may have no tasks, and that clients want something of."""
@@ -142,6 +172,7 @@ class Machine:
                 self.exit(container, 255)
             container.waiters.clear()
         self.records = DataplaneRecords()
+        self.door.lose_power()
         self.hangs_until = 0
 
 
@@ -158,8 +189,16 @@ def _image(task: Task) -> str:
 class SimExecutor:
     """Implements worker.agent.executor.Executor on a machine, in shoald's process."""
 
-    def __init__(self, machine: Machine, process: Process) -> None:
+    def __init__(
+        self,
+        machine: Machine,
+        process: Process,
+        following: FollowingVolumes,
+        moves: LiveMoves,
+        volumes: ClusterVolumes,
+    ) -> None:
         self.machine, self.process = machine, process
+        self._following, self._moves, self._volumes = following, moves, volumes
         self.secrets: dict[str, object] = {}
 
     async def _work(self, nanoseconds: int) -> None:
@@ -176,6 +215,12 @@ class SimExecutor:
             if machine.pulls_fail:
                 raise TaskRejected(f"No such image: {image}")
             machine.images.add(image)
+        try:
+            await self._following.prepare(task)
+        except (ShoalError, OSError) as error:
+            raise TaskRejected(f"copying its volumes: {error}") from error
+        if task.volumes:
+            await self._volumes(task)
         await self._work(20 * MILLISECOND)
         spec = task.spec.container_spec
         for reference in (spec.secrets or ()) if spec is not None else ():
@@ -184,10 +229,16 @@ class SimExecutor:
         old = machine.containers.get(task.id)
         if old is not None and old.running:
             machine.exit(old, 137)
-        machine.containers[task.id] = Container(task)
+        machine.containers[task.id] = Container(task, machine, addresses(task))
+        for name in volumes_of(task):
+            machine.folders.create(name)
 
     async def take_over(self, task: Task) -> None:
-        """Nothing: its tasks have no volumes that follow them."""
+        try:
+            await self._following.take_over(task)
+            await self._moves.take_over(task)
+        except (ShoalError, OSError) as error:
+            raise TaskFailed(str(error)) from error
 
     async def start(self, task: Task) -> Started:
         container = self.machine.containers.get(task.id)
@@ -199,8 +250,17 @@ class SimExecutor:
             if behaviour.start_fails:
                 container.state, container.exit_code = "exited", 127
                 raise TaskFailed("exec: no such file", _status(container))
-            if container.state == "created":
-                self.machine.start(container)
+            with self._moves.taken(container_id(task.id)) as memory:
+                if memory is not None:
+                    container.memory_of = (memory / "pages").read_text()
+                    container.with_connections = container.silent
+                if container.state == "created":
+                    self.machine.start(container)
+        try:
+            await self._moves.arrived(container_id(task.id))
+        except ShoalError as error:
+            self.machine.exit(container, 137)
+            raise TaskFailed(str(error), _status(container)) from error
         return Started(_status(container))
 
     async def healthy(self, task: Task) -> bool:
@@ -240,7 +300,7 @@ class SimExecutor:
         await self._work(MILLISECOND)
         if container.state == "created":
             container.state = "exited"
-        elif container.running:
+        elif container.running and not await self._moves.ends(task.id) and container.running:
             self.machine.world.checks.containers.stopping(self.machine.name, container)
             self.machine.signal(container)
         return await self.wait(task)
@@ -278,4 +338,5 @@ class SimPlane:
         machine = self.machine
         await asyncio.sleep((MILLISECOND + machine.rng.randrange(PLANE) + machine.plane_slow) / SECOND)
         self.process.check()
+        machine.door.count()
         machine.records.apply(changes)

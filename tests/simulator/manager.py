@@ -16,7 +16,9 @@ from cluster.states import Role
 from manager.api.app import engine_app
 from manager.core import Core
 from manager.dispatcher.relay.streams import Wire
+from manager.following.transfers import Transfers
 from manager.raft import Environment, Raft
+from manager.rpc.following import SESSIONS, TRANSFERS
 from manager.rpc.peers import identity
 from manager.rpc.relay import take_sessions
 from manager.rpc.server import port_app
@@ -51,10 +53,11 @@ class SimCore(Core):
 class _Here:
     """The core of the manager process in which the code runs: one application serves all managers."""
 
+    def __init__(self, part: str = "core") -> None:
+        self._part = part
+
     def __getattr__(self, name: str) -> Any:
-        process = PROCESS.get()
-        assert process is not None
-        return getattr(process.core, name)  # type: ignore[attr-defined]
+        return getattr(getattr(PROCESS.get(), self._part), name)
 
 
 _apps: list[web.Application] = []
@@ -65,6 +68,8 @@ def applications() -> list[web.Application]:
     if not _apps:
         here: Any = _Here()
         _apps.extend((engine_app(here), port_app(here)))
+        _apps[1][TRANSFERS] = _Here("transfers")  # type: ignore[assignment]
+        _apps[1][SESSIONS] = lambda: here.sessions()  # of the core that is asked then
         for app in _apps:
             app.freeze()
     return _apps
@@ -81,7 +86,8 @@ async def manage(node: "SimNode", process: Process, founding: Cluster | None) ->
         node.end_manager("fail-stop")
         raise Killed
 
-    core = SimCore(node.node_id, node.address, node.clock, random)
+    core = SimCore(node.node_id, node.address, node.clock, random, acme=world.authority)  # type: ignore[arg-type]
+    process.transfers = Transfers(random)  # type: ignore[attr-defined]
     core.key_keeper = node.keys
     process.core = core  # type: ignore[attr-defined]
     witness = world.checks.witness(node, process, core.store)

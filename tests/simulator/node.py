@@ -5,31 +5,38 @@ import traceback
 from collections.abc import Sequence
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from cluster.errors import ShoalError
 from cluster.joining import JoinAnswer, JoinRequest, RenewAnswer, RenewRequest
 from cluster.messages import ManagerAddress
-from cluster.objects import LATER_KINDS, Cluster, EngineDescription, NodeDescription
+from cluster.objects import LATER_KINDS, Cluster, CSIDriver, EngineDescription, NodeDescription
 from cluster.seams import SECOND
 from cluster.spec import Platform, Resources
 from manager.keys.locks import UNLOCKED, lock_in
 from manager.locking import NoKeeper
+from shoal.daemon.task_volumes import TaskVolumes
 from tests.simulator.clock import NodeClock
+from tests.simulator.devices import devices_of
 from tests.simulator.disk import Disk
 from tests.simulator.http import Caller, Request
 from tests.simulator.loop import Process
 from tests.simulator.machine import Machine, SimExecutor, SimPlane
 from tests.simulator.manager import RAFT, SimCore, manage
+from tests.simulator.moves import SimMoves
 from tests.simulator.network import Certificate
 from tests.simulator.raft_network import AgentConnector
 from tests.simulator.root_ca import ROOTS, Held, held
+from tests.simulator.runtime import SimRuntime
+from tests.simulator.storage import DRIVER, SimDriver
+from tests.simulator.streams import Memberships, SimManagers
 from worker.agent.agent import Agent
 from worker.agent.records import DataplaneRecords
 from worker.agent.session import Session, former_managers
 from worker.agent.state import AgentState
+from worker.following.volumes import FollowingVolumes
 
 if TYPE_CHECKING:
     from tests.simulator.world import World
@@ -37,6 +44,7 @@ if TYPE_CHECKING:
 PORT = 2377
 WORKER = Path("/shoal/worker")
 CSR = "simulated"
+PLUGINS = (("Network", "overlay"), ("Volume", "shoal"))
 
 
 class SimNode:
@@ -52,7 +60,7 @@ class SimNode:
         skew = self.rng.randrange(4 * SECOND) - 2 * SECOND
         self.clock = NodeClock(world.loop, skew)
         self.disk = Disk(Random(f"{world.seed} {self.name} disk"))
-        self.machine = Machine(world, self.name, world.loop, Random(f"{world.seed} {self.name} machine"))
+        self.machine = Machine(world, number, world.loop, Random(f"{world.seed} {self.name} machine"))
         self.node_id = ""
         self.role = ""
         self.managers: tuple[ManagerAddress, ...] = ()
@@ -65,6 +73,7 @@ class SimNode:
         self.agent: Process | None = None
         self.core: SimCore | None = None
         self.the_agent: Agent | None = None
+        self.following: FollowingVolumes | None = None
         self.session: Session | None = None
         self.boots = 0
         self.token = ""
@@ -84,6 +93,7 @@ class SimNode:
     def _process(self, kind: str) -> Process:
         self.boots += 1
         process = Process(self.world.loop, f"{self.name}.{kind}")
+        process.machine = self.machine  # type: ignore[attr-defined]
         process.random = Random(f"{self.world.seed} {self.name} {kind} {self.boots}")  # type: ignore[attr-defined]
         self.world.processes.append(process)
         return process
@@ -124,7 +134,14 @@ class SimNode:
         process.start(self._run_agent(process))
 
     async def _run_agent(self, process: Process) -> None:
-        executor = SimExecutor(self.machine, process)
+        machine, clock = self.machine, self.clock
+        store: Any = Memberships(self, process)
+        runtime: Any = SimRuntime(machine)
+        driver: Any = SimDriver(machine)
+        managers: Any = SimManagers(store, store.load, clock)
+        following = self.following = FollowingVolumes(machine.folders, runtime, managers, clock)  # type: ignore[arg-type]
+        moves = SimMoves(runtime, runtime, managers, clock)
+        executor = SimExecutor(machine, process, following, moves, TaskVolumes(driver, store, clock))
         agent = Agent(
             executor=executor,
             network=SimPlane(self.machine, process),
@@ -138,6 +155,10 @@ class SimNode:
             trust_root=lambda: self.root_ca,
             meter=self.machine.usage,
             visited=self.machine.visited,
+            carry_out=driver.carry_out,
+            certify=machine.door.certify,
+            volumes=following,
+            moves=moves,
         )
         executor.secrets = agent.secrets  # type: ignore[assignment]
         self.the_agent = agent
@@ -158,6 +179,9 @@ class SimNode:
             async with asyncio.TaskGroup() as group:
                 group.create_task(agent.run())
                 group.create_task(self.session.run())
+                group.create_task(moves.run())
+                if "following" in self.world.parts:
+                    group.create_task(following.run())
                 group.create_task(self._renew_when_wished(process))
         except BaseExceptionGroup as failures:
             process.check()
@@ -169,7 +193,11 @@ class SimNode:
             hostname=self.name,
             platform=Platform(architecture="amd64", os="linux"),
             resources=Resources(nano_cpus=8 * 10**9, memory_bytes=16 << 30),
-            engine=EngineDescription(version="0", plugins=(("Network", "overlay"),), knows=LATER_KINDS),
+            engine=EngineDescription(version="0", plugins=PLUGINS, knows=LATER_KINDS),
+            csi_drivers=(CSIDriver(name=DRIVER, node_id=self.name, controls=True),),
+            devices=devices_of(self.number),
+            http_port=80 if self.machine.door.http else 0,
+            https_port=443 if self.machine.door.https else 0,
         )
 
     def end_agent(self, why: str, *, silently: bool = False) -> None:
@@ -275,6 +303,8 @@ class SimNode:
         self.disk.damaged = False
         await agent.abandon()
         self.machine.records = DataplaneRecords()  # as NetPlane.leave does
+        for folder in self.machine.folders.all():
+            folder.brought = True
         self.world.story.note(self.name, "left")
         self.world.left(self)
         self.end_agent("left")

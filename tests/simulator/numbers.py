@@ -7,7 +7,7 @@ from cluster.min_running import min_running
 from cluster.objects import Node, Service, StoreObject, Task
 from cluster.priority import LABEL as PRIORITY
 from cluster.seams import SECOND
-from cluster.states import TaskState
+from cluster.states import TaskState, UpdateState
 from manager.orchestrator.moving import moves_under_way
 from manager.orchestrator.replicated import is_replicated, replicas
 
@@ -80,8 +80,9 @@ class Numbers:
         known = view.get(Task, task.id) if view is not None else None
         if known is None or known.status.state is not TaskState.RUNNING or task.id in self.stopped_early:
             return  # its container ran for a moment only, before the agent learnt that it is not wanted
-        order = service.spec.update_config.order if service.spec.update_config is not None else ""
-        out = 0 if order == "start-first" else surge
+        back = service.update_status.state is UpdateState.ROLLBACK_STARTED
+        config = service.spec.rollback_config if back else service.spec.update_config
+        out = 0 if config is not None and config.order == "start-first" else surge
         if task.spec_version != service.spec_version and count < replicas(service) - out:
             self._violated(f"only {count} containers of {service.spec.name} run: {replicas(service)} - {out}")
 

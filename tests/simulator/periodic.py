@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 NUMBER = 193
-SEEDS_WITH_SCHEDULES = 0.25
 BEGINS_WITHIN = 3 * SECOND
 ENDS_WITHIN = 15 * SECOND
 
@@ -30,7 +29,7 @@ class PeriodicClient(Client):
         super().__init__(world, NUMBER)
         self.name = "periodic"
         self.rng = Random(f"{world.seed} periodic")
-        self.works = self.rng.random() < SEEDS_WITH_SCHEDULES
+        self.works = "periodic" in world.parts
         self.job = ""
 
     async def work(self) -> None:

@@ -8,22 +8,30 @@ from dataclasses import dataclass
 from typing import Any
 
 import manager.core
+import manager.csi.decide
 import manager.dispatcher.assignments
 import manager.dispatcher.term
+import manager.following.decide
 import manager.orchestrator.node_down
 import manager.orchestrator.periodic
 import manager.orchestrator.plan
 import manager.orchestrator.replicated_job
 import manager.orchestrator.start_order
 import manager.rights.audit
+import manager.rpc.live_moves
 import manager.scheduler.scheduler
 import manager.store.events
 import manager.store.transaction
 import tests.simulator.disk
 import worker.agent.agent
+from cluster.container_options import ContainerOptions
+from cluster.objects import Task
+from cluster.states import TaskState
 from manager.dispatcher.visits import Visits
 from manager.dispatcher.withdrawals import Withdrawals
+from manager.orchestrator import request_errors
 from tests.simulator.operator import Operator
+from worker.following.writers import Writers
 
 Patch = tuple[Any, str, Any]
 
@@ -57,12 +65,13 @@ _transaction = manager.store.transaction
 @dataclass(frozen=True)
 class Plant:
     """A bug, and what shows it soonest: which kinds of faults, for how many virtual seconds, and how many
-    times as many operations of the clients."""
+    times as many operations of the clients, and which of them."""
 
     patches: Callable[[], list[Patch]]
     faults: frozenset[str] = frozenset()
     busy: float = 15.0
     haste: float = 1.0
+    parts: frozenset[str] | None = None
 
 
 CRASHES = frozenset(("power", "power_of_all", "crash_at_write", "kill", "partition"))
@@ -127,12 +136,44 @@ PLANTS: dict[str, Plant] = {
     "waiting clients get no task": Plant(
         lambda: [(Visits, "note", lambda visits, services: None)], busy=40.0
     ),
+    "old requests count": Plant(
+        lambda: [rewritten(request_errors, "between", "new.failed - old.failed", "new.failed")],
+        parts=frozenset(["http"]),
+    ),
+    "keys go to every node": Plant(
+        lambda: [(manager.dispatcher.assignments, "_keys_for", lambda node, index: index.http_keys)],
+        parts=frozenset(["http"]),
+    ),
+    "devices ignored": Plant(
+        lambda: [(ContainerOptions, "lacking", lambda options, offered: [])], parts=frozenset(["devices"])
+    ),
+    "a volume is taken from a task that stops": Plant(
+        lambda: [(manager.csi.decide, "using", _wanted_only)], parts=frozenset(["csi"])
+    ),
+    "the last changes are not copied": Plant(
+        lambda: [rewritten(manager.following.decide, "take", " and copied == volume.generation", " or True")],
+        parts=frozenset(["following"]),
+    ),
+    "a task starts amid a copy": Plant(
+        lambda: [rewritten(Writers, "check", "if started_at != before or (runs and not ran):", "if False:")],
+        frozenset(["power"]),
+        40.0,
+        parts=frozenset(["following"]),
+    ),
+    "a task that has moved goes on": Plant(
+        lambda: [rewritten(manager.rpc.live_moves, "standing", "stays=over and not ran", "stays=True")],
+        parts=frozenset(["moves"]),
+    ),
     "forgotten containers stay": Plant(
         lambda: [(worker.agent.agent.Agent, "_begin_forgotten", lambda agent: None)],
         frozenset(("power",)),
         80.0,
     ),
 }
+
+
+def _wanted_only(task: Task) -> bool:
+    return task.status.state >= TaskState.ASSIGNED and not task.desired_state.stops
 
 
 async def _unconfirmed(core: Any) -> Any:

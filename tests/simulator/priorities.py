@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 NUMBER = 192
-SEEDS_WITH_PRIORITIES = 0.25
 ROOMS = 2
 """So many of the tasks fit on a node."""
 CPUS = 8 * 10**9 // ROOMS
@@ -33,7 +32,7 @@ class PriorityClient(Client):
         super().__init__(world, NUMBER)
         self.name = "priorities"
         self.rng = Random(f"{world.seed} priorities")
-        self.works = self.rng.random() < SEEDS_WITH_PRIORITIES
+        self.works = "priorities" in world.parts
         self.names: dict[str, str] = {}
 
     async def work(self) -> None:

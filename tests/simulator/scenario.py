@@ -8,14 +8,20 @@ from random import Random
 from cluster.seams import SECOND
 from tests.simulator.convergence import delayed, lacking, paused, steady
 from tests.simulator.dependents import StackClient
+from tests.simulator.devices import DeviceUser
+from tests.simulator.door import SiteOwner, renewing
 from tests.simulator.faults import ROLE_CHANGES, Faults
+from tests.simulator.following import Writer, copying
 from tests.simulator.history import Traveller, forgotten
 from tests.simulator.jobs import JobClient
 from tests.simulator.load import LoadClient
 from tests.simulator.loop import START, Failed, Stuck
+from tests.simulator.moves import Mover
 from tests.simulator.operator import OFTEN, Operator
+from tests.simulator.parts import parts_of
 from tests.simulator.periodic import PeriodicClient, scheduled
 from tests.simulator.priorities import PriorityClient
+from tests.simulator.storage import DiskUser
 from tests.simulator.workload import Client
 from tests.simulator.world import Violation, World
 
@@ -48,12 +54,14 @@ def simulate(
     verbose: bool = False,
     busy_for: float | None = None,
     haste: float = 1.0,
+    parts: frozenset[str] | None = None,
 ) -> Result:
-    """Run a seed. kinds: only these faults."""
+    """Run a seed. kinds: only these faults. parts: these clients, whatever the seed says."""
     begun = time.process_time()
     plan = Random(f"{seed} plan")
     managers = plan.choice((3, 3, 3, 3, 3, 3, 5, 1))
-    world = World(seed, managers=managers, workers=plan.randrange(1, 4), verbose=verbose)
+    parts = parts_of(seed) if parts is None else parts
+    world = World(seed, parts, managers=managers, workers=plan.randrange(1, 4), verbose=verbose)
     busy = busy_for if busy_for is not None else plan.choice((20.0, 40.0, 80.0))
     calm = plan.random() < 0.1
     faults = Faults(world, frozenset() if calm else kinds)
@@ -73,6 +81,7 @@ def simulate(
             Traveller(world),
             PeriodicClient(world),
             PriorityClient(world),
+            *(client(world) for client in (DeviceUser, DiskUser, Writer, SiteOwner, Mover)),
         ]
         operator = Operator(world, changes=changes)
         if kinds and ROLE_CHANGES in kinds:
@@ -126,13 +135,14 @@ async def _rest(world: World) -> None:
     view = world.checks.newest()
     periodic = view is not None and scheduled(view)
     quiet = steady(world) and not paused(world) and not delayed(world) and not periodic
+    quiet = quiet and view is not None and not copying(view) and not renewing(view)
     await asyncio.sleep(RESTS_FOR)
     if quiet and (world.checks.last_index, len(world.checks.leaders)) != before:
         raise Violation(
             f"at rest the log grew from {before[0]} to {world.checks.last_index}, or leaders changed"
         )
     why = lacking(world)
-    for _ in range(10 if periodic else 0):  # a run may begin at this very moment
+    for _ in range(0 if quiet else 10):  # a run or a copy may begin at this very moment
         if why:
             await asyncio.sleep(0.5)
             why = lacking(world)

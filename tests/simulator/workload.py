@@ -195,10 +195,11 @@ class Client:
             world.services.append(name)
 
     async def _change(self, change: Any) -> None:
-        world = self.world
-        if not world.services:
-            return
-        name = self.rng.choice(world.services)
+        if self.world.services:
+            await self.change(self.rng.choice(self.world.services), change)
+
+    async def change(self, name: str, change: Any) -> None:
+        """Read, change and write a service's spec."""
         service = await self.read(f"/services/{name}")
         if service is None:
             return
@@ -298,3 +299,64 @@ class Client:
                     spec["Availability"] = "active"
 
                 await self.change_node(node.node_id, change, f"activate {node.name}")
+
+
+class OwnService(Client):
+    """A client with one service and choices of its own, in the seeds that have its part."""
+
+    part: str
+    number: int
+
+    def __init__(self, world: "World") -> None:
+        super().__init__(world, self.number)
+        self.name = self.part
+        self.rng = Random(f"{world.seed} {self.part}")
+        self.service = ""
+
+    def spec(self) -> dict[str, Any]:
+        """A new service, but for its name."""
+        raise NotImplementedError
+
+    async def act(self) -> None:
+        """One random operation on the service."""
+        raise NotImplementedError
+
+    async def work(self) -> None:
+        """Random operations until cancelled."""
+        while self.part in self.world.parts:
+            if self.service and await self.read(f"/services/{self.service}") is not None:
+                await self.act()
+            else:
+                await self.begin()
+            await asyncio.sleep(self.rng.expovariate(self.world.pace))
+
+    async def begin(self) -> None:
+        """Create it. The name stays, as a write without an answer may yet be done."""
+        op, self.service = self.op(), self.part
+        spec = self.spec()
+        spec |= {"Name": self.service, "Labels": {**spec.get("Labels", {}), "op": op}}
+        await self.write("POST", "/services/create", spec, op)
+
+    async def end(self) -> None:
+        """Remove it."""
+        await self.delete(self.service)
+
+    async def new_version(self, image: str = "") -> None:
+        """Another tag of its image, or of this one."""
+
+        def change(spec: dict[str, Any]) -> None:
+            container = spec["TaskTemplate"]["ContainerSpec"]
+            name, _, tag = container["Image"].partition(":")
+            container["Image"] = f"{image or name}:{int(tag) % 5 + 1}"
+
+        await self.change(self.service, change)
+
+    async def move(self) -> None:
+        """`shoal task move`, to any node."""
+        task, node = f"{self.service}.{self.rng.choice((1, 1, 2))}", self.rng.choice(self.world.nodes)
+        try:
+            answer = await self.request("POST", f"/shoal/tasks/{task}/move", {"Node": node.node_id})
+        except Unknown:
+            return
+        said = answer.message if answer.status >= 400 else ""
+        self.world.story.note(self.name, f"moves {task} to {node.name}: {answer.status} {said}")

@@ -1,10 +1,7 @@
 """A simulated cluster from a seed: nodes, network, clients, and the checks that watch them."""
 
 import asyncio
-import gc
-import logging
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Coroutine
 from random import Random
 from typing import Any
 
@@ -12,19 +9,18 @@ from cluster.objects import Cluster, Node
 from cluster.seams import MILLISECOND, SECOND
 from cluster.spec import ClusterSpec
 from cluster.states import NodeState, Role
-from manager.ca import authority, rotation
-from manager.dispatcher import registration
+from manager.ca import authority
 from manager.dispatcher.relay import relays
 from manager.raft.errors import RaftCorrupt
 from manager.raft.timing import RaftLimits, RaftTiming
-from manager.rpc import peers, relay
-from tests.simulator import http
 from tests.simulator.checks import Checks
+from tests.simulator.door import Authority
 from tests.simulator.loop import Process, VirtualLoop, close_tasks
 from tests.simulator.network import NOBODY, SimNetwork
 from tests.simulator.node import SimNode
-from tests.simulator.root_ca import Roots
-from tests.simulator.story import Story, StoryHandler
+from tests.simulator.stand_ins import simulated
+from tests.simulator.storage import Storage
+from tests.simulator.story import Story
 
 TIMING = RaftTiming(
     1800 * MILLISECOND, 3600 * MILLISECOND, 550 * MILLISECOND, 3600 * MILLISECOND, 5500 * MILLISECOND
@@ -41,8 +37,11 @@ class Violation(AssertionError):
 class World:
     """Everything of one run."""
 
-    def __init__(self, seed: int, *, managers: int = 3, workers: int = 0, verbose: bool = False) -> None:
+    def __init__(
+        self, seed: int, parts: frozenset[str], *, managers: int = 3, workers: int = 0, verbose: bool = False
+    ) -> None:
         self.seed = seed
+        self.parts = parts
         self.loop = VirtualLoop()
         self.story = Story(self.loop, verbose)
         self.rng = Random(f"{seed} world")
@@ -53,6 +52,8 @@ class World:
         self.cluster_id = ""
         self.processes: list[Process] = []
         self.checks = Checks(self)
+        self.storage = Storage(self)
+        self.authority = Authority(self)
         self.nodes = [SimNode(self, number) for number in range(1, managers + workers + 1)]
         self._first_managers = managers
         self.healing = False
@@ -223,52 +224,15 @@ class World:
             try:
                 self.loop.run(main)
             finally:
+                unheard = [error for process in self.processes for error in process.unheard()]
                 self.loop.bury()
                 for process in self.processes:
                     process.alive = False
                     close_tasks(self.loop, process.tasks())
                 close_tasks(self.loop, self.loop.free_tasks)
+                if unheard:
+                    raise Violation(f"an exception that nobody handled: {unheard[0]}")
 
 
 def _has(node: SimNode, cls: Any) -> bool:
     return node.core is not None and node.core.store.view().count(cls) > 0
-
-
-@contextmanager
-def simulated(story: Story, many: int = relays.MANY) -> Iterator[None]:
-    """What the real code does in ways that would differ from run to run, replaced: keys and certificates."""
-    roots = Roots()
-    replaced: list[tuple[Any, str, Any]] = [
-        (authority, "create_root_ca", roots.create),
-        (authority, "issue_certificate", roots.sign),
-        (rotation, "create_root_ca", roots.create),
-        (rotation, "cross_sign", roots.cross_sign),
-        (registration, "issuer_among", roots.issuer_among),
-        (peers, "peer_of_der", http.peer_of_der),
-        (relay, "peer_of_der", http.peer_of_der),
-        (relays, "MANY", many),
-    ]
-    before = [(module, name, getattr(module, name)) for module, name, _ in replaced]
-    logger = logging.getLogger("shoal")
-    level, propagate = logger.level, logger.propagate
-    handler = StoryHandler(story)
-    logger.propagate = False
-    if story.verbose:
-        logger.setLevel(logging.INFO)
-        logger.addHandler(handler)
-    else:
-        logger.setLevel(logging.CRITICAL + 1)
-    collects = gc.isenabled()
-    gc.disable()  # what a collector ends, and when, must not depend on what ran before
-    for module, name, value in replaced:
-        setattr(module, name, value)
-    try:
-        yield
-    finally:
-        for module, name, value in before:
-            setattr(module, name, value)
-        logger.removeHandler(handler)
-        logger.setLevel(level)
-        logger.propagate = propagate
-        if collects:
-            gc.enable()

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Protocol
 
 from cluster import peer_sums
@@ -364,7 +365,8 @@ class Agent:
         self._reporter.put(task.id, status)
 
     async def _report_until_closed(self, channel: Channel) -> None:
-        await self._reporter.run(channel)
+        with suppress(SessionClosed):  # the session's own loop reports it
+            await self._reporter.run(channel)
 
     async def _close_channel_tasks(self) -> None:
         for task in self._channel_tasks:

@@ -1,0 +1,80 @@
+"""What the real code does with keys, sockets, programs and the kernel, replaced while a simulation runs."""
+
+import gc
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from manager.acme import keeper
+from manager.ca import authority, rotation
+from manager.dispatcher import registration
+from manager.dispatcher.relay import relays
+from manager.rpc import following, live_moves, peers, relay
+from shoal.daemon import managers
+from tests.simulator import door, folders, http, runtime, streams
+from tests.simulator.root_ca import Roots
+from tests.simulator.story import Story, StoryHandler
+from worker.following import memory, snapshot, still, volumes
+
+
+def _nothing(*_: object) -> None:
+    pass
+
+
+@contextmanager
+def simulated(story: Story, many: int = relays.MANY) -> Iterator[None]:
+    """many: nodes, from which on managers share the sessions."""
+    roots = Roots()
+    replaced: list[tuple[Any, str, Any]] = [
+        (authority, "create_root_ca", roots.create),
+        (authority, "issue_certificate", roots.sign),
+        (rotation, "create_root_ca", roots.create),
+        (rotation, "cross_sign", roots.cross_sign),
+        (registration, "issuer_among", roots.issuer_among),
+        (peers, "peer_of_der", http.peer_of_der),
+        (relay, "peer_of_der", http.peer_of_der),
+        (relays, "MANY", many),
+        (keeper, "renewal", door.renewal),
+        (managers, "posting", streams.posting),
+        (following, "connected", http.connected),
+        (live_moves, "connected", http.connected),
+        (volumes, "give", streams.give),
+        (volumes, "take", streams.take),
+        (volumes, "Contents", lambda folder: folder),
+        (still, "_freeze", runtime.freeze),
+        (still, "thaw", runtime.thaw),
+        (volumes, "sync_file_system", _nothing),
+        (snapshot, "possible", folders.has_snapshots),
+        (snapshot, "make", folders.make_snapshot),
+        (snapshot, "_clear", folders.Folder.empty),
+        (memory, "give", streams.give),
+        (memory, "take", streams.take),
+        (memory, "made_of", runtime.made_of),
+        (memory, "thaw", runtime.thaw),
+        (memory, "_check_programs", _nothing),
+    ]
+    before = [(module, name, getattr(module, name)) for module, name, _ in replaced]
+    logger = logging.getLogger("shoal")
+    level, propagate = logger.level, logger.propagate
+    handler = StoryHandler(story)
+    logger.propagate = False
+    if story.verbose:
+        logger.setLevel(logging.INFO)
+        logger.addHandler(handler)
+    else:
+        logger.setLevel(logging.CRITICAL + 1)
+    collects = gc.isenabled()
+    gc.disable()  # what a collector ends, and when, must not depend on what ran before
+    for module, name, value in replaced:
+        setattr(module, name, value)
+    try:
+        yield
+    finally:
+        for module, name, value in before:
+            setattr(module, name, value)
+        logger.removeHandler(handler)
+        logger.setLevel(level)
+        logger.propagate = propagate
+        if collects:
+            gc.enable()
