@@ -213,7 +213,9 @@ class LeaderClient:
         finally:
             if not task.done():
                 task.cancel()
-                await asyncio.wait((task,))
+                await asyncio.gather(task, return_exceptions=True)
+            elif not task.cancelled():
+                task.exception()  # it may have failed just as this was cancelled
 
     @asynccontextmanager
     async def _request(
