@@ -107,8 +107,6 @@ class ContentPromises:
 
     def _compare(self, container: "Container", folder: Folder, present: Present) -> None:
         found, who = folder.content, f"{container.task.name} on {folder.machine.name}"
-        if TORN in found:
-            self._checks.violated(f"{who} finds a copy of {folder.name} that is not of one moment")
         if found != (present.content[: len(found)] if present.lost else present.content):
             self._checks.violated(f"{who} finds {found} in {folder.name}, which had {present.content}")
         before = present.folder.users() if present.folder not in (None, folder) and not present.lost else ()
@@ -128,7 +126,9 @@ class ContentPromises:
             present.content = folder.content
 
     def replaced(self, folder: Folder) -> None:
-        """No content is exchanged below a container that runs."""
+        """A copy is of one moment, and is not put below a container that runs."""
+        if TORN in folder.content:
+            self._checks.violated(f"the copy of {folder.name} on {folder.machine.name} is not of one moment")
         present = self._present.get(folder.name)
         if present is not None and present.folder is folder:
             if any(each.running for each in folder.users()):
@@ -142,8 +142,8 @@ def _ready(view: View, node_id: str) -> bool:
 
 
 def copying(view: View) -> bool:
-    """Whether copies are made from time to time."""
-    return any(each.receivers for each in view.all(FollowingVolume))
+    """Whether copies are made from time to time, or old ones may be removed."""
+    return any(each.receivers or len(each.folders) > 1 for each in view.all(FollowingVolume))
 
 
 def without_content(view: View, service: Service) -> bool:

@@ -31,6 +31,7 @@ from manager.dispatcher.visits import Visits
 from manager.dispatcher.withdrawals import Withdrawals
 from manager.orchestrator import request_errors
 from tests.simulator.operator import Operator
+from worker.following.still import Stillness
 from worker.following.writers import Writers
 
 Patch = tuple[Any, str, Any]
@@ -59,6 +60,7 @@ def _publish_most(watch: Any, events: Any, kinds: Any) -> None:
 
 
 _publish = manager.store.events.Watch.publish
+_holding = Stillness.holding
 _transaction = manager.store.transaction
 
 
@@ -156,8 +158,10 @@ PLANTS: dict[str, Plant] = {
     ),
     "a task starts amid a copy": Plant(
         lambda: [rewritten(Writers, "check", "if started_at != before or (runs and not ran):", "if False:")],
-        frozenset(["power"]),
-        40.0,
+        parts=frozenset(["following"]),
+    ),
+    "the first copy lets a task go on": Plant(
+        lambda: [(Stillness, "holding", lambda _, groups, data: _holding(Stillness(), groups, data))],
         parts=frozenset(["following"]),
     ),
     "a task that has moved goes on": Plant(

@@ -1,54 +1,30 @@
-"""Roots of which nobody has the keys: a simulation signs nothing, and is the same each time.
+"""Roots that sign nothing, so that a simulation is the same each time.
 
 A node's certificate is text that says which root it is of, and which one vouches for that root besides; two
 nodes talk only if each trusts the root of the other's, as TLS would see to.
 """
 
+from datetime import UTC, datetime
 from typing import NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from cluster.root_ca import Issuer, issuer
 
-ROOTS = tuple(
-    certificate.encode()
-    for certificate in (
-        """\
------BEGIN CERTIFICATE-----
-MIIBbTCCAROgAwIBAgIUHxlhe82rkNzDWzRP/6eLbu999PMwCgYIKoZIzj0EAwIw
-EzERMA8GA1UEAwwIc3dhcm0tY2EwHhcNMjUxMjMxMjMwMDAwWhcNNDUxMjI3MDAw
-MDAwWjATMREwDwYDVQQDDAhzd2FybS1jYTBZMBMGByqGSM49AgEGCCqGSM49AwEH
-A0IABDt9j/ZT6vfcyBBlrreoakHX7XLPxA/Ne+rXFTmwu38J8gGKM4qD5DqEwtxY
-uXe3TKGjOqb4XRvirEkZOzRJMdmjRTBDMBIGA1UdEwEB/wQIMAYBAf8CAQEwDgYD
-VR0PAQH/BAQDAgEGMB0GA1UdDgQWBBRF4gHKmrS3k6a78MAcr9auuM0BHDAKBggq
-hkjOPQQDAgNIADBFAiB++AtNPCDTrqgsVaDbFcyS2QKR3wemSwEqQpy9I55L/wIh
-ALI1eEo446+dtWQdzFp+cW/YkDdFT2kmAIdLCvofdYVf
------END CERTIFICATE-----
-""",
-        """\
------BEGIN CERTIFICATE-----
-MIIBbDCCAROgAwIBAgIUTXHLwnGNI9PvrVr/jdDAsdNRo1IwCgYIKoZIzj0EAwIw
-EzERMA8GA1UEAwwIc3dhcm0tY2EwHhcNMjUxMjMxMjMwMDAwWhcNNDUxMjI3MDAw
-MDAwWjATMREwDwYDVQQDDAhzd2FybS1jYTBZMBMGByqGSM49AgEGCCqGSM49AwEH
-A0IABBhjnMQB8QX5m/Nt4VrBT8yFaZPOt1t+6fwzxopagrA/JlT42AY3jnehHjn/
-4DudBvGHKd+7uUvXldW7EuCso2WjRTBDMBIGA1UdEwEB/wQIMAYBAf8CAQEwDgYD
-VR0PAQH/BAQDAgEGMB0GA1UdDgQWBBTgFQgc0+FztZIvIIuIrE5nCwypmTAKBggq
-hkjOPQQDAgNHADBEAiAP02wbeAe+ZmKK59ErnvILBfY7QO+kYDCK1+v8JUfqwgIg
-V7qky365FinCm9zudkmQ2cxd+/cdAL14bTmGp8FQ5Gk=
------END CERTIFICATE-----
-""",
-        """\
------BEGIN CERTIFICATE-----
-MIIBbjCCAROgAwIBAgIUHxPRJjwBxSCQSZh7nNShQmtGP8gwCgYIKoZIzj0EAwIw
-EzERMA8GA1UEAwwIc3dhcm0tY2EwHhcNMjUxMjMxMjMwMDAwWhcNNDUxMjI3MDAw
-MDAwWjATMREwDwYDVQQDDAhzd2FybS1jYTBZMBMGByqGSM49AgEGCCqGSM49AwEH
-A0IABMjCZqoy+H1rBL87EjI9KClS9p+iw3f5Up62oIrxpfTthEplQmI7dmfoyGmX
-S0evKJJ9sSzRU9+2sZbn0TFedc+jRTBDMBIGA1UdEwEB/wQIMAYBAf8CAQEwDgYD
-VR0PAQH/BAQDAgEGMB0GA1UdDgQWBBQ/Ai38yUCTONtypvBhdCRsUOb1DzAKBggq
-hkjOPQQDAgNJADBGAiEAq0KCC0ykpKCs5B2oYeRNQ7H0xhjBPOlUcMc6D+tR0IsC
-IQD/U/WUp6JHsfFn7E4mCzHFqGD5yYQM++mPswZIJqXF2A==
------END CERTIFICATE-----
-""",
-    )
-)
+
+def _root(number: int) -> bytes:
+    """A root's certificate. Ed25519 leaves nothing to chance."""
+    key = Ed25519PrivateKey.from_private_bytes(number.to_bytes(32))
+    name = x509.Name.from_rfc4514_string("CN=swarm-ca")
+    valid = datetime(2025, 12, 31, tzinfo=UTC), datetime(2045, 12, 31, tzinfo=UTC)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), number + 1, *valid)
+    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
+    return builder.sign(key, None).public_bytes(Encoding.PEM)
+
+
+ROOTS = tuple(map(_root, range(32)))
 KEY = b"simulated"
 
 
@@ -71,9 +47,9 @@ class Roots:
         self._made = 0
 
     def create(self, now: int) -> tuple[bytes, bytes]:
-        """Another root each time, in a circle."""
+        """Another root each time."""
         self._made += 1
-        return ROOTS[(self._made - 1) % len(ROOTS)], KEY
+        return ROOTS[self._made - 1], KEY
 
     def sign(self, ca: tuple[bytes, bytes], csr: bytes, **who: object) -> bytes:
         """A certificate of that root."""

@@ -230,8 +230,8 @@ class World:
                     process.alive = False
                     close_tasks(self.loop, process.tasks())
                 close_tasks(self.loop, self.loop.free_tasks)
-                if unheard:
-                    raise Violation(f"an exception that nobody handled: {unheard[0]}")
+        if unheard:
+            raise Violation(f"an exception that nobody handled: {unheard[0]}")
 
 
 def _has(node: SimNode, cls: Any) -> bool:
