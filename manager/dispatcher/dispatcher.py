@@ -226,14 +226,12 @@ class Dispatcher:
             if address:
                 await channel.send(SessionRedirect(leader=address, managers=managers))
                 return False
+        if peer.node_id in self._in_line:
+            # It waits already, by way of another manager. A second session would end the one that it takes.
+            await channel.send(SessionRedirect(leader="", managers=managers))
+            return False
         try:
-            # Another may lead by now. By an old state, a new node would leave, and others drop new tasks.
-            await self._confirm()
-            if many(view) and not await self._stand_in_line(peer.node_id):
-                await channel.send(SessionRedirect(leader="", managers=managers))
-                return False
-            await self._slow_down(peer.node_id)
-            node = await self._store.update_retrying(lambda tx: register(tx, peer, hello))
+            node = await self._register(peer, hello, in_turn=many(view))
         except OVERTAKEN:
             await channel.send(SessionRedirect(leader="", managers=managers))
             raise
@@ -261,17 +259,18 @@ class Dispatcher:
             term.closed(session)
         return False
 
-    async def _stand_in_line(self, node_id: str) -> bool:
-        """Wait for a node's turn. False when it waits already, by way of another manager: its second session
-        would end the first, which is the one that it takes."""
-        if node_id in self._in_line:
-            return False
-        self._in_line.add(node_id)
+    async def _register(self, peer: PeerIdentity, hello: Hello, *, in_turn: bool) -> Node | None:
+        """All that a hello waits for; None for a node that was removed."""
+        self._in_line.add(peer.node_id)
         try:
-            await self._store.turns.take()
+            # Another may lead by now. By an old state, a new node would leave, and others drop new tasks.
+            await self._confirm()
+            if in_turn:
+                await self._store.turns.take()
+            await self._slow_down(peer.node_id)
+            return await self._store.update_retrying(lambda tx: register(tx, peer, hello))
         finally:
-            self._in_line.remove(node_id)
-        return True
+            self._in_line.remove(peer.node_id)
 
     async def _await_leader(self) -> None:
         """Wait, but not for ever, until a session can go on here."""

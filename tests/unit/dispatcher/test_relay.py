@@ -19,6 +19,7 @@ from cluster.messages import (
 from cluster.objects import Node, Task, TaskStatus
 from cluster.seams import SECOND
 from cluster.states import NodeState, Role, TaskState
+from manager.dispatcher.dispatcher import RATE_LIMIT
 from manager.dispatcher.relay import relays
 from manager.dispatcher.relay.relays import fewest
 from manager.dispatcher.relay.streams import WINDOW, Opening, Stream, StreamClosed, Streams
@@ -294,3 +295,16 @@ async def test_a_node_stands_in_line_once(managers: Spread, monkeypatch: pytest.
         assert (kinds(first.listen()), kinds(second.listen())) == ([], [SessionRedirect])
     await managers.pass_time(SECOND)
     assert kinds(first.listen()) == [Welcome, Assignments]
+
+
+async def test_a_node_that_is_slowed_down_keeps_the_session_that_it_gets(managers: Spread) -> None:
+    """It asks another manager while it waits. That hello must not end its session, or it would never have
+    one for long."""
+    for _ in range(RATE_LIMIT):
+        await joined(managers, "b", "n1")
+    first = Agent(managers.all["b"], "n1")
+    await managers.pass_time(SECOND // 4)
+    second = Agent(managers.all["c"], "n1")
+    await managers.pass_time(2 * SECOND)
+    assert (kinds(first.listen()), kinds(second.listen())) == ([Welcome, Assignments], [SessionRedirect])
+    assert not first.channel.closed
