@@ -82,11 +82,11 @@ def progress(situation: Situation, slots: Sequence[Slot], busy: Collection[str])
         return plan
 
     waits = {slot.name: _under_way(situation, slot, since, config) for slot in slots}
-    under_way = {name for name, until in waits.items() if until is None or until > now} | set(busy)
-    # An update that replaced another may find slots with two tasks, both outdated: they have their extra
-    # task already, so to replace it takes no more room.
+    begun = {name for name, until in waits.items() if until is None or until > now} | set(busy)
+    # A move, or an update that this one replaced, leaves slots with two tasks, both outdated: they have their
+    # extra task already, so to replace it takes no more room. To stop their running one does.
     double = {slot.name for slot in slots if len(slot.runnable) > 1}
-    under_way |= double
+    under_way = begun | double
     for until in waits.values():
         if until is not None and until > now:
             plan.wake(until, config.delay)
@@ -95,15 +95,16 @@ def progress(situation: Situation, slots: Sequence[Slot], busy: Collection[str])
     untried = [slot for slot in open_to_it if not _tried(situation, slot, config)]
     stops_first = config.order != "start-first"
     can_stop = left - len(busy) if left is not None and stops_first else len(slots)
+    out = (config.parallelism or len(slots)) - len(begun) if stops_first else len(slots)
+    canaries = len(slots) if _rolls_back(situation) else more(plan, situation, slots)
     for slot in untried:
-        if slot.name in double and can_stop > 0:
-            can_stop -= 1
+        one_more = slot.name not in begun
+        if slot.name in double and can_stop > 0 and (not one_more or min(out, canaries) > 0):
+            can_stop, out, canaries = can_stop - 1, out - one_more, canaries - one_more
             _replace(plan, situation, slot, config)
     # Slots that serve nobody first: replacing them costs nothing.
     ready = sorted((slot for slot in untried if slot.name not in under_way), key=lambda slot: slot.running)
-    if not _rolls_back(situation):
-        room = min(room, more(plan, situation, slots))
-    for slot in ready[: max(0, room)]:
+    for slot in ready[: max(0, min(room, canaries))]:
         if slot.running and can_stop <= 0:
             break
         can_stop -= slot.running

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument
 from cluster.objects import Node, Service, Task, UpdateStatus
 from cluster.rebalancing import LABEL, check_rebalancing, may_move
+from cluster.release import CANARY
 from cluster.seams import SECOND
 from cluster.spec import (
     ContainerSpec,
@@ -24,6 +25,7 @@ from cluster.spec import (
     ServiceSpec,
     SpreadOver,
     TaskSpec,
+    UpdateConfig,
 )
 from cluster.states import Availability, NodeState, TaskState, UpdateState
 from manager.orchestrator.moving import Move
@@ -279,3 +281,23 @@ def test_a_slot_does_not_wait_for_a_node_that_refused_a_move_once_its_old_task_i
     cluster.settle()
     (wanted,) = (task for task in cluster.tasks() if not task.desired_state.stops)
     assert (wanted.node_id, wanted.moves) == ("", "")
+
+
+@pytest.mark.parametrize(
+    ("config", "labels"),
+    [(UpdateConfig(parallelism=1), {}), (UpdateConfig(parallelism=0, order="start-first"), {CANARY: "1"})],
+    ids=["parallelism", "canaries"],
+)
+def test_an_update_keeps_to_its_pace_among_tasks_that_move(
+    config: UpdateConfig, labels: dict[str, str]
+) -> None:
+    cluster = World()
+    cluster.node("a")
+    service = cluster.service(spec(replicas=3))
+    cluster.work()
+    for old in cluster.running():
+        cluster.put(Move.of(old, service, cluster.factory, cluster.now, "a user moves it").task)
+    cluster.service(replace(spec(replicas=3, image="v2"), update_config=config, labels=labels))
+    cluster.settle()
+    assert [task.spec.container_spec.image for task in cluster.tasks()].count("v2") == 1
+    assert sum(not task.desired_state.stops for task in cluster.running()) >= 2
