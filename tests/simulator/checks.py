@@ -56,6 +56,7 @@ class Checks:
         self.entries: dict[int, bytes] = {}
         self.views: dict[int, View] = {}
         self.last_index = 0
+        self._times: list[tuple[int, int]] = []
         self.acknowledged = 0
         """The highest index that anyone was told to be done."""
         self.committed_ops: dict[str, int] = {}
@@ -71,6 +72,8 @@ class Checks:
         self._start_order = StartOrder()
         self._scaling = ScalingPromises(self)
         self._schedules = SchedulePromises(self)
+        self.sessions = 0
+        """How often a node was told all anew, as at a session's beginning."""
         self.violations: list[str] = []
 
     def violated(self, text: str) -> None:
@@ -98,6 +101,7 @@ class Checks:
             self.entries[index] = entry
             self.views[index] = after
             self.last_index = index
+            self._times.append((self.world.loop.now, index))
             self._committed(index, entry, before, after)
         elif known != entry:
             self.violated(f"{node.name} applied another entry at {index} than the others")
@@ -268,6 +272,7 @@ class Checks:
 
     def assigned(self, node_id: str, message: "Assignments") -> None:
         """A node is told of tasks and secrets: only of its own, and of those that they use."""
+        self.sessions += message.full
         needed = self._needs.get(node_id, set())
         node = self.world.node_of(node_id)
         for secret in message.secrets:
@@ -285,6 +290,10 @@ class Checks:
         if task.node_id and container is not None and container.secrets:
             needs = self._needs.setdefault(task.node_id, set())
             needs.update(reference.secret_id for reference in container.secrets)
+
+    def index_at(self, moment: int) -> int:
+        """Of the last entry that any manager had applied then."""
+        return next((index for at, index in reversed(self._times) if at <= moment), 0)
 
     def newest(self) -> View | None:
         """The state after the last entry that any manager applied."""

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING
 
 from cluster.objects import Node, Service, Task
+from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskState, UpdateState
 from manager.keys.locks import lock_of
 from manager.orchestrator.job import is_job, of_iteration
@@ -13,7 +14,7 @@ from manager.orchestrator.situation import dirty
 from manager.store import View
 from tests.simulator.checks import same
 from tests.simulator.door import ERRING, unrouted
-from tests.simulator.following import copying, uncopied, without_content
+from tests.simulator.following import uncopied, without_content
 from tests.simulator.load import unscaled
 from tests.simulator.moves import held_still
 from tests.simulator.periodic import missed, under_way
@@ -27,8 +28,8 @@ if TYPE_CHECKING:
 STEADY = ("steady", "slow", "stubborn", ERRING)
 PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 UNDER_WAY = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
-COPIES_AT_ONCE = 4
-"""While volumes are copied the log never rests, and a manager may not have heard of the last entries."""
+HEARD_WITHIN = SECOND
+"""Copies and checks of readiness never let the log rest: managers may lack the entries of so long."""
 
 
 def lacking(world: "World") -> str:
@@ -42,7 +43,7 @@ def lacking(world: "World") -> str:
     for node in world.cores():
         assert node.core is not None
         own = node.core.store.view()
-        if not view.index - (COPIES_AT_ONCE if copying(view) else 0) <= own.index <= view.index:
+        if not world.checks.index_at(world.loop.now - HEARD_WITHIN) <= own.index <= view.index:
             return f"{node.name} is at {own.index}, the leader at {view.index}"
         if own.index == view.index and not same(own, view):
             return f"{node.name} has another state than the leader"

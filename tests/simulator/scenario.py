@@ -136,7 +136,10 @@ async def _rest(world: World) -> None:
     periodic = view is not None and scheduled(view)
     quiet = steady(world) and not paused(world) and not delayed(world) and not periodic
     quiet = quiet and view is not None and not copying(view) and not renewing(view)
+    sessions = world.checks.sessions
     await asyncio.sleep(RESTS_FOR)
+    if (opened := world.checks.sessions - sessions) > 2 * len(world.nodes):
+        raise Violation(f"at rest the nodes opened {opened} sessions")
     if quiet and (world.checks.last_index, len(world.checks.leaders)) != before:
         raise Violation(
             f"at rest the log grew from {before[0]} to {world.checks.last_index}, or leaders changed"
