@@ -12,7 +12,7 @@ from tests.simulator.planted import PLANTS
 
 ROOT = Path(__file__).parents[2]
 FAILED = Path(__file__).with_name("seeds.txt")
-BLOCK = 50
+BLOCK = 25
 ENOUGH = 60
 """Seeds within which a planted bug must be seen."""
 
@@ -48,7 +48,7 @@ def test_every_seed_that_ever_failed_keeps_every_promise(way: str) -> None:
 
 def test_a_seed_replays_exactly_whatever_ran_before() -> None:
     def traces(start: int, seeds: int) -> dict[str, str]:
-        done = run("--digests", "--start", str(start), "--seeds", str(seeds))
+        done = run("--digests", "--parts", "all", "--start", str(start), "--seeds", str(seeds))
         words = [line.split() for line in done.stdout.splitlines() if " trace " in line]
         return {seed: trace for _, seed, _, trace in words}
 
