@@ -114,8 +114,8 @@ class ContentPromises:
             self._checks.violated(f"{who} has {folder.name}, and the task before it runs")
 
     def ended(self, container: "Container") -> None:
-        """Its last write."""
-        for name in volumes_of(container.task):
+        """Its last write, unless it stood still."""
+        for name in () if container.frozen else volumes_of(container.task):
             self.writes(container.machine.folders.get(name))
 
     def writes(self, folder: Folder) -> None:

@@ -319,6 +319,8 @@ class Process:
 
     def unheard(self) -> list[str]:
         """What tasks have raised for whose end nobody waited; asyncio would tell when they are collected."""
+        if not self.alive:
+            return []  # it may have died just before it would have looked
         errors = [task.exception() for task in self._tasks if task._log_traceback]  # type: ignore[attr-defined]
         found = [error for error in errors if error is not None and not isinstance(error, Killed)]
         return [f"{error!r}\n{''.join(traceback.format_exception(error))}" for error in found]
