@@ -59,7 +59,8 @@ class MovePromises:
         if not container.answers:
             return
         later = self._successors.get(container.task.id)
-        if later is not None and not self._excused(later):
+        # After a loss of power an agent may not remember the task's end, and start it from the beginning.
+        if later is not None and container.started_at < later.started_at and not self._excused(later):
             self._checks.violated(
                 f"{container.task.name} goes on, and {later.task.name} has, with its memory"
             )
