@@ -271,7 +271,7 @@ class FollowingVolumes:
 
     async def _give_still(self, name: str, data: Path, stream: Stream) -> None:
         """Give a volume as it is while its containers stand still: from a snapshot, if one can be made."""
-        if not (self._running(name) and await asyncio.to_thread(snapshot.possible, data.parent)):
+        if not self._running(name) or not await asyncio.to_thread(snapshot.possible, data.parent):
             async with self._standing_still(name, data) as writers:
                 await give(data, Checked(stream, writers))
             return
