@@ -6,10 +6,13 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Protocol
 
+from msgspec.structs import replace
+
 from cluster import peer_sums
 from cluster.dataplane import DataplaneChanges, NetworkRecord
 from cluster.errors import ShoalError
 from cluster.http_routes import HttpKeys
+from cluster.live_moves import moves_live
 from cluster.messages import (
     Applied,
     Assignments,
@@ -155,7 +158,7 @@ class Agent:
         if records is not None:
             self._records.apply(records)
             await self._network.apply(records)
-        for assigned in self._state.load():
+        for assigned in map(_unless_moving, self._state.load()):
             if _lacks_secrets(assigned):
                 self._held[assigned.task.id] = assigned
                 continue
@@ -377,6 +380,16 @@ class Agent:
             if not task.cancelled():
                 task.exception()  # a broken channel also ended the session, which said so
         self._channel_tasks = []
+
+
+def _unless_moving(assigned: Assigned) -> Assigned:
+    """A task that was to go on with another's memory does not start after a restart: it may have run before a
+    loss of power, and then has other addresses than this node remembers."""
+    task = assigned.task
+    if not (task.moves and moves_live(task.service_labels) and assigned.status.state < TaskState.STARTING):
+        return assigned
+    status = replace(assigned.status, state=TaskState.FAILED, error="its node restarted while it moved")
+    return replace(assigned, status=status)
 
 
 def _text(secret: Secret) -> str:
