@@ -263,7 +263,7 @@ class Caller:
             answer = await anext(socket, b"")
             if not answer or _answers.decode(answer)[0] != SWITCHING:
                 raise ConnectionRefusedError(111, "Invalid response status")
-        except BaseException:
+        except BaseException:  # also when cancelled: the connection must not stay open
             end.close()
             raise
         return socket

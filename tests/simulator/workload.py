@@ -1,6 +1,7 @@
 """Clients of the cluster: random work through the real API, retried as people and tools retry."""
 
 import asyncio
+from abc import ABC, abstractmethod
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -301,7 +302,7 @@ class Client:
                 await self.change_node(node.node_id, change, f"activate {node.name}")
 
 
-class OwnService(Client):
+class OwnService(Client, ABC):
     """A client with one service and choices of its own, in the seeds that have its part."""
 
     part: str
@@ -313,13 +314,13 @@ class OwnService(Client):
         self.rng = Random(f"{world.seed} {self.part}")
         self.service = ""
 
+    @abstractmethod
     def spec(self) -> dict[str, Any]:
         """A new service, but for its name."""
-        raise NotImplementedError
 
+    @abstractmethod
     async def act(self) -> None:
         """One random operation on the service."""
-        raise NotImplementedError
 
     async def work(self) -> None:
         """Random operations until cancelled."""
