@@ -6,13 +6,10 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Protocol
 
-from msgspec.structs import replace
-
 from cluster import peer_sums
 from cluster.dataplane import DataplaneChanges, NetworkRecord
 from cluster.errors import ShoalError
 from cluster.http_routes import HttpKeys
-from cluster.live_moves import moves_live
 from cluster.messages import (
     Applied,
     Assignments,
@@ -44,7 +41,7 @@ from worker.agent.metering import Meter, Metering
 from worker.agent.records import DataplaneRecords
 from worker.agent.reporter import Reporter
 from worker.agent.seek import Channel, SessionClosed
-from worker.agent.state import WITHHELD, AgentState, Assigned
+from worker.agent.state import AgentState, Assigned
 from worker.agent.visits import Look, tell_visits
 from worker.agent.volume_orders import CarryOut, VolumeOrders
 
@@ -158,8 +155,8 @@ class Agent:
         if records is not None:
             self._records.apply(records)
             await self._network.apply(records)
-        for assigned in map(_unless_moving, self._state.load()):
-            if _lacks_secrets(assigned):
+        for assigned in map(Assigned.after_restart, self._state.load()):
+            if assigned.lacks_secrets:
                 self._held[assigned.task.id] = assigned
                 continue
             self._begin(assigned.task, assigned.status)
@@ -382,22 +379,5 @@ class Agent:
         self._channel_tasks = []
 
 
-def _unless_moving(assigned: Assigned) -> Assigned:
-    """A task that was to go on with another's memory does not start after a restart: it may have run before a
-    loss of power, and then has other addresses than this node remembers."""
-    task = assigned.task
-    if not (task.moves and moves_live(task.service_labels) and assigned.status.state < TaskState.STARTING):
-        return assigned
-    status = replace(assigned.status, state=TaskState.FAILED, error="its node restarted while it moved")
-    return replace(assigned, status=status)
-
-
 def _text(secret: Secret) -> str:
     return payload_bytes(secret.spec.data).decode(errors="replace")
-
-
-def _lacks_secrets(assigned: Assigned) -> bool:
-    """Whether a task still needs secrets, configs or a credential, which this node does not keep."""
-    spec = assigned.task.spec.container_spec
-    needs = spec is not None and bool(spec.secrets or spec.configs)
-    return assigned.status.state < TaskState.STARTING and (needs or assigned.task.registry_auth == WITHHELD)

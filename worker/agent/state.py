@@ -13,10 +13,13 @@ import zlib
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from cluster.codec import UNREADABLE, Codec
 from cluster.dataplane import DataplaneChanges
+from cluster.live_moves import moves_live
 from cluster.objects import Record, Task, TaskStatus
+from cluster.states import TaskState
 from worker.agent.disk import AppendFile, Disk, SystemDisk
 
 log = logging.getLogger("shoal.agent")
@@ -32,6 +35,22 @@ class Assigned(Record, frozen=True):
 
     task: Task
     status: TaskStatus
+
+    @property
+    def lacks_secrets(self) -> bool:
+        """Whether it still needs secrets, configs or a credential, which this node does not keep."""
+        spec = self.task.spec.container_spec
+        needs = spec is not None and bool(spec.secrets or spec.configs)
+        return self.status.state < TaskState.STARTING and (needs or self.task.registry_auth == WITHHELD)
+
+    def after_restart(self) -> "Assigned":
+        """A task that was to go on with another's memory does not start after a restart: it may have run
+        before a loss of power, and then has other addresses than this node remembers."""
+        task = self.task
+        if not (task.moves and moves_live(task.service_labels) and self.status.state < TaskState.STARTING):
+            return self
+        error = "its node restarted while it moved"
+        return Assigned(task=task, status=replace(self.status, state=TaskState.FAILED, error=error))
 
 
 class _Entry(msgspec.Struct, frozen=True, array_like=True):
@@ -149,8 +168,8 @@ class AgentState:
 
     def _frame(self, entry: _Entry) -> bytes:
         if entry.task is not None and entry.task.registry_auth:
-            task = msgspec.structs.replace(entry.task, registry_auth=WITHHELD)
-            entry = msgspec.structs.replace(entry, task=task)
+            task = replace(entry.task, registry_auth=WITHHELD)
+            entry = replace(entry, task=task)
         record = _entries.encode(entry)
         return _FRAME.pack(len(record), zlib.crc32(record)) + record
 

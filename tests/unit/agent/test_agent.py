@@ -136,6 +136,29 @@ async def test_a_restarted_agent_waits_for_the_secrets_of_what_is_yet_to_be_prep
     assert secretive in [task for task, _ in agent.tasks]  # whole again
 
 
+@pytest.mark.parametrize(
+    ("moves", "labels", "state"),
+    [
+        ("old", {"shoal.move": "live"}, TaskState.FAILED),
+        ("old", {}, TaskState.RUNNING),
+        ("", {"shoal.move": "live"}, TaskState.RUNNING),
+    ],
+    ids=["with its memory", "to begin anew", "no move"],
+)
+async def test_a_restarted_agent_does_not_start_what_was_to_come_with_its_memory(
+    node: Node, moves: str, labels: dict[str, str], state: TaskState
+) -> None:
+    task = Task(id="new", desired_state=TaskState.RUNNING, moves=moves, service_labels=labels)
+    node.executor.prepare_gate = asyncio.Event()
+    agent = await node.start()
+    await agent.received(Assignments(sequence=1, full=True, tasks=(task,)))
+    await until(agent, "new", TaskState.PREPARING)
+    node.executor.prepare_gate = None
+    agent = await node.start()
+    await until(agent, "new", state)
+    assert ("start new" in node.executor.calls) == (state is TaskState.RUNNING)
+
+
 async def test_what_was_held_back_and_is_no_longer_assigned_is_removed(node: Node) -> None:
     node.executor.prepare_gate = asyncio.Event()
     agent = await node.start()
