@@ -173,7 +173,8 @@ class MemberChanges:
         core = self._core
         since = core.now() - core.conf.leaderFallbackTimeout
         left = {core.selfNode, *core.voters()} - {gone}
-        answering = {peer for peer in core.connected() if core.last_response().get(peer, 0) > since}
+        answered_at = self._replication.answered_at
+        answering = {peer for peer in core.connected() if answered_at.get(peer.id, since) > since}
         reachable = len(left & {core.selfNode, *answering})
         if reachable * 2 > len(left):
             return None

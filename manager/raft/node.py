@@ -328,7 +328,7 @@ class RaftNode:
                     outbox.send(peer, LeaderConfirmed(term, number))
             case LeaderConfirmed(leader_term):
                 if leader_term == term and core.leads():
-                    core.last_response()[peer] = core.now()
+                    self.replication.answered(peer)
                     outbox.reads.confirmed(peer, message)
             case _:
                 log.warning("unexpected message", extra={"peer": peer.id, "kind": type(message).__name__})

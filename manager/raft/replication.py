@@ -49,6 +49,9 @@ class Replication:
         self._kick = kick
         self.full: set[Peer] = set()
         """Those whose disk is."""
+        self.answered_at: dict[str, float] = {}
+        """When each last answered this node as its leader. pysyncobj's own times begin at the election, as if
+        all had answered then."""
         self.starts_after: dict[Peer, int] = {}
         """The entry that a learner's log must not begin before."""
 
@@ -115,12 +118,16 @@ class Replication:
             index += 1
         return entries
 
+    def answered(self, peer: Peer) -> None:
+        """It follows this leader."""
+        self._core.last_response()[peer] = self.answered_at[peer.id] = self._core.now()
+
     def progress(self, peer: Peer, message: Progress) -> None:
         """A follower says how far it is."""
         core = self._core
         if not core.leads() or message.term != core.raftCurrentTerm or peer not in core.next_index():
             return  # An answer to an older leadership says nothing about this one.
-        core.last_response()[peer] = core.now()
+        self.answered(peer)
         if message.full:
             self.full.add(peer)
         else:

@@ -59,15 +59,14 @@ class Reporting:
     def _status(self) -> RaftStatus:
         core, members, heard_from = self._core, self._members, self._elections.heard_from
         leads, now = core.leads(), core.now()
+        answered_at = self._replication.answered_at if leads else {}
         peers = tuple(
             PeerStatus(
                 peer.id,
                 peer.address,
                 peer in core.connected(),
                 core.match_index().get(peer, 0) if leads else 0,
-                int((now - core.last_response()[peer]) * SECOND)
-                if leads and peer in core.last_response()
-                else None,
+                int((now - answered_at[peer.id]) * SECOND) if peer.id in answered_at else None,
                 peer in self._replication.full,
                 since_heard=int((now - heard_from[peer.id]) * SECOND) if peer.id in heard_from else None,
                 learner=peer in core.learners(),

@@ -13,7 +13,7 @@ class PeerStatus:
     match_index: int = 0
     """On the leader: the log is known to agree up to here."""
     since_contact: int | None = None
-    """On the leader: nanoseconds since it last answered; None on others."""
+    """On the leader: nanoseconds since it last answered; None if it has not, and on others."""
     full: bool = False
     """On the leader: its disk has no room for the log."""
     since_heard: int | None = None

@@ -52,6 +52,22 @@ def test_a_leader_that_hears_and_is_not_heard_is_replaced_and_follows() -> None:
     assert world[new].node.core.raftCurrentTerm == term
 
 
+def test_a_new_leader_does_not_count_on_the_one_that_fell_silent() -> None:
+    """The connections to a host without power look alive for some seconds."""
+    world = settled()
+    node = world.elect("B", only="BC").node
+    assert node is not None
+    answers: list[object] = []
+    node.changes.remove("C", lambda result, error: answers.append(error))
+    world.rounds(2, only="BC")
+    assert "only 1 of the 2 managers that would be left can be reached" in str(answers)
+    contacts = {peer.node_id: peer.since_contact is not None for peer in node.reporting.status.peers}
+    assert contacts == {"A": False, "C": True}
+    node.changes.remove("A", lambda result, error: answers.append(error))
+    world.rounds(3, only="BC")
+    assert set(node.members.committed) == {"B", "C"}
+
+
 def test_a_follower_cut_from_the_leader_only_asks_in_vain() -> None:
     world = settled()
     term = world["A"].node.core.raftCurrentTerm
