@@ -176,6 +176,31 @@ def test_a_lost_node_keeps_the_volume_until_it_is_removed() -> None:
     )
 
 
+def test_a_host_that_has_joined_anew_keeps_the_volume_when_its_former_node_lets_go() -> None:
+    life = Life(("multi", "all"))
+    life.settle()
+    life.put(replace(node("a"), id="again"))
+    life.put(task("old", "v", node_id="a", held="v"), task("new", "v", node_id="again", held="v"))
+    life.settle()
+
+    def calls_after_the_end_of(task_id: str) -> list[Todo]:
+        ended = life.view.get(Task, task_id)
+        assert ended is not None
+        life.put(replace(ended, status=replace(ended.status, state=TaskState.SHUTDOWN)))
+        life.keep()
+        calls: list[Todo] = []
+        while answers := life.begin():  # the keeper may be slower than the drivers
+            calls += [what for what, _ in answers]
+            life.end(answers)
+        life.keep()
+        return calls
+
+    assert calls_after_the_end_of("old") == [Todo(Verb.RELEASE, "a")]
+    assert life.volume is not None
+    assert [each.node_id for each in life.volume.publications] == ["again"]
+    assert calls_after_the_end_of("new") == [Todo(Verb.RELEASE, "again"), Todo(Verb.UNPUBLISH, "again")]
+
+
 def test_a_volume_that_may_have_been_made_is_not_left_behind() -> None:
     """Its driver did not answer, and it is removed: only making it again tells its id."""
     life = Life(("single", "none"))
