@@ -21,6 +21,7 @@ def _root(number: int) -> bytes:
     valid = datetime(2025, 12, 31, tzinfo=UTC), datetime(2045, 12, 31, tzinfo=UTC)
     builder = x509.CertificateBuilder(name, name, key.public_key(), number + 1, *valid)
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
+    builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
     return builder.sign(key, None).public_bytes(Encoding.PEM)
 
 

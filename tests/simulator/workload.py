@@ -105,6 +105,10 @@ class Client:
             return None
         said = answer.headers.get(WRITE, answer.message if answer.status >= 400 else "")
         story.note(self.name, f"{op}: {answer.status} {said}")
+        if "InvalidArgument" in said and not path.startswith(
+            "/nodes/"
+        ):  # a role's change may not be possible
+            checks.violated(f"{op} asks for what can never be, and so tries nothing: {said}")
         if answer.status < 300:
             checks.acknowledged_write(self.name, op, method, answer)
         elif answer.status < 500 or NOT_DONE in answer.headers:
