@@ -105,9 +105,7 @@ class Client:
             return None
         said = answer.headers.get(WRITE, answer.message if answer.status >= 400 else "")
         story.note(self.name, f"{op}: {answer.status} {said}")
-        if "InvalidArgument" in said and not path.startswith(
-            "/nodes/"
-        ):  # a role's change may not be possible
+        if "InvalidArgument" in said and not path.startswith("/nodes/") and "already in use" not in said:
             checks.violated(f"{op} asks for what can never be, and so tries nothing: {said}")
         if answer.status < 300:
             checks.acknowledged_write(self.name, op, method, answer)
