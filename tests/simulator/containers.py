@@ -125,8 +125,8 @@ class Containers:
 
     def _check_place(self, task: Task, other: Task) -> None:
         """Two tasks of one slot run together only in an update that starts the new one first, or if one takes
-        the other's place on a better node."""
-        if task.moves == other.id or other.moves == task.id or MIN_RUNNING in task.service_labels:
+        the other's place on a better node. That one may move on while the first is still stopping."""
+        if self._follows(task, other) or self._follows(other, task) or MIN_RUNNING in task.service_labels:
             return
         if (task.slot, "" if task.slot else task.node_id) != (
             other.slot,
@@ -145,6 +145,15 @@ class Containers:
         ]
         if service is not None and "start-first" not in orders:
             self._violated(f"{task.name} and {other.name} run at once")
+
+    def _follows(self, task: Task, other: Task) -> bool:
+        """Whether one move, or several in a row, led from the other task to this one."""
+        view = self._checks.newest()
+        while task.moves and task.moves != other.id:
+            if view is None or (before := view.get(Task, task.moves)) is None:
+                return False
+            task = before
+        return bool(task.moves)
 
     def _check_concurrency(self, task: Task) -> None:
         """A replicated job has no more containers than it may; looked at when all is calm."""
