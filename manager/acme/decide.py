@@ -1,6 +1,6 @@
 """Which certificate to get next. Pure: decides by the state and the time."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
@@ -19,7 +19,8 @@ fail in an hour."""
 
 
 class Failure(NamedTuple):
-    """Attempts for a name that failed one after the other: how many, when the last did, and why."""
+    """Attempts for a name that failed one after the other: how many, when the last did by the monotonic
+    clock, and why."""
 
     times: int
     at: int
@@ -52,15 +53,14 @@ def renewal(secret: Secret) -> int:
     return int(begin + (end - begin) * 2 / 3) * SECOND
 
 
-def due(view: View, renewals: Mapping[str, int], failures: Mapping[str, Failure], now: int) -> str:
+def due(view: View, renewals: Mapping[str, int], paused: Container[str], now: int) -> str:
     """The name to get a certificate for now, or "". One without any comes first.
 
-    Args: renewals: by the id of the secret.
+    Args: renewals: by the id of the secret. paused: the names whose next attempt is not due.
     """
     candidates = []
     for host in wanted(view):
-        failure = failures.get(host)
-        if failure is not None and now < failure.over:
+        if host in paused:
             continue
         secret = view.by_name(Secret, acme_secret(host))
         at = renewals.get(secret.id, 0) if secret is not None else 0

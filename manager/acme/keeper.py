@@ -79,7 +79,8 @@ class CertificateKeeper:
         while True:
             view = self._store.view()
             self._look(view)
-            host = due(view, self._renewals, self._failures, self._clock.now())
+            paused = {host for host, each in self._failures.items() if self._clock.monotonic() < each.over}
+            host = due(view, self._renewals, paused, self._clock.now())
             if host:
                 await self._get(view, host)
             else:
@@ -104,7 +105,7 @@ class CertificateKeeper:
         except ShoalError as error:
             times = self._failures[host].times + 1 if host in self._failures else 1
             answered = not isinstance(error, Unanswered)
-            self._failures[host] = Failure(times, self._clock.now(), str(error), answered)
+            self._failures[host] = Failure(times, self._clock.monotonic(), str(error), answered)
             log.warning("no certificate", extra={"host": host, "reason": str(error)})
             return
         await self._store.update(partial(self._keep, host=host, certificate=found))

@@ -148,6 +148,18 @@ async def test_it_is_patient(world: World, trouble: Refused) -> None:
     assert world.authority.asked["a.example"] == (5 if answered else 10)
 
 
+@pytest.mark.parametrize("jump", [-HOUR, HOUR], ids=["back", "forward"])
+async def test_a_pause_is_as_long_when_the_clock_is_set(world: World, jump: int) -> None:
+    world.authority.trouble = Refused("no")
+    await world.serve("one", "a.example")
+    await world.clock.advance(SHORTLY)
+    world.clock.jump(jump)
+    await world.clock.advance(SHORTLY)
+    assert world.authority.asked["a.example"] == 1
+    await world.clock.advance(FIRST_PAUSE)
+    assert world.authority.asked["a.example"] == 2
+
+
 def test_pauses_have_a_bound() -> None:
     assert [Failure(times, 0, "").over for times in (1, 2, 3)] == [FIRST_PAUSE * n for n in (1, 2, 4)]
     assert Failure(1, 7, "", answered=False).over == 7 + PAUSE_UNANSWERED
