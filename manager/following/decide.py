@@ -41,7 +41,7 @@ def take(
         )
     emptied, claimed = volume.removed and node_id in volume.folders, volume.task_id == task.id
     before = volume  # its task may go on when its node is back
-    volume = replace(_with_folder(volume, node_id), task_id=task.id, service_name=task.service_name)
+    volume = replace(with_folder(volume, node_id), task_id=task.id, service_name=task.service_name)
     if volume.removed or not volume.node_id:
         volume = replace(volume, removed=False, node_id=node_id, generation=volume.generation + 1, copies=())
         return volume, Answer(generation=volume.generation, empty=emptied)
@@ -75,7 +75,7 @@ def copied(volume: FollowingVolume, node_id: str, generation: int, at: int) -> F
     if generation != volume.generation or node_id not in volume.receivers or volume.removed:
         return volume
     others = [each for each in volume.copies if each.node_id != node_id]
-    return replace(_with_folder(volume, node_id), copies=(*others, VolumeCopy(node_id=node_id, at=at)))
+    return replace(with_folder(volume, node_id), copies=(*others, VolumeCopy(node_id=node_id, at=at)))
 
 
 def removed(volume: FollowingVolume) -> FollowingVolume:
@@ -89,6 +89,11 @@ def removed(volume: FollowingVolume) -> FollowingVolume:
         copies=(),
         receivers=(),
     )
+
+
+def with_folder(volume: FollowingVolume, node_id: str) -> FollowingVolume:
+    """A node has some of the content, or is about to: it is told to remove that when nobody needs it."""
+    return volume if node_id in volume.folders else replace(volume, folders=(*volume.folders, node_id))
 
 
 def gone(volume: FollowingVolume, node_id: str) -> FollowingVolume:
@@ -199,10 +204,6 @@ def _wanted_at(view: View, volume: FollowingVolume, node_id: str) -> bool:
 
 def _over(task: Task) -> bool:
     return task.status.state.terminal
-
-
-def _with_folder(volume: FollowingVolume, node_id: str) -> FollowingVolume:
-    return volume if node_id in volume.folders else replace(volume, folders=(*volume.folders, node_id))
 
 
 def _reached(nodes: Nodes, node_id: str) -> bool:

@@ -145,6 +145,8 @@ async def copy(request: web.Request) -> web.StreamResponse:
         raise NotFound(f"volume {name} is not on node {source} any more")
     if not decide.may_copy(view, volume, node_id):
         raise Forbidden(f"node {node_id} has nothing to do with volume {name}")
+    if node_id not in volume.folders:  # first: its copy may break off, or come when it is wanted no more
+        await _change(access, name, lambda _, known: decide.with_folder(known, node_id))
     with request.app[TRANSFERS].opened(source) as transfer:
         wanted = VolumeWanted(transfer=transfer, volume=name, still=flag(request, "still"))
         if not request.app[SESSIONS]().tell(source, wanted):

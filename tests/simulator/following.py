@@ -153,7 +153,14 @@ def without_content(view: View, service: Service) -> bool:
 
 
 def uncopied(world: "World", view: View) -> str:
-    """A volume in use that has fewer copies than it should, or a removed one that is left; empty if none."""
+    """A volume in use that has fewer copies than it should, or a removed one that is left, or a content that
+    the managers don't know of; empty if none."""
+    for node in world.nodes:
+        for name, folder in node.machine.folders.by_name.items():
+            known = view.get(FollowingVolume, name)
+            listed = known is not None and node.node_id in known.folders
+            if folder.content and not (listed or folder.brought or node.gone):
+                return f"{node.name} has a content of volume {name}, and nobody knows"
     for volume in view.all(FollowingVolume):
         if volume.removed:
             return f"volume {volume.id} is removed, and {volume.folders} have it still"
