@@ -303,8 +303,6 @@ class SimNode:
         self.disk.damaged = False
         await agent.abandon()
         self.machine.records = DataplaneRecords()  # as NetPlane.leave does
-        for folder in self.machine.folders.all():
-            folder.brought = True
         self.world.story.note(self.name, "left")
         self.world.left(self)
         self.end_agent("left")
@@ -328,6 +326,8 @@ class SimNode:
             self._take(joined)
             self.keys.locks = (lock_in(joined),)
             self.gone, self.refused, self.disk.damaged = False, "", False
+            for folder in self.machine.folders.all():
+                folder.brought = True
             self.world.joined(self)
             if self.role == "manager":
                 self.start_manager()
