@@ -321,6 +321,8 @@ class SimNode:
             if answer.status >= 400:
                 self.world.story.note(self.name, f"not admitted: {answer.message}")
                 continue
+            if not self.powered:
+                raise ConnectionError("it lost power before it had the answer")
             joined = msgspec.json.decode(answer.body, type=JoinAnswer)
             self.node_id, self.role, self.managers = joined.node_id, joined.role.value, joined.managers
             self._take(joined)
