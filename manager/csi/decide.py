@@ -44,7 +44,7 @@ def advanced(view: View, volume: Volume) -> Volume:
         if volume.spec.access.one_node and places:
             break  # it has to leave the other node first
         places.append(Publication(node_id=node_id, driver_node=driver.node_id))
-    places = [each for each in places if not _succeeded(each, places)]
+    places = [each for each in places if not _taken_over(each, places)]
     return volume if tuple(places) == volume.publications else replace(volume, publications=tuple(places))
 
 
@@ -59,10 +59,10 @@ def _leaving(view: View, volume: Volume, place: Publication, wanted: Mapping[str
     return place
 
 
-def _succeeded(place: Publication, places: Iterable[Publication]) -> bool:
+def _taken_over(place: Publication, places: Iterable[Publication]) -> bool:
     """Whether the volume leaves a node whose host has it under another id: the host has joined anew. To its
     driver the two are one node, so the volume is taken back only when the last of them is done with it."""
-    staying = {each.driver_node for each in places if each.state is not PublishState.LEAVING}
+    staying = (each.driver_node for each in places if each.state is not PublishState.LEAVING)
     return place.state is PublishState.LEAVING and place.driver_node in staying
 
 
@@ -90,7 +90,7 @@ def todo(volume: Volume) -> Iterator[Todo]:
                 yield Todo(Verb.PUBLISH, place.node_id)
             case PublishState.LEAVING_NODE:
                 yield Todo(Verb.RELEASE, place.node_id)
-            case PublishState.LEAVING if not _succeeded(place, volume.publications):
+            case PublishState.LEAVING if not _taken_over(place, volume.publications):
                 yield Todo(Verb.UNPUBLISH, place.node_id)
     if volume.pending_delete and not volume.publications:
         yield Todo(Verb.DELETE)
