@@ -31,8 +31,8 @@ KEPT_PROBES = 5
 MAX_OUTPUT = 4096
 """Bytes of a probe's output that are kept, as in Docker."""
 
-_END_TAKES = 300 * MILLISECOND
-"""A probe may fail because its container is ending: so long after it, that is known."""
+END_TAKES = 300 * MILLISECOND
+"""A command may fail because its container is ending: so long after it, that is known."""
 _USUAL = HealthCheck()
 
 
@@ -65,13 +65,13 @@ def probe_command(check: HealthCheck) -> list[str]:
     return list(check.test[1:])
 
 
-def after_probe(health: Health, probe: HealthProbe, check: HealthCheck, started_at: int) -> Health:
-    """The health after one more probe."""
+def after_probe(health: Health, probe: HealthProbe, check: HealthCheck, since_start: int) -> Health:
+    """The health after one more probe, which began `since_start` after the container."""
     kept = (*health.log, probe)[-KEPT_PROBES:]
     if probe.exit_code == 0:
         return Health(status=HealthStatus.HEALTHY, failing_streak=0, log=kept)
     starting = health.status is HealthStatus.STARTING
-    if starting and probe.start - started_at < check.start_period:
+    if starting and since_start < check.start_period:
         return Health(status=HealthStatus.STARTING, failing_streak=health.failing_streak, log=kept)
     streak = health.failing_streak + 1
     status = HealthStatus.UNHEALTHY if streak >= check.retries else health.status
@@ -122,20 +122,24 @@ class HealthSupervisor:
             self._probing[id] = (state.started_at, probing)
 
     async def _probe(self, id: str, check: HealthCheck, started_at: int) -> None:
+        # The wall clock is asked once, so that setting it neither ends nor prolongs the start period.
+        begun = self._clock.monotonic() - max(0, self._clock.now() - started_at)
         with suppress(NotFound):
             while True:
                 _, state = self._runtime.get(id)
-                since_start = self._clock.now() - started_at
-                await self._clock.sleep(pause_before_probe(state.health, check, since_start))
+                await self._clock.sleep(
+                    pause_before_probe(state.health, check, self._clock.monotonic() - begun)
+                )
                 if self._runtime.get(id)[1].status is ContainerStatus.PAUSED:
                     continue
+                since_start = self._clock.monotonic() - begun
                 probe = await self._run(id, check)
                 if probe is None:
                     return
                 if probe.exit_code != 0:
-                    await self._clock.sleep(_END_TAKES)  # a container that ends has this task cancelled
+                    await self._clock.sleep(END_TAKES)  # a container that ends has this task cancelled
                 _, state = self._runtime.get(id)
-                health = after_probe(state.health, probe, check, started_at)
+                health = after_probe(state.health, probe, check, since_start)
                 if health.status is not state.health.status:
                     log.info("health changed", extra={"container": id, "health": health.status.value})
                 self._runtime.set_health(id, health)

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -51,7 +52,7 @@ def test_the_rules(codes: list[int], retries: int, grace: int) -> None:
     streak, succeeded = 0, False
     for at, code in enumerate(codes):
         before = health
-        health = after_probe(health, probe(at, code), check, 0)
+        health = after_probe(health, probe(at, code), check, at)
         succeeded = succeeded or code == 0
         counted = code != 0 and (before.status is not HealthStatus.STARTING or at >= grace)
         streak = 0 if code == 0 else streak + 1 if counted else streak
@@ -114,6 +115,26 @@ async def test_supervisor() -> None:
     await runtime.remove(config.id, force=True)
     await clock.advance(100 * SECOND)
     assert not supervisor.done()
+    supervisor.cancel()
+    await asyncio.gather(supervisor, return_exceptions=True)
+    await runtime.close()
+
+
+@pytest.mark.parametrize("jump", [-3600 * SECOND, 3600 * SECOND])
+async def test_the_start_period_is_as_long_when_the_clock_is_set(jump: int) -> None:
+    clock = ManualClock()
+    runtime = FakeRuntime(clock, exec_script=lambda id, argv: ExecResult(exit_code=1, output=b""))
+    check = replace(CHECK, retries=1, start_period=60 * SECOND)
+    config = ContainerConfig(id="c" * 64, args=("sleep", "100000"), layers=(Path("/l"),), healthcheck=check)
+    supervisor = asyncio.create_task(HealthSupervisor(runtime, clock, Random(1), lambda *_: None).run())
+    await runtime.create(config)
+    await runtime.start_container(config.id)
+    await settle()
+    clock.jump(jump)
+    await clock.advance(59 * SECOND)
+    assert runtime.get(config.id)[1].health.status is HealthStatus.STARTING
+    await clock.advance(12 * SECOND)
+    assert runtime.get(config.id)[1].health.status is HealthStatus.UNHEALTHY
     supervisor.cancel()
     await asyncio.gather(supervisor, return_exceptions=True)
     await runtime.close()
