@@ -12,7 +12,7 @@ class FakeExecutor:
     def __init__(self) -> None:
         self.calls: list[str] = []
         self.exits: dict[str, asyncio.Future[Ended]] = {}
-        self.verdicts: dict[str, asyncio.Future[bool]] = {}
+        self.verdicts: dict[str, asyncio.Future[bool | None]] = {}
         self.sick: dict[str, asyncio.Event] = {}
         self.turns: dict[tuple[str, bool], asyncio.Event] = {}
         """Set for (task, True): it is ready no more."""
@@ -48,7 +48,7 @@ class FakeExecutor:
             raise self.start_error
         return Started(ContainerStatus(container_id=task.id, pid=42))
 
-    async def healthy(self, task: Task) -> bool:
+    async def healthy(self, task: Task) -> bool | None:
         verdict = self.verdicts.get(task.id)
         return True if verdict is None else await asyncio.shield(verdict)
 

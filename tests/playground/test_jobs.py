@@ -114,6 +114,12 @@ def test_a_job_that_fails_is_tried_as_its_policy_says(cluster: Cluster) -> None:
     assert shown(cluster, "batch") == "replicated job 0/1 (1/2 completed)"
 
 
+def test_a_job_that_ends_before_its_first_health_check_is_complete(cluster: Cluster) -> None:
+    cluster.create("batch", "--mode", "replicated-job", "--health-cmd", "false", "--", "sleep", "0.5")
+    completed(cluster, "batch", 1)
+    assert [task["Status"]["State"] for task in cluster.tasks("batch")] == ["complete"]
+
+
 def test_a_global_job_runs_once_on_every_node(cluster: Cluster) -> None:
     cluster.docker("node", "update", "--availability", "drain", "host3")
     try:

@@ -136,13 +136,18 @@ class TaskDriver:
             self._set(TaskState.READY, "prepared")
 
     async def _start(self) -> None:
-        if await self._unless_stopped(self._executor.take_over(self.task)) is _STOPPED:
+        # After a restart it may run already. Then it has what it needs, and must not fail for asking again.
+        runs = await self._executor.find(self.task) is Found.RUNNING
+        if not runs and await self._unless_stopped(self._executor.take_over(self.task)) is _STOPPED:
             return
         self._set(TaskState.STARTING, "starting")
         started = await self._executor.start(self.task)
         self._set(TaskState.STARTING, "starting", container=started.container)
         verdict = await self._unless_stopped(self._executor.healthy(self.task))
         if verdict is _STOPPED:
+            return
+        if verdict is None:  # a short job in an image with a health check, for one: its exit code decides
+            self._ended(await self._executor.wait(self.task))
             return
         if not verdict:
             await self._end_unhealthy()

@@ -64,12 +64,12 @@ class Executor(Protocol):
     async def start(self, task: Task) -> Started:
         """Start the container. Raises TaskFailed."""
 
-    async def healthy(self, task: Task) -> bool:
+    async def healthy(self, task: Task) -> bool | None:
         """Run the hooks that come after the start, then wait for the next verdict of the checks: true
-        once it is healthy and ready for connections, false once unhealthy.
+        once it is healthy and ready for connections, false once unhealthy, None when it has ended before.
 
-        Returns true at once when the task has none of these. Raises TaskFailed when the container ended, also
-        because a hook failed.
+        Returns true at once when the task has none of these. Raises TaskFailed when a hook failed, and the
+        container was stopped for that.
         """
 
     async def unhealthy(self, task: Task) -> None:

@@ -5,12 +5,14 @@ A restart of shoald amid them runs them again: nobody knows how far they were.
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 
 from cluster.container_options import ContainerOptions, container_options
-from cluster.errors import InvalidArgument, ShoalError
+from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.hooks import Hook
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
+from worker.health import END_TAKES
 from worker.runtime.runtime import Runtime
 
 log = logging.getLogger("shoal.agent.hooks")
@@ -51,6 +53,18 @@ async def run_hooks(runtime: Runtime, id: str, hooks: Sequence[Hook], timeout: i
         if result.exit_code:
             said = " ".join(result.output.decode(errors="replace").split())[-_SHOWN:]
             raise HookFailed(f"hook {hook}: exit code {result.exit_code}{f': {said}' if said else ''}")
+
+
+async def after_start(runtime: Runtime, id: str, hooks: Sequence[Hook], clock: Clock) -> None:
+    """Run the hooks that come after the start. Raises HookFailed, unless the container has ended meanwhile:
+    its end breaks them off, and says more."""
+    try:
+        await run_hooks(runtime, id, hooks)
+    except HookFailed:
+        await clock.sleep(END_TAKES)
+        with suppress(NotFound):
+            if runtime.get(id)[1].running:
+                raise
 
 
 async def before_stop(runtime: Runtime, id: str, hooks: Sequence[Hook], grace: int, clock: Clock) -> int:

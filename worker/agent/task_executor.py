@@ -31,7 +31,7 @@ from worker.agent.container import (
 from worker.agent.container_health import ContainerHealth
 from worker.agent.executor import Ended, Found, Started, TaskFailed, TaskRejected
 from worker.agent.files import TaskFiles
-from worker.agent.hooks import HookFailed, before_stop, hooks_of, run_hooks
+from worker.agent.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.node_access import Access, granted
 from worker.agent.pull_errors import told
 from worker.agent.readiness import readiness_of
@@ -173,22 +173,16 @@ class TaskExecutor:
             self._moves.how_it_began(identifier),
         )
 
-    async def healthy(self, task: Task) -> bool:
+    async def healthy(self, task: Task) -> bool | None:
         """Run what comes after the start, then wait for the first verdict of both checks."""
         identifier = container_id(task.id)
         if self._moves.goes_on(identifier):  # it was all that before
             return True
         try:
-            await run_hooks(self._runtime, identifier, hooks_of(task).post_start)
+            await after_start(self._runtime, identifier, hooks_of(task).post_start, self._clock)
         except HookFailed as error:
-            state = self._state(identifier)
-            if state is not None and state.running:  # else its end says more
-                raise TaskFailed(str(error), (await self.stop(task)).container) from error
-        verdict = await self._health.first(identifier, readiness_of(task))
-        if verdict is None:
-            ended = await self.wait(task)
-            raise TaskFailed(ended.error or f"task: exit ({ended.container.exit_code})", ended.container)
-        return verdict
+            raise TaskFailed(str(error), (await self.stop(task)).container) from error
+        return await self._health.first(identifier, readiness_of(task))
 
     async def unhealthy(self, task: Task) -> None:
         """Return once the health check fails; take the task out of this node's balancer at once."""

@@ -117,6 +117,22 @@ async def test_running_waits_for_health(story: Story) -> None:
     await story.until(TaskState.RUNNING)
 
 
+@pytest.mark.parametrize(
+    ("code", "state", "error"),
+    [(0, TaskState.COMPLETE, ""), (3, TaskState.FAILED, "task: non-zero exit (3)")],
+)
+async def test_a_container_that_ends_before_the_first_verdict_is_judged_by_its_exit_code(
+    story: Story, code: int, state: TaskState, error: str
+) -> None:
+    verdict = story.executor.verdicts["t"] = asyncio.get_running_loop().create_future()
+    story.begin()
+    await story.until(TaskState.STARTING)
+    story.executor.exit("t", code)
+    verdict.set_result(None)
+    assert (await story.until(state)).error == error
+    assert TaskState.RUNNING not in story.states
+
+
 async def test_an_unhealthy_task_is_withdrawn_before_it_is_stopped(
     story: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -172,6 +188,23 @@ async def test_adoption_after_a_restart(state: TaskState, found: Found, expected
         assert told.running is not None
         told.running.cancel()
         await asyncio.wait((told.running,))
+
+
+@pytest.mark.parametrize(("found", "asks"), [(Found.RUNNING, False), (Found.CREATED, True)])
+async def test_after_a_restart_only_a_container_that_does_not_run_yet_takes_over(
+    found: Found, asks: bool
+) -> None:
+    told = Story(TaskState.STARTING, found)
+    told.executor.take_over_gate = asyncio.Event()
+    told.executor.take_over_gate.set()
+    told.begin()
+    try:
+        await told.until(TaskState.RUNNING)
+    finally:
+        assert told.running is not None
+        told.running.cancel()
+        await asyncio.wait((told.running,))
+    assert ("take over t" in told.executor.calls) is asks
 
 
 async def test_a_surprise_fails_the_task_and_nothing_else(story: Story) -> None:

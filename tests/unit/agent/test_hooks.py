@@ -6,10 +6,10 @@ from collections.abc import Sequence
 import pytest
 
 from cluster.hooks import Hook
-from cluster.seams import SECOND
+from cluster.seams import MILLISECOND, SECOND
 from tests.fakes.clock import ManualClock
 from tests.fakes.runtime import FakeRuntime
-from worker.agent.hooks import HookFailed, before_stop, run_hooks
+from worker.agent.hooks import HookFailed, after_start, before_stop, run_hooks
 from worker.runtime.model import ContainerConfig, ExecResult
 
 ID = "c" * 64
@@ -43,6 +43,19 @@ def test_the_first_that_fails_ends_them() -> None:
         assert container.ran == ["a", "b", "bad"]
 
     asyncio.run(story())
+
+
+@pytest.mark.parametrize("ends", [True, False])
+async def test_a_hook_that_its_containers_end_breaks_off_is_no_failure(ends: bool) -> None:
+    container = Container()
+    await container.start()
+    work = asyncio.ensure_future(after_start(container.runtime, ID, (Hook(("bad",)),), container.clock))
+    await container.clock.advance(100 * MILLISECOND)
+    if ends:  # that is heard of a little later than the hook's end
+        container.runtime.end(ID, 0)
+    await container.clock.advance(SECOND)
+    assert isinstance(work.exception(), type(None) if ends else HookFailed)
+    await container.runtime.close()
 
 
 def test_a_stop_waits_for_its_hooks_within_the_grace_period() -> None:
