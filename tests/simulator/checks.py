@@ -174,6 +174,8 @@ class Checks:
             self.violated(f"task {new.id} is wanted {new.desired_state.word} after {old.desired_state.word}")
         if old.status.state < TaskState.RUNNING and new.status.state == TaskState.RUNNING:
             self.containers.check_admitted(new)
+        if old.status.state < new.status.state:
+            self.containers.check_reported(new)
 
     def _check_claims(self, written: list[tuple[StoreObject | None, StoreObject | None]]) -> None:
         """Of one entry, in which a task that moves may hand its addresses over."""

@@ -13,6 +13,7 @@ from cluster.states import TaskState
 from manager.orchestrator.replicated_job import is_replicated_job, max_concurrent
 from manager.store import View
 from tests.simulator.devices import misses
+from tests.simulator.hooks import misreported
 from tests.simulator.numbers import CALM, Numbers, running
 from tests.simulator.readiness import still_served
 
@@ -169,6 +170,17 @@ class Containers:
         before = replace(service, spec=service.previous_spec or service.spec)
         if count > max(max_concurrent(service), max_concurrent(before)):
             self._violated(f"{count} containers of job {service.spec.name} run at once")
+
+    def check_reported(self, task: Task) -> None:
+        """A task's new state is true of its container."""
+        node = self._world.node_of(task.node_id)
+        container = node.machine.containers.get(task.id) if node is not None else None
+        if container is not None and (wrong := misreported(task, container)):
+            self._violated(wrong)
+
+    def hook_failed(self, task: Task) -> None:
+        """A container is stopped for a reason of its own."""
+        self._numbers.ended(task.service_id)
 
     def check_admitted(self, task: Task) -> None:
         """A task counts as running once every node that has containers in its network sends it connections;

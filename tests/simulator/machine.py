@@ -4,13 +4,13 @@ import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from cluster.dataplane import DataplaneChanges
 from cluster.errors import ShoalError
 from cluster.following import volumes_of
 from cluster.objects import ContainerStatus, Task
-from cluster.seams import MILLISECOND, SECOND
+from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.usage import NodeUsage, TaskUsage
 from tests.simulator.door import ERRING, Door
 from tests.simulator.folders import Folders
@@ -18,9 +18,11 @@ from tests.simulator.loop import Process, VirtualLoop
 from tests.simulator.moves import addresses
 from tests.simulator.network import NOBODY
 from tests.simulator.readiness import is_ready
+from tests.simulator.runtime import SimRuntime
 from worker.agent.cluster_volumes import ClusterVolumes
 from worker.agent.container import container_id
 from worker.agent.executor import Ended, Found, Started, TaskFailed, TaskRejected
+from worker.agent.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.records import DataplaneRecords
 from worker.following.memory import LiveMoves
 from worker.following.volumes import FollowingVolumes
@@ -76,6 +78,7 @@ class Container:
     exit_code: int = 0
     started_at: int = 0
     stopping: bool = False
+    warm: bool = False  # its commands after the start have ended well
     waiters: list[tuple[Process, "asyncio.Future[None]"]] = field(default_factory=list)
     paused: bool = False
     frozen: bool = False  # while it is paused, or its volume is copied
@@ -136,12 +139,12 @@ class Machine:
         container.frozen = container.paused = False
         self.world.checks.moves.answers(container)
 
-    def signal(self, container: Container) -> None:
+    def signal(self, container: Container, grace: int) -> None:
         """SIGTERM, and SIGKILL when its grace period is over."""
         if container.running and not container.stopping:
             container.stopping = True
-            behaviour = behaviour_of(_image(container.task))
-            self._later(behaviour.stops_after, container, 137 if behaviour.stops_after >= GRACE else 0)
+            takes = behaviour_of(_image(container.task)).stops_after
+            self._later(min(takes, grace), container, 137 if takes >= grace else 0)
 
     async def usage(self, connections: frozenset[str]) -> NodeUsage:
         """What a node says of its tasks: their share of their service's connections."""
@@ -196,9 +199,12 @@ class SimExecutor:
         following: FollowingVolumes,
         moves: LiveMoves,
         volumes: ClusterVolumes,
+        clock: Clock,
     ) -> None:
         self.machine, self.process = machine, process
         self._following, self._moves, self._volumes = following, moves, volumes
+        self._runtime: Any = SimRuntime(machine)
+        self._clock = clock
         self.secrets: dict[str, object] = {}
 
     async def _work(self, nanoseconds: int) -> None:
@@ -263,11 +269,16 @@ class SimExecutor:
             raise TaskFailed(str(error), _status(container)) from error
         return Started(_status(container))
 
-    async def healthy(self, task: Task) -> bool:
+    async def healthy(self, task: Task) -> bool | None:
+        id = container_id(task.id)
+        if not self._moves.goes_on(id):
+            try:
+                await after_start(self._runtime, id, hooks_of(task).post_start, self._clock)
+            except HookFailed as error:
+                self.machine.world.checks.containers.hook_failed(task)
+                raise TaskFailed(str(error), (await self.stop(task)).container) from error
         container = self.machine.containers.get(task.id)
-        if container is None or not container.running:
-            raise TaskFailed("the container ended", _status(container) if container else None)
-        return True
+        return True if container is not None and container.running else None
 
     async def unhealthy(self, task: Task) -> None:
         await asyncio.get_running_loop().create_future()
@@ -302,7 +313,8 @@ class SimExecutor:
             container.state = "exited"
         elif container.running and not await self._moves.ends(task.id) and container.running:
             self.machine.world.checks.containers.stopping(self.machine.name, container)
-            self.machine.signal(container)
+            id, hooks = container_id(task.id), hooks_of(task).pre_stop
+            self.machine.signal(container, await before_stop(self._runtime, id, hooks, GRACE, self._clock))
         return await self.wait(task)
 
     async def remove(self, task: Task) -> None:

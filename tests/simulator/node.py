@@ -141,7 +141,7 @@ class SimNode:
         managers: Any = SimManagers(store, store.load, clock)
         following = self.following = FollowingVolumes(machine.folders, runtime, managers, clock)  # type: ignore[arg-type]
         moves = SimMoves(runtime, runtime, managers, clock)
-        executor = SimExecutor(machine, process, following, moves, TaskVolumes(driver, store, clock))
+        executor = SimExecutor(machine, process, following, moves, TaskVolumes(driver, store, clock), clock)
         agent = Agent(
             executor=executor,
             network=SimPlane(self.machine, process),

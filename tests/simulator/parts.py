@@ -14,6 +14,7 @@ SHARES = {
     "following": 0.25,
     "http": 0.25,
     "moves": 0.25,
+    "hooks": 0.3,
 }
 """In how many of the seeds each has its client."""
 

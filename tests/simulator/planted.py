@@ -31,6 +31,7 @@ from manager.dispatcher.visits import Visits
 from manager.dispatcher.withdrawals import Withdrawals
 from manager.orchestrator import request_errors
 from tests.simulator.operator import Operator
+from worker.agent.driver import TaskDriver
 from worker.following.still import Stillness
 from worker.following.writers import Writers
 
@@ -167,6 +168,14 @@ PLANTS: dict[str, Plant] = {
     "a task that has moved goes on": Plant(
         lambda: [rewritten(manager.rpc.live_moves, "standing", "stays=over and not ran", "stays=True")],
         parts=frozenset(["moves"]),
+    ),
+    "commands after the start are not waited for": Plant(
+        lambda: [
+            rewritten(
+                TaskDriver, "_start", "await self._unless_stopped(self._executor.healthy(self.task))", "True"
+            )
+        ],
+        parts=frozenset(["hooks"]),
     ),
     "forgotten containers stay": Plant(
         lambda: [(worker.agent.agent.Agent, "_begin_forgotten", lambda agent: None)],

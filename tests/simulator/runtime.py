@@ -1,7 +1,7 @@
 """A machine's containers as `worker.following` sees them: runtime, control groups, files and sandboxes."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -10,10 +10,11 @@ import msgspec
 
 from cluster.errors import Conflict, NotFound
 from netplane.model import Attachment, SandboxSpec
+from tests.simulator.hooks import run_command
 from tests.simulator.loop import PROCESS
 from worker.agent.container import container_id
 from worker.runtime.checkpoint import MadeOf
-from worker.runtime.model import ContainerStatus
+from worker.runtime.model import ContainerStatus, ExecResult
 
 if TYPE_CHECKING:
     from tests.simulator.machine import Container, Machine
@@ -154,6 +155,9 @@ class SimRuntime:
         if not container.running:
             raise Conflict(f"container {id} is not running")
         return container
+
+    async def exec(self, id: str, argv: Sequence[str], *, timeout_ns: int = 0, **_: object) -> ExecResult:
+        return await run_command(await self._running(id), argv, timeout_ns)
 
     async def pause(self, id: str) -> None:
         container = await self._running(id)

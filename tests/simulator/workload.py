@@ -13,6 +13,7 @@ from cluster.rebalancing import LABEL
 from cluster.release import AFTER, CANARY
 from cluster.seams import SECOND
 from manager.api.app import NOT_DONE
+from tests.simulator.hooks import hook_labels
 from tests.simulator.http import Caller, NotConnected, Request, Response
 from tests.simulator.network import Certificate
 
@@ -97,6 +98,8 @@ class Client:
     async def write(self, method: str, path: str, body: Any, op: str) -> Response | None:
         """A write, once. None: its outcome is unknown. What it says is checked against the log."""
         story, checks = self.world.story, self.world.checks
+        if path == "/services/create":
+            body = {**body, "Labels": body["Labels"] | hook_labels(self.world, body["Name"])}
         story.note(self.name, f"{method} {path} {op} at {self.at}")
         try:
             answer = await self.request(method, path, body)
