@@ -16,6 +16,8 @@ from cluster.truth import yes_or_no
 LABEL = "shoal.depends-on"
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 CONDITIONS = (STARTED, HEALTHY, COMPLETED)
+NEVER_HEALTHY = "finished before it was healthy"
+"""The message of a task that is complete, and has not passed its checks."""
 
 
 class Dependency(NamedTuple):

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cluster.depends_on import COMPLETED, HEALTHY, STARTED, depends_on, whole_name
+from cluster.depends_on import COMPLETED, HEALTHY, NEVER_HEALTHY, STARTED, depends_on, whole_name
 from cluster.errors import InvalidArgument
 from cluster.objects import Node, Service, Task
 from cluster.seams import Clock
@@ -200,6 +200,8 @@ def _there(view: View, service: Service, slot: Slot, condition: str) -> bool:
         return True
     task, status = slot.newest, slot.newest.status
     if dirty(service, task, view.get(Node, task.node_id)):
+        return False
+    if condition == HEALTHY and status.message == NEVER_HEALTHY:
         return False
     if condition == COMPLETED or status.state is TaskState.COMPLETE:
         return status.state is TaskState.COMPLETE

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from cluster.depends_on import NEVER_HEALTHY
 from cluster.states import TaskState
 from shoal.cli.client import Json
 
@@ -36,10 +37,21 @@ def progress(condition: str, service: Json, tasks: Iterable[Json]) -> Progress:
     wanted = _wanted(service, len(newest))
     if condition == "service_completed_successfully":
         return _completed(service, newest, wanted)
-    good = (TaskState.RUNNING.word, TaskState.COMPLETE.word) if condition == "service_healthy" else _STARTED
-    count = sum(task["Status"]["State"] in good for task in newest.values())
+    count = sum(map(_healthy if condition == "service_healthy" else _started, newest.values()))
     word = "healthy" if condition == "service_healthy" else "started"
     return Progress(count >= wanted, f"{count} of {wanted} {_plural(wanted)} {word}{_trouble(newest)}")
+
+
+def _started(task: Json) -> bool:
+    return task["Status"]["State"] in _STARTED
+
+
+def _healthy(task: Json) -> bool:
+    """Of a job no more is asked than to complete."""
+    status = task["Status"]
+    if status["State"] == TaskState.COMPLETE.word:
+        return "JobIteration" in task or status.get("Message") != NEVER_HEALTHY
+    return bool(status["State"] == TaskState.RUNNING.word)
 
 
 def _completed(service: Json, newest: Mapping[tuple[int, str], Json], wanted: int) -> Progress:

@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from cluster.depends_on import NEVER_HEALTHY
 from cluster.errors import ShoalError
 from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.seams import SECOND, Clock
@@ -147,7 +148,7 @@ class TaskDriver:
         if verdict is _STOPPED:
             return
         if verdict is None:  # a short job in an image with a health check, for one: its exit code decides
-            self._ended(await self._executor.wait(self.task))
+            self._ended(await self._executor.wait(self.task), NEVER_HEALTHY)
             return
         if not verdict:
             await self._end_unhealthy()
@@ -193,12 +194,12 @@ class TaskDriver:
             await self._executor.remove(self.task)
         self._set(TaskState.SHUTDOWN, "shutdown", container=ended.container)
 
-    def _ended(self, ended: Ended) -> None:
+    def _ended(self, ended: Ended, complete: str = "finished") -> None:
         state = ended_state(ended.container.exit_code)
         error = ended.error or ("" if state is TaskState.COMPLETE else _exit_text(ended.container))
         self._set(
             state,
-            "finished" if state is TaskState.COMPLETE else "started",
+            complete if state is TaskState.COMPLETE else "started",
             error=error,
             container=ended.container,
         )

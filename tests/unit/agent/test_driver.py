@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 from msgspec.structs import replace
 
+from cluster.depends_on import NEVER_HEALTHY
 from cluster.objects import Task, TaskStatus
 from cluster.seams import SystemClock
 from cluster.states import TaskState
@@ -129,7 +130,8 @@ async def test_a_container_that_ends_before_the_first_verdict_is_judged_by_its_e
     await story.until(TaskState.STARTING)
     story.executor.exit("t", code)
     verdict.set_result(None)
-    assert (await story.until(state)).error == error
+    status = await story.until(state)
+    assert (status.error, status.message == NEVER_HEALTHY) == (error, not code)
     assert TaskState.RUNNING not in story.states
 
 

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from cluster.depends_on import NEVER_HEALTHY
 from cluster.errors import InvalidArgument
 from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.spec import (
@@ -182,6 +183,17 @@ def test_a_started_container_is_enough_unless_health_is_asked_for() -> None:
         cluster.put(replace(task, status=status))
     cluster.go_on()
     assert (cluster.placed("early"), cluster.placed("late")) == (1, 0)
+
+
+def test_a_task_that_ended_before_its_checks_passed_has_completed_and_was_never_healthy() -> None:
+    cluster = Cluster()
+    cluster.service(spec("db"))
+    cluster.service(spec("after", "db:service_completed_successfully"))
+    cluster.service(spec("web", "db:service_healthy"))
+    cluster.go_on()
+    (task,) = cluster.tasks("db")
+    cluster.put(replace(task, status=TaskStatus(state=TaskState.COMPLETE, message=NEVER_HEALTHY)))
+    assert (cluster.waits("after"), cluster.waits("web")) == ([], ["db to be healthy"])
 
 
 def test_an_updated_service_has_to_get_there_with_its_new_specification() -> None:

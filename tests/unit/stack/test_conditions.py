@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from cluster.depends_on import NEVER_HEALTHY
 from shoal.stack.conditions import progress
 
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
@@ -71,3 +72,11 @@ def test_an_update_that_stopped_brings_nothing() -> None:
 
 def test_no_replicas_are_enough_for_none() -> None:
     assert progress(STARTED, _service({"Replicated": {"Replicas": 0}}), []).met
+
+
+def test_a_task_that_ended_before_its_checks_passed_is_not_healthy_unless_it_is_a_jobs() -> None:
+    one = {"Spec": {"Mode": {"Replicated": {"Replicas": 1}}, "TaskTemplate": {}}}
+    ended = {"Slot": 1, "Status": {"State": "complete", "Message": NEVER_HEALTHY}}
+    assert not progress("service_healthy", one, [ended]).met
+    assert progress("service_started", one, [ended]).met
+    assert progress("service_healthy", one, [{**ended, "JobIteration": {"Index": 0}}]).met
