@@ -46,6 +46,7 @@ async def run_command(container: "Container", command: Sequence[str], timeout: i
     if late or not container.running:
         return ExecResult(exit_code=_KILLED, output=b"", timed_out=late)
     if not machine.world.healing and machine.rng.random() < FAILS:
+        container.hook_failed = True
         return ExecResult(exit_code=1, output=b"")
     container.warm = container.warm or command[0] == WARM_UP
     return ExecResult(exit_code=0, output=b"")
@@ -57,7 +58,7 @@ def misreported(task: Task, container: "Container") -> str:
     if state in (TaskState.COMPLETE, TaskState.FAILED) and container.running:
         return f"{task.name} is {state.word} ({task.status.error}), and its container runs"
     succeeded = container.state == "exited" and not container.exit_code and not container.stopping
-    if state is TaskState.FAILED and succeeded and container.started_at:
+    if state is TaskState.FAILED and succeeded and container.started_at and not container.hook_failed:
         return f"{task.name} has failed ({task.status.error}), and its program ended with 0"
     cold = hooks_of(task).post_start and not container.warm and not container.memory_of
     if state is TaskState.RUNNING and container.running and cold:

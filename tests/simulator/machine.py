@@ -79,6 +79,7 @@ class Container:
     started_at: int = 0
     stopping: bool = False
     warm: bool = False  # its commands after the start have ended well
+    hook_failed: bool = False
     waiters: list[tuple[Process, "asyncio.Future[None]"]] = field(default_factory=list)
     paused: bool = False
     frozen: bool = False  # while it is paused, or its volume is copied
