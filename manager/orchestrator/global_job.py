@@ -54,14 +54,15 @@ def _see_through(plan: Plan, situation: Situation, slot: Slot) -> None:
         plan.notes[slot.name] = "the node is down: its task is waited for"
         return
     reason = next((why for task in slot.runnable if (why := misplaced(situation, task))), "")
+    refused = refusal(situation.service, node) if node is not None else "the node was removed"
     if reason:
         for task in slot.runnable:
             plan.do(Desire(task, TaskState.SHUTDOWN, reason))
         plan.notes[slot.name] = f"its task stops: {reason}"
+    elif refused and not slot.runnable:  # also after a failure: its replacement would be stopped at once
+        plan.notes[slot.name] = f"no task: {refused}"
     elif slot.runnable or slot.newest.status.state in ENDED_BY_ITSELF:
         plan.merge(supervise(situation, slot))
-    elif node is not None and not (refused := refusal(situation.service, node)):
+    else:
         again = Verdict(True, "the node may run it again")
         replace(plan, situation, slot, slot.newest, again)
-    else:
-        plan.notes[slot.name] = f"no task: {refused if node else 'the node was removed'}"

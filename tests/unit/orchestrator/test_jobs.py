@@ -2,6 +2,7 @@
 
 import random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -11,6 +12,8 @@ from cluster.seams import SECOND
 from cluster.spec import (
     ContainerSpec,
     GlobalJobMode,
+    NodeSpec,
+    Placement,
     ReplicatedJobMode,
     RestartPolicy,
     ServiceMode,
@@ -182,12 +185,40 @@ def test_a_global_job_completes_once_on_every_node(seed: int, runs: int) -> None
         world.service(replace(base, task_template=replace(base.task_template, force_update=run)))
         for _ in range(rng.randrange(100)):
             step(world, rng, nodes_fail=True)
+        world.settle()
     finish(world)
     completed = [task for task in present(world) if task.status.state == TaskState.COMPLETE]
     assert sorted(task.node_id for task in completed) == ["a", "b", "c"]
     steps = len(world.steps)
     world.advance(3600)
     assert world.steps[steps:] == []
+
+
+@pytest.mark.parametrize(
+    "unfit",
+    [NodeSpec(labels={"batch": "yes"}, availability=Availability.DRAIN), NodeSpec(labels={"batch": "no"})],
+)
+def test_a_global_job_that_failed_is_tried_again_only_when_its_node_may_run_it(unfit: NodeSpec) -> None:
+    world = World()
+    fit = world.node("a", batch="yes").spec
+    template = TaskSpec(placement=Placement(constraints=["node.labels.batch==yes"]))
+    world.service(
+        ServiceSpec(name="batch", mode=ServiceMode(global_job=GlobalJobMode()), task_template=template)
+    )
+    world.work()
+
+    def become(spec: NodeSpec) -> None:
+        node = world.view.get(Node, "a")
+        assert node is not None
+        world.put(replace(node, spec=spec))
+
+    become(unfit)
+    world.report(world.running("batch")[0], TaskState.FAILED)
+    world.settle()
+    assert [task.status.state for task in world.tasks("batch")] == [TaskState.FAILED]
+    become(fit)
+    world.advance(10)
+    assert len(world.running("batch")) == 1
 
 
 def test_an_unchanged_spec_does_not_run_again() -> None:
