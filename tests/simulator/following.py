@@ -91,7 +91,10 @@ class ContentPromises:
     def started(self, container: "Container") -> None:
         """It finds all that the task before it wrote; after the loss of a node, what there once was."""
         for name in volumes_of(container.task):
-            folder = container.machine.folders.get(name)
+            folder, view = container.machine.folders.get(name), self._checks.newest()
+            volume = view.get(FollowingVolume, name)
+            if volume is None and view.get(Node, container.task.node_id) is None:
+                continue  # it was starting while its node was removed, and then the volume
             present = self._present.setdefault(name, Present(0))
             if folder.owned < present.generation:
                 continue  # its node was cut off, and does not know that another task has the volume
@@ -99,8 +102,6 @@ class ContentPromises:
                 self._checks.violated(f"{container.task.name} and another task write to one folder of {name}")
             if present.content or not folder.brought:
                 self._compare(container, folder, present)
-            view = self._checks.newest()
-            volume = view.get(FollowingVolume, name)
             late = volume is None or volume.generation > folder.owned or not _ready(view, volume.node_id)
             self._present[name] = Present(folder.owned, folder.content, folder, lost=late)
             self.writes(folder)
