@@ -17,6 +17,8 @@ class Ignored:
     def __init__(self, lines: Iterable[str]) -> None:
         """Raises InvalidArgument for a pattern that can't be read."""
         self._rules: list[tuple[re.Pattern[str], bool]] = []
+        self.patterns: list[str] = []
+        """The lines as BuildKit's clients take them: clean relative paths, with `!` before exceptions."""
         for line in lines:
             text = line.strip()
             if not text or text.startswith("#"):
@@ -25,6 +27,7 @@ class Ignored:
             clean = posixpath.normpath(text.removeprefix("!").strip()).lstrip("/")
             if clean not in ("", "."):
                 self._rules.append((re.compile(_regex(clean, deep=True)), not back))
+                self.patterns.append(f"!{clean}" if back else clean)
         self.exceptions = any(not out for _, out in self._rules)
         """Whether something below a folder that is left out may be wanted."""
 

@@ -189,8 +189,7 @@ class Frontend:
             empty.mkdir()
             return empty
         vertex = self._progress.vertex("[internal] load build context")
-        ignored = [line.strip() for line in rules.splitlines()]
-        ignored = [line for line in ignored if line and not line.startswith("#")]
+        ignored = Ignored(rules.splitlines()).patterns
         folder = await self._files(_CONTEXT, follow=used or (), leave_out=ignored)
         vertex.done()
         return folder

@@ -24,6 +24,7 @@ class Client:
     def __init__(self, **folders: Path) -> None:
         self._folders = folders
         self.asked: list[tuple[str, list[str]]] = []
+        self.left_out: list[str] = []
 
     async def files(
         self,
@@ -36,6 +37,7 @@ class Client:
     ) -> Folder:
         """Copy those that are wanted."""
         self.asked.append((name, list(follow)))
+        self.left_out = list(leave_out)
         ignored = Ignored(leave_out)
         for path in self._folders[name].iterdir():
             if (not follow or path.name in follow) and path.name not in ignored:
@@ -75,6 +77,23 @@ async def test_only_what_the_target_copies_is_asked_for(files: Path, tmp_path: P
     (files / "Dockerfile").write_text("FROM scratch\nCOPY a b /\n")
     _, client = await order(files, tmp_path)
     assert client.asked[-1] == ("context", ["a", "b"])
+
+
+@pytest.mark.parametrize("name", [".dockerignore", "Dockerfile.dockerignore"])
+async def test_the_client_gets_clean_patterns(files: Path, tmp_path: Path, name: str) -> None:
+    """The client takes patterns as they are: one that begins with a slash matches nothing there."""
+    lines = {
+        "/.env": ".env",
+        "/.git/": ".git",
+        " /config//master.key ": "config/master.key",
+        "/**/y": "**/y",
+        "!/src": "!src",
+        "!./lib/": "!lib",
+        "! bin": "!bin",
+    }
+    (files / name).write_text("\r\n".join(["# secrets", "", "/", *lines]))
+    _, client = await order(files, tmp_path)
+    assert client.left_out == list(lines.values())
 
 
 async def test_options(files: Path, tmp_path: Path) -> None:
