@@ -91,6 +91,7 @@ async def test_the_client_gets_clean_patterns(files: Path, tmp_path: Path, name:
         "!./lib/": "!lib",
         "! bin": "!bin",
     }
+    (files / "Dockerfile").write_text("FROM scratch\nCOPY . /\n")
     (files / name).write_text("\r\n".join(["# secrets", "", "/", *lines]))
     _, client = await order(files, tmp_path)
     assert client.left_out == list(lines.values())
