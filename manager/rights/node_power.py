@@ -3,7 +3,8 @@
 Whoever may have one of these can become root on a node, or read what only root may.
 """
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -14,7 +15,21 @@ from cluster.spec import ContainerSpec, DriverConfig, Mount, Privileges, Service
 from manager.store import View
 
 _REMOTE = ("nfs", "nfs4")
-"""Volumes of these types name nothing on the node."""
+_EXPORT = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[\w.-]*):/.*", re.ASCII)
+_NFS_OPTIONS = frozenset({
+    "defaults", "ro", "rw", "suid", "nosuid", "dev", "nodev", "exec", "noexec", "sync", "async", "dirsync",
+    "atime", "noatime", "diratime", "nodiratime", "relatime", "norelatime", "strictatime", "nostrictatime",
+    "addr", "clientaddr", "port", "proto", "tcp", "udp", "rdma", "nconnect", "max_connect", "sec", "xprtsec",
+    "mountaddr", "mounthost", "mountport", "mountproto", "mountvers", "resvport", "noresvport",
+    "vers", "nfsvers", "minorversion", "v3", "v4", "v4.0", "v4.1", "v4.2",
+    "hard", "soft", "softerr", "softreval", "nosoftreval", "intr", "nointr", "timeo", "retrans", "retry",
+    "bg", "fg", "rsize", "wsize", "bsize", "namlen", "lock", "nolock", "local_lock", "acl", "noacl",
+    "ac", "noac", "acregmin", "acregmax", "acdirmin", "acdirmax", "actimeo", "cto", "nocto", "lookupcache",
+    "rdirplus", "nordirplus", "sharecache", "nosharecache", "fsc", "nofsc", "posix", "noposix", "write",
+    "migration", "nomigration", "trunkdiscovery", "notrunkdiscovery", "sloppy",
+})  # fmt: skip
+"""The options of mount(8) and nfs(5) that leave a mount one of NFS. With `bind` the kernel ignores the type,
+and mounts the node's folder that `device` names."""
 _INSIDE = ("volume", "tmpfs", "image")
 _DEFAULT = ("", "default")
 
@@ -68,8 +83,22 @@ def _of_mount(mount: Mount) -> Iterator[str]:
         yield f"{mount.source} of the node"
     driver = mount.volume_options.driver_config if mount.volume_options else None
     options = (driver.options if driver else None) or {}
-    if options and options.get("type", "") not in _REMOTE:
+    if options and not _is_nfs(options):
         yield f"driver options for the volume {mount.source or mount.target}"
+
+
+def _is_nfs(options: Mapping[str, str]) -> bool:
+    """Whether a volume's options mount a server's export, and so name nothing on the node.
+
+    The node fills in templates later. One in `o` could become any option; one in the export's path is a path.
+    """
+    words = options.get("o", "")
+    return (
+        options.get("type", "") in _REMOTE
+        and _EXPORT.fullmatch(options.get("device", "")) is not None
+        and "{{" not in words
+        and all(word.partition("=")[0] in _NFS_OPTIONS for word in words.split(",") if word)
+    )
 
 
 def _of_privileges(privileges: Privileges) -> Iterator[str]:

@@ -256,6 +256,32 @@ async def test_labels_give_power_over_nodes_to_nobody_else(api: Api, option: str
     assert (await create(api, harmless, as_(Rights.DEPLOYER)))[0] == 201
 
 
+@pytest.mark.parametrize(
+    ("kind", "words", "device", "status"),
+    [
+        ("nfs", "bind", "/srv", 403),
+        ("nfs4", "addr=192.0.2.1,rbind", "/srv", 403),
+        ("nfs", "bind", ":/../srv", 403),
+        ("nfs", "remount", ":/export", 403),
+        ("nfs", "addr=192.0.2.1", "/srv", 403),
+        ("nfs", "{{.Service.Name}}", ":/export", 403),
+        ("nfs", 'addr={{index .Service.Labels "server"}}', ":/export", 403),
+        ("nfs", "addr=192.0.2.1", "{{.Service.Name}}:/export", 403),
+        ("nfs", "addr=192.0.2.1,rw,nfsvers=4.1,soft,nolock,noatime", ":/export", 201),
+        ("nfs4", "", "nas.example.org:/export/{{.Task.Slot}}", 201),
+        ("nfs", "ro", "[2001:db8::1]:/", 201),
+    ],
+)
+async def test_a_deployer_s_volume_of_nfs_is_no_folder_of_the_node(
+    api: Api, kind: str, words: str, device: str, status: int
+) -> None:
+    driver = {"Options": {"type": kind, "o": words, "device": device}}
+    mount = {"Type": "volume", "Source": "shop_d", "Target": "/d", "VolumeOptions": {"DriverConfig": driver}}
+    found, message = await create(api, spec("shop_web", {"Mounts": [mount]}), ANN)
+    assert found == status, message
+    assert status == 201 or "driver options for the volume shop_d" in message
+
+
 async def test_the_host_s_network_and_its_sockets_are_root_s(api: Api) -> None:
     await api.put(Network(id="host1", spec=NetworkSpec(name="host"), driver="host", predefined=True))
     on_host = spec("a_b", TaskTemplate={"ContainerSpec": {"Image": "x"}, "Networks": [{"Target": "host"}]})
