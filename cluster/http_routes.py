@@ -34,6 +34,7 @@ _HOST = re.compile(
 )
 _ODD = re.compile(r"^\*|^[^.]+$|\.[0-9]+$")
 """Names that a public authority can't check by a request: wildcards, those of one part, addresses."""
+_DIGEST = re.compile(r"[0-9a-f]{32}")
 _SECRET = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9-_.]{0,62}[a-zA-Z0-9])?", re.ASCII)
 _PATH = re.compile(r"(/[A-Za-z0-9._~!$&'()*+,;=:@%-]+)*/?", re.ASCII)
 
@@ -70,6 +71,12 @@ def acme_secret(host: str) -> str:
     """The name of the secret with the certificate that the cluster gets for a host name."""
     name = f"{ACME}.{host}"
     return name if len(name) <= _MOST_OF_SECRET else f"{ACME}.{sha256(host.encode()).hexdigest()[:32]}"
+
+
+def is_acme_secret(name: str) -> bool:
+    """Whether `acme_secret` gives this name, in any case, for some host name that can have a certificate."""
+    prefix, _, rest = name.lower().partition(".")
+    return prefix == ACME and (_DIGEST.fullmatch(rest) is not None or bool(rest and not _ODD.search(rest)))
 
 
 def is_routed(labels: Mapping[str, str] | None) -> bool:

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.errors import Forbidden, NotFound
-from cluster.http_routes import ACME, http_route
+from cluster.http_routes import ACME, http_route, is_acme_secret
 from cluster.objects import Cluster, Config, KeyEpochs, Network, Node, Secret, Service, StoreObject
 from cluster.priority import priority
 from cluster.rights import Caller, Rights
@@ -32,6 +32,8 @@ def check_changes(tx: Transaction, caller: Caller, begin: int = 0) -> None:
             _check_own(old, new, caller)
             if isinstance(new, Service):
                 _check_service(tx, old if isinstance(old, Service) else None, new, caller)
+            elif isinstance(new, Secret) and old is None:
+                _check_secret_name(new, caller)
 
 
 def _check_cluster(old: Cluster, new: Cluster, caller: Caller) -> None:
@@ -56,6 +58,15 @@ def _check_own(old: StoreObject | None, new: StoreObject | None, caller: Caller)
                 f"{caller.name} may not change {obj.kind} {name_of(obj)}: it belongs to no stack of "
                 f"{', '.join(caller.stacks)}"
             )
+
+
+def _check_secret_name(secret: Secret, caller: Caller) -> None:
+    """The leader puts a host name's certificate and key into the secret of that name, whoever owns it."""
+    if caller.stacks and is_acme_secret(secret.spec.name):
+        raise Forbidden(
+            f"{caller.name} may not use the name {secret.spec.name}: secrets named {ACME}.HOST hold the "
+            "certificates that the cluster gets. Choose another name"
+        )
 
 
 def _check_service(tx: Transaction, old: Service | None, new: Service, caller: Caller) -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from cluster.http_routes import acme_secret
 from cluster.objects import Network
 from cluster.rights import CALLER, Caller, Rights, digest
 from cluster.spec import NetworkSpec
@@ -189,6 +190,24 @@ async def test_a_stack_s_user_deploys_that_stack_only(api: Api, what: str) -> No
     assert words in found[1]
     own = spec("shop_web", {"Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/d"}]})
     assert (await create(api, own, ANN))[0] == 201
+
+
+@pytest.mark.parametrize(
+    "name", [acme_secret("blog.example"), "ACME.Blog.example", acme_secret(f"{'long' * 15}.example")]
+)
+async def test_a_stack_s_user_can_t_own_the_secret_of_a_certificate(api: Api, name: str) -> None:
+    """The leader would put another team's key into it."""
+    secret = {"Name": name, "Data": "eA==", **SHOP}
+    status, said = await api("POST", "/secrets/create", secret, **ANN)
+    assert (status, f"may not use the name {name}" in said.get("message", "")) == (403, True), said
+    assert (await api("POST", "/shoal/plan", {"Secrets": [secret]}, **ANN))[0] == 403
+    await api.ok("POST", "/secrets/create", secret)
+
+
+@pytest.mark.parametrize("name", ["acme", "acme.json", "acme_shop.example"])
+async def test_names_that_no_certificate_has_are_free(api: Api, name: str) -> None:
+    await api.ok("POST", "/secrets/create", {"Name": name, "Data": "eA==", **SHOP}, **ANN)
+    await api.ok("POST", f"/shoal/secrets/{name}/versions", {"Data": "eQ=="}, **ANN)
 
 
 POWERS: dict[str, dict[str, Any]] = {
