@@ -8,6 +8,7 @@ those.
 
 import re
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from cluster.errors import InvalidArgument
@@ -105,6 +106,18 @@ def container_options(labels: Mapping[str, str] | None) -> ContainerOptions:
             except InvalidArgument as error:
                 raise InvalidArgument(f"label {key}: {error}") from error
     return ContainerOptions(**found)
+
+
+def stored_options(labels: Mapping[str, str] | None) -> ContainerOptions:
+    """What a stored service's labels say, without those that mean nothing: versions that did not know them
+    stored what they were given."""
+    readable = {}
+    for key, value in (labels or {}).items():
+        if key.startswith(PREFIX):
+            with suppress(InvalidArgument):
+                container_options({key: value})
+                readable[key] = value
+    return container_options(readable)
 
 
 def label(name: str) -> str:

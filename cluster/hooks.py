@@ -32,7 +32,7 @@ def read_hooks(text: str) -> tuple[Hook, ...]:
             hooks = msgspec.convert(given if isinstance(given, list) else [given], tuple[Hook, ...])
         else:
             hooks = (Hook(tuple(shlex.split(text))),)
-    except (ValueError, msgspec.ValidationError) as error:
+    except (ValueError, RecursionError, msgspec.ValidationError) as error:
         raise InvalidArgument(
             f"{text!r} can't be read: {error}. Write a command, or a list such as "
             '[{"command": ["/bin/warm-up"], "user": "root"}]'

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from cluster.container_options import container_options
+from cluster.container_options import stored_options
 from cluster.errors import InvalidArgument
 from cluster.min_running import LABEL as MIN_RUNNING
 from cluster.spec import ServiceSpec
@@ -48,7 +48,7 @@ def _bound(spec: ServiceSpec) -> Iterator[str]:
     for port in (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ():
         if port.publish_mode == "host":
             yield f"port {port.target_port}, which is published on the task's node alone,"
-    yield from container_options(spec.labels).power()
+    yield from stored_options(spec.labels).power()
 
 
 # --- what nodes ask the managers: POST /following/{node_id}/moving -----------------------------------------

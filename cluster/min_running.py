@@ -11,9 +11,9 @@ _MINIMUM = re.compile(r"([0-9]{1,9})( ?%)?", re.ASCII)
 
 
 def min_running(labels: Mapping[str, str] | None, replicas: int) -> int:
-    """Of so many replicas. 0 without the label, which was checked before it was stored."""
+    """Of so many replicas. 0 without the label, and for one that means nothing."""
     said = labels.get(LABEL) if labels else None
-    found = _MINIMUM.fullmatch(said.strip()) if said is not None else None
+    found = _read(said) if said is not None else None
     if found is None:
         return 0
     number = int(found[1])
@@ -25,8 +25,12 @@ def check_min_running(spec: ServiceSpec) -> None:
     said = (spec.labels or {}).get(LABEL)
     if said is None:
         return
-    found = _MINIMUM.fullmatch(said.strip())
-    if found is None or (found[2] and int(found[1]) > 100):
+    if _read(said) is None:
         raise InvalidArgument(f"label {LABEL}: write a number of tasks, or a share as 80%, not {said!r}")
     if any((spec.mode.global_, spec.mode.replicated_job, spec.mode.global_job)):
         raise InvalidArgument(f"label {LABEL} goes with replicated services only")
+
+
+def _read(said: str) -> re.Match[str] | None:
+    found = _MINIMUM.fullmatch(said.strip())
+    return None if found is None or (found[2] and int(found[1]) > 100) else found

@@ -12,13 +12,18 @@ _NUMBER = re.compile(r"[+-]?[0-9]{1,4}", re.ASCII)
 
 
 def priority(labels: Mapping[str, str] | None) -> int:
-    """What the label says; 0 without one. It was checked before it was stored."""
+    """What the label says; 0 without one, and for one that means nothing."""
     said = labels.get(LABEL) if labels else None
-    return int(said) if said is not None and _NUMBER.fullmatch(said.strip()) else 0
+    return (_read(said) or 0) if said is not None else 0
 
 
 def check_priority(labels: Mapping[str, str] | None) -> None:
     """Refuse a label that means nothing. Raises InvalidArgument."""
     said = (labels or {}).get(LABEL)
-    if said is not None and (not _NUMBER.fullmatch(said.strip()) or abs(int(said)) > MOST):
+    if said is not None and _read(said) is None:
         raise InvalidArgument(f"label {LABEL}: write a whole number from -{MOST} to {MOST}, not {said!r}")
+
+
+def _read(said: str) -> int | None:
+    text = said.strip()
+    return int(text) if _NUMBER.fullmatch(text) and abs(int(text)) <= MOST else None

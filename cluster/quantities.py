@@ -52,7 +52,10 @@ def duration(text: str) -> int:
     found = 0
     if _DURATION.fullmatch(text):
         for whole, decimals, unit in _DURATION_PART.findall(text):
-            found += int(f"{whole}{decimals}") * _DURATION_UNITS[unit] // 10 ** len(decimals)
+            try:
+                found += int(f"{whole}{decimals}") * _DURATION_UNITS[unit] // 10 ** len(decimals)
+            except ValueError as error:  # Python bounds the digits of a number
+                raise InvalidArgument(f"{text!r} is no duration: it has too many digits") from error
     elif text[:1] == "-" and _DURATION.fullmatch(text[1:]):
         raise InvalidArgument(f"{text!r} is no duration here: it can't be negative")
     else:

@@ -40,11 +40,33 @@ class Release(NamedTuple):
 
 
 def release(labels: Mapping[str, str] | None) -> Release:
-    """They were checked before they were stored."""
-    said = {key: (labels or {}).get(key, "").strip() for key in (CANARY, AFTER, DEADLINE)}
-    found = _SHARE.fullmatch((labels or {}).get(ERRORS, "").strip())
-    errors = int(found[1]) / 100 if found is not None else 1.0
-    return Release(said[CANARY], duration(said[AFTER] or "0"), duration(said[DEADLINE] or "0"), errors)
+    """What the labels say. One that means nothing says nothing: versions that did not know it stored what
+    they were given."""
+    said = {key: (labels or {}).get(key, "").strip() for key in (CANARY, AFTER, DEADLINE, ERRORS)}
+    return Release(
+        said[CANARY] if _is_canary(said[CANARY]) else "",
+        _duration(said[AFTER]),
+        _duration(said[DEADLINE]),
+        _errors(said[ERRORS]),
+    )
+
+
+def _is_canary(text: str) -> bool:
+    found = _SHARE.fullmatch(text)
+    return found is not None and not (found[2] and int(found[1]) > 100)
+
+
+def _duration(text: str) -> int:
+    try:
+        return duration(text or "0")
+    except InvalidArgument:
+        return 0
+
+
+def _errors(text: str) -> float:
+    """The share that the text says; 1 unless that is below 100%."""
+    found = _SHARE.fullmatch(text)
+    return min(1.0, int(found[1]) / 100) if found is not None and found[2] else 1.0
 
 
 def check_release(spec: ServiceSpec) -> None:
@@ -54,8 +76,7 @@ def check_release(spec: ServiceSpec) -> None:
         return
     for key, value in said.items():
         if key == CANARY:
-            found = _SHARE.fullmatch(value)
-            if found is None or (found[2] and int(found[1]) > 100):
+            if not _is_canary(value):
                 raise InvalidArgument(
                     f"label {key}: write a number of tasks, or a share as 10%, not {value!r}"
                 )
@@ -65,8 +86,7 @@ def check_release(spec: ServiceSpec) -> None:
             except InvalidArgument as error:
                 raise InvalidArgument(f"label {key}: {error}") from error
         elif key == ERRORS:
-            found = _SHARE.fullmatch(value)
-            if found is None or not found[2] or int(found[1]) >= 100:
+            if _errors(value) >= 1:
                 raise InvalidArgument(f"label {key}: write a share of requests, as 5%, not {value!r}")
             if not is_routed(spec.labels):
                 raise InvalidArgument(f"label {key} goes with {HOST} only, by which requests are counted")

@@ -61,10 +61,17 @@ class Scaling(NamedTuple):
 
 
 def scaling(spec: ServiceSpec) -> Scaling | None:
-    """What a service's labels say; None without any. They were checked before they were stored."""
+    """What a service's labels say; None without any, and for those that mean nothing: versions that did not
+    know them stored what they were given."""
     if MAX not in (spec.labels or {}) or not _replicated(spec):
         return None
-    said = _said(spec.labels)
+    try:
+        return _read(spec)
+    except InvalidArgument:
+        return None
+
+
+def _settings(said: Mapping[str, str]) -> Scaling:
     return Scaling(
         most=_count(said, MAX, 1),
         least=_count(said, MIN, 1),
@@ -124,8 +131,13 @@ def check_scaling(spec: ServiceSpec) -> None:
         )
     if not _replicated(spec):
         raise InvalidArgument(f"label {MAX} goes with replicated services only")
-    found = scaling(spec)
-    assert found is not None, "it has the label"
+    _read(spec)
+
+
+def _read(spec: ServiceSpec) -> Scaling:
+    """The settings of a replicated service that has `MAX`. Raises InvalidArgument if they can't work."""
+    said = _said(spec.labels)
+    found = _settings(said)
     if found.least > found.most:
         raise InvalidArgument(f"label {MIN}: {found.least} is more than {MAX}, which is {found.most}")
     if (PROMETHEUS in said) != (TARGET in said):
@@ -147,6 +159,7 @@ def check_scaling(spec: ServiceSpec) -> None:
             f"label {MEMORY} is a share of the memory that tasks reserve or may use, and they have no such "
             "limit: set one"
         )
+    return found
 
 
 def _can_be_asked(spec: ServiceSpec) -> bool:

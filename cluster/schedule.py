@@ -6,9 +6,9 @@ Docker's specification has no place for this, and its clients drop fields that t
 time once, as in Debian's cron.
 """
 
-import time
 from collections.abc import Mapping
 from datetime import UTC, datetime, tzinfo
+from functools import lru_cache
 from typing import NamedTuple
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -62,16 +62,17 @@ class Schedule(NamedTuple):
 
 
 def schedule(labels: Mapping[str, str] | None) -> Schedule | None:
-    """What the labels of a job say; None without any. They were checked before they were stored."""
-    said = {key: " ".join(value.split()) for key, value in (labels or {}).items() if _ours(key)}
-    if not (times := said.get(LABEL)):
+    """What the labels of a job say; None without any, and for times or a zone that mean nothing: versions
+    that did not know the labels stored what they were given."""
+    said = {key: value.strip() for key, value in (labels or {}).items() if _ours(key)}
+    if not said.get(LABEL):
         return None
-    zone = said.get(ZONE_LABEL)
-    return Schedule(
-        _WORDS.get(times.lower(), times),
-        ZoneInfo(zone) if zone else UTC,
-        said.get(OVERLAP_LABEL) == "stop",
-        said.get(MISSED_LABEL) == "skip",
+    try:
+        found = _read(said[LABEL], said.get(ZONE_LABEL, ""))
+    except InvalidArgument:
+        return None
+    return found._replace(
+        stops_last=said.get(OVERLAP_LABEL) == "stop", skips_missed=said.get(MISSED_LABEL) == "skip"
     )
 
 
@@ -91,28 +92,30 @@ def check_schedule(spec: ServiceSpec) -> None:
         raise InvalidArgument(f"label {min(said)} goes with {LABEL} only, which says when the job runs")
     if spec.mode.replicated_job is None and spec.mode.global_job is None:
         raise InvalidArgument(f"label {LABEL} goes with jobs only: --mode replicated-job or global-job")
-    _check_times(said)
+    _read(said[LABEL], said.get(ZONE_LABEL, ""))
 
 
-def _check_times(said: Mapping[str, str]) -> None:
-    times, zone = said[LABEL], said.get(ZONE_LABEL, "")
+@lru_cache(1000)
+def _read(times: str, zone: str) -> Schedule:
+    """The schedule of these times in this zone. Raises InvalidArgument."""
     try:
-        ZoneInfo(zone or "UTC")
+        where = ZoneInfo(zone) if zone else UTC
     except (ZoneInfoNotFoundError, ValueError, OSError) as error:
         raise InvalidArgument(
             f"label {ZONE_LABEL}: {zone!r} is no time zone: write a name such as Europe/Berlin"
         ) from error
     try:
-        found = schedule(said)
-        if found is None or len(found.times.split()) != _FIELDS:
+        found = Schedule(_WORDS.get(times.lower(), " ".join(times.split())), where)
+        if len(found.times.split()) != _FIELDS:
             raise CronSimError(f"it has {len(times.split())} fields, not {_FIELDS}")
-        found.following(time.time_ns())
+        found.following(0)  # the calendar repeats: a time that comes after one moment comes after any
     except (CronSimError, StopIteration, ValueError) as error:
         why = str(error) or "that time never comes"
         raise InvalidArgument(
             f"label {LABEL}: {times!r} can't be read: {why[:1].lower()}{why[1:]}. Write minute, hour, day, "
             'month and weekday, as "30 4 * * 1-5" for half past four on working days, or @daily'
         ) from error
+    return found
 
 
 def _ours(key: str) -> bool:

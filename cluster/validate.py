@@ -5,7 +5,7 @@ Messages follow SwarmKit's controlapi; where it says nothing, they say what is w
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import msgspec
@@ -61,13 +61,28 @@ _NETWORK_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*")
 _CONSTRAINT_OPERATOR = re.compile(r"==|!=")
 _CONSTRAINT_KEY = re.compile(r"[a-z_][a-z0-9\-_.]+", re.IGNORECASE)
 _CONSTRAINT_VALUE = re.compile(r"[a-z0-9:\-_\s.*()?+\[\]\\^$|/]+", re.IGNORECASE)
+_LABEL_CHECKS: dict[str, Callable[[ServiceSpec], object]] = {
+    "shoal.schedule": check_schedule,
+    "shoal.rebalance": check_rebalancing,
+    "shoal.priority": lambda spec: check_priority(spec.labels),
+    "shoal.min-running": check_min_running,
+    "shoal.move": check_live_moves,
+    "shoal.release.": check_release,
+    "shoal.scale.": check_scaling,
+    "shoal.container.": check_container_options,
+    "shoal.depends-on": check_depends_on,
+    "shoal.http.": check_http,
+    "shoal.ready.": lambda spec: readiness(spec.labels),
+}
+"""The check of each family of labels, by the beginning of its keys. Versions that did not know a family
+stored what they were given: an update that leaves it alone is not refused for a fault that it had before."""
 
 
 # --- services -------------------------------------------------------------------------------------------
 
 
-def check_service(spec: ServiceSpec, known_labels: Mapping[str, str] | None = None) -> None:
-    """A spec for POST /services/create; `known_labels` has it already. Raises InvalidArgument or
+def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
+    """A spec for POST /services/create, or for a service that has `stored`. Raises InvalidArgument or
     NotImplementedHere."""
     check_values(spec)
     if not spec.name:
@@ -83,27 +98,37 @@ def check_service(spec: ServiceSpec, known_labels: Mapping[str, str] | None = No
     endpoint = stored_endpoint(spec.endpoint_spec)
     _check_endpoint(endpoint)
     check_publish_labels(spec.labels)
-    check_schedule(spec)
-    check_rebalancing(spec)
-    check_priority(spec.labels)
-    check_min_running(spec)
+    for prefix, check in _LABEL_CHECKS.items():
+        try:
+            check(spec)
+        except InvalidArgument as error:
+            if stored is None or _family(stored, prefix) != _family(spec, prefix):
+                raise
+            if _refusal(check, stored) != str(error):
+                raise
     check_following(spec)
-    check_live_moves(spec)
-    check_release(spec)
-    check_scaling(spec)
-    check_container_options(spec)
-    check_depends_on(spec)
-    check_http(spec)
-    readiness(spec.labels)
     published = {
         (port.protocol, port.published_port) for port in (endpoint.ports if endpoint else None) or ()
     }
-    check_ports_published(spec.labels, known_labels, published)
+    check_ports_published(spec.labels, stored.labels if stored else None, published)
+
+
+def _family(spec: ServiceSpec, prefix: str) -> dict[str, str]:
+    return {key: value for key, value in (spec.labels or {}).items() if key.startswith(prefix)}
+
+
+def _refusal(check: Callable[[ServiceSpec], object], spec: ServiceSpec) -> str:
+    """Why the check refuses the spec; "" if it does not."""
+    try:
+        check(spec)
+    except InvalidArgument as error:
+        return str(error)
+    return ""
 
 
 def check_service_update(old: Service, spec: ServiceSpec) -> None:
     """A spec for POST /services/{id}/update: besides, what may not change."""
-    check_service(spec, old.spec.labels)
+    check_service(spec, old.spec)
     if spec.name != old.spec.name:
         raise NotImplementedHere("renaming services is not supported")
     if mode_word(spec) != mode_word(old.spec):

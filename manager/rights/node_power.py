@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
-from cluster.container_options import container_options, said
+from cluster.container_options import said, stored_options
 from cluster.network_drivers import HOST
 from cluster.objects import Network
 from cluster.spec import ContainerSpec, DriverConfig, Mount, Privileges, ServiceSpec
@@ -39,7 +39,7 @@ def node_power(view: View, spec: ServiceSpec) -> list[str]:
     template = spec.task_template
     return [
         *([] if template.container_spec is None else _of_container(template.container_spec)),
-        *container_options(spec.labels).power(),
+        *stored_options(spec.labels).power(),
         *_of_log(template.log_driver),
         *(
             "the network host"

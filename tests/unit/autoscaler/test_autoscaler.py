@@ -192,7 +192,8 @@ async def test_a_query_brings_a_service_to_life_and_to_rest(cluster: Cluster) ->
 
 
 async def test_the_first_client_brings_the_first_task_and_the_last_takes_it_along(cluster: Cluster) -> None:
-    await cluster.service(0, max="5", min="0", cpu="50%", down_after="30s")
+    reachable = {"shoal.http.host": "shop.example.org", "shoal.http.port": "80"}
+    await cluster.service(0, reachable, max="5", min="0", cpu="50%", down_after="30s")
     cluster.cpus = 0.1  # what its program takes though nobody uses it
     assert await cluster.after(10) == 0
     cluster.visits.note(["web", "another"])
