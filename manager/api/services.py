@@ -11,13 +11,14 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from cluster.codec import carried
+from cluster.container_options import said
 from cluster.engine_json import service_json
 from cluster.errors import FailedPrecondition, InvalidArgument, OutOfSequence
 from cluster.filters import Filters
 from cluster.http_routes import is_routed
 from cluster.ids import new_id
 from cluster.objects import Endpoint, Network, Node, Service, Task, UpdateStatus
-from cluster.release import only_steers
+from cluster.release import only_steers, release
 from cluster.request import api_version, body, object_version, parse_filters, strict_flag
 from cluster.scaling import MAX, MIN, replicas, with_scaled_replicas
 from cluster.spec import EndpointSpec, Placement, ServiceSpec
@@ -35,8 +36,8 @@ from manager.api.references import named, resolve
 from manager.api.versions import STATUS, understood
 from manager.orchestrator.job import executed, is_job, of_iteration
 from manager.orchestrator.replicated_job import is_replicated_job, max_concurrent
-from manager.orchestrator.situation import dirty
-from manager.orchestrator.start_first import check_room
+from manager.orchestrator.situation import dirty, update_paused
+from manager.orchestrator.start_first import check_room, replaces_tasks
 from manager.orchestrator.start_order import check_circle
 from manager.orchestrator.update import UNDER_WAY
 from manager.store import Transaction, View
@@ -167,7 +168,7 @@ async def update_service(request: web.Request) -> web.Response:
                 # A new version, as every update makes one, but no new specification to go back from.
                 tx.update(replace(service, registry_auth=auth or service.registry_auth))
                 return warnings
-            changed = respecified(service, new, access.clock.now())
+            changed = respecified(tx, service, new, access.clock.now())
             check_room(tx, service, changed)
         check_circle(tx, changed.spec)
         check_conflicts(tx, changed.spec.endpoint_spec, service.id)
@@ -245,8 +246,8 @@ def scaled_by_load(
     ]
 
 
-def respecified(service: Service, spec: ServiceSpec, now: int) -> Service:
-    """The service with a new spec; the old one becomes the one to roll back to.
+def respecified(view: View, service: Service, spec: ServiceSpec, now: int) -> Service:
+    """The service with a new spec; the old one becomes the one to roll back to, unless it is on trial.
 
     With the same one a paused update goes on, and with another pace the one under way. A job whose spec
     changes is executed anew; `now` in ns.
@@ -256,6 +257,29 @@ def respecified(service: Service, spec: ServiceSpec, now: int) -> Service:
     status = service.update_status
     if status is not None and status.state in UNDER_WAY and only_steers(service.spec, spec):
         return replace(service, spec=spec)  # the update goes on, and rolls back to what was there before it
+    if _on_trial(view, service):
+        changed = replace(service, spec=spec)
+        anew = replaces_tasks(service, changed) or said(service.spec.labels) != said(spec.labels)
+        return replace(changed, update_status=None) if anew or update_paused(service) else changed
+    return _superseded(service, spec, now)
+
+
+def _on_trial(view: View, service: Service) -> bool:
+    """Whether the service's spec asks for canaries, and its update has not ended."""
+    if not release(service.spec.labels).canary or service.previous_spec is None or is_job(service):
+        return False
+    if service.update_status is not None:
+        return service.update_status.state in (UpdateState.UPDATING, UpdateState.PAUSED)
+    # The orchestrator may not have seen the spec yet. If this transaction wrote it, it has no version yet.
+    wanted = replace(service, spec_version=0)
+    return any(
+        not task.desired_state.stops and dirty(wanted, task, view.get(Node, task.node_id))
+        for task in view.tasks_of_service(service.id)
+    )
+
+
+def _superseded(service: Service, spec: ServiceSpec, now: int) -> Service:
+    """The service with a new spec, and its present one as the previous."""
     changed = replace(
         service,
         spec=spec,
@@ -275,7 +299,7 @@ def rolled_back(service: Service, version: int, now: int) -> Service:
     if service.previous_spec is None:
         raise FailedPrecondition(f"service {service.spec.name} does not have a previous spec")
     if is_job(service):
-        return respecified(service, service.previous_spec, now)  # nothing is updated: the job runs again
+        return _superseded(service, service.previous_spec, now)  # nothing is updated: the job runs again
     return replace(
         service,
         spec=with_scaled_replicas(service.previous_spec, service.spec),

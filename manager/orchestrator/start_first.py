@@ -22,7 +22,7 @@ from manager.store import View
 
 def check_room(view: View, old: Service, new: Service) -> None:
     """Raise InvalidArgument when the update could never come to an end. For the API, before it is written."""
-    if _order(new.spec) != "start-first" or is_job(new) or not _replaces_tasks(old, new):
+    if _order(new.spec) != "start-first" or is_job(new) or not replaces_tasks(old, new):
         return
     wanted = replace(new, spec_version=0)  # it has none of its own yet
     running: dict[str, list[Task]] = {}
@@ -66,8 +66,8 @@ def _order(spec: ServiceSpec) -> str:
     return spec.update_config.order if spec.update_config else ""
 
 
-def _replaces_tasks(old: Service, new: Service) -> bool:
-    """Whether it may: scaling and labels, for example, go on while an earlier update waits."""
+def replaces_tasks(old: Service, new: Service) -> bool:
+    """Whether an update may replace tasks: scaling and labels, say, go on while an earlier one waits."""
     joins = is_routed(old.spec.labels) != is_routed(new.spec.labels)
     return joins or task_spec(old) != task_spec(new) or old.spec.endpoint_spec != new.spec.endpoint_spec
 

@@ -169,7 +169,7 @@ def _service(tx: Transaction, given: ServiceSpec, applied: Applied, now: int, rn
         return
     check_conflicts(tx, spec.endpoint_spec, old.id)
     check_routes(tx, spec, old.id)
-    changed = respecified(old, spec, now)
+    changed = respecified(tx, old, spec, now)
     check_room(tx, old, changed)
     check_circle(tx, spec)
     tx.update(changed)

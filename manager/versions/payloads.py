@@ -88,7 +88,7 @@ def replaced(
         tx.delete(type(old), old.id)
     tx.create(new)
     for service in users.values():
-        tx.update(respecified(service, _pointed(service.spec, versions, new_id), now))
+        tx.update(respecified(tx, service, _pointed(service.spec, versions, new_id), now))
     return Outcome(new_id, before + 1, tuple(sorted(service.spec.name for service in users.values())))
 
 

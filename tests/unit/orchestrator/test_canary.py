@@ -52,11 +52,11 @@ def test_the_others_wait_until_somebody_raises_the_share() -> None:
         "2 of 10 tasks have the new version: raise the label shoal.release.canary to go on, or roll back"
     )
     before = service(world)
-    world.put(respecified(before, labelled("v2", canary="5"), world.now))
+    world.put(respecified(world.view, before, labelled("v2", canary="5"), world.now))
     world.advance(5)
     assert len(of(world, "v2")) == 5
     assert service(world).previous_spec == before.previous_spec, "back is to v1"
-    world.put(respecified(service(world), labelled("v2", canary="100%"), world.now))
+    world.put(respecified(world.view, service(world), labelled("v2", canary="100%"), world.now))
     world.advance(5)
     assert len(of(world, "v2")) == 10
     assert service(world).update_status.state is UpdateState.COMPLETED

@@ -25,7 +25,7 @@ from cluster.stored_form import stored_service
 from manager.api.services import respecified, rolled_back
 from manager.orchestrator.job import of_iteration
 from manager.orchestrator.situation import Situation, stopped
-from manager.store import Transaction
+from manager.store import Transaction, View
 from tests.fakes.world import World
 
 
@@ -223,8 +223,8 @@ def test_a_global_job_that_failed_is_tried_again_only_when_its_node_may_run_it(u
 
 def test_an_unchanged_spec_does_not_run_again() -> None:
     service = Service(id="batch", spec=job(1, 1), job_status=JobStatus(job_iteration=3, last_execution=7))
-    assert respecified(service, job(1, 1), 9).job_status == service.job_status
-    again = respecified(service, job(1, 1, run=1), 9)
+    assert respecified(View.empty(), service, job(1, 1), 9).job_status == service.job_status
+    again = respecified(View.empty(), service, job(1, 1, run=1), 9)
     assert again.job_status == JobStatus(job_iteration=4, last_execution=9)
     back = rolled_back(again, 0, 11)
     assert back.job_status == JobStatus(job_iteration=5, last_execution=11)

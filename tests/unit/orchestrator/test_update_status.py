@@ -97,7 +97,7 @@ def test_paused_and_resumed_by_the_next_write_of_the_same_spec() -> None:
     of.advance(30)
     assert [task.id for task in of.tasks()] == before, "a paused update changes nothing"
 
-    of.put(respecified(service(of), service(of).spec, of.now))
+    of.put(respecified(of.view, service(of), service(of).spec, of.now))
     of.advance(120)
     assert status(of).state is UpdateState.COMPLETED
     assert service(of).previous_spec == spec("v1"), "to be rolled back still returns to what ran before"
