@@ -25,6 +25,9 @@ _TEST_RUN, _UPDATE_BATCH, _LINK_CREATE = 10, 26, 28
 _REFILLS = (0.001, 0.01, 0.05)
 """Seconds to wait where the kernel has no memory for an element: it keeps some at hand and gets more a moment
 after it used that."""
+_ATTRIBUTES_SIZE = 256
+"""More bytes than `union bpf_attr` has. Some kernels write results behind the size that they are told (6.17
+to 7.1: `query.revision`), and all take zeros behind the fields that they know."""
 _SYSCALLS = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le": 361, "s390x": 351, "armv7l": 386}
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -43,8 +46,8 @@ def _bpf(command: int, attributes: bytes, what: str) -> tuple[int, bytes]:
     number = _SYSCALLS.get(platform.machine())
     if number is None:
         raise BpfError(errno.ENOSYS, f"{what} on {platform.machine()}")
-    buffer = ctypes.create_string_buffer(attributes, len(attributes))
-    result = _libc.syscall(number, command, buffer, len(attributes))
+    buffer = ctypes.create_string_buffer(attributes, _ATTRIBUTES_SIZE)
+    result = _libc.syscall(number, command, buffer, _ATTRIBUTES_SIZE)
     if result < 0:
         raise BpfError(ctypes.get_errno(), what)
     return result, buffer.raw
