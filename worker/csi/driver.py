@@ -2,6 +2,9 @@
 
 import asyncio
 import logging
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from grpclib.client import Channel, UnaryUnaryMethod
@@ -17,7 +20,7 @@ logging.getLogger("hpack").setLevel(logging.INFO)  # it tells every header of ev
 
 IDENTITY, CONTROLLER, NODE = "Identity", "Controller", "Node"
 CALL_SECONDS = 60.0
-"""A call that takes longer is asked again: it goes on meanwhile, and the next one finds what it did."""
+"""A call that takes longer is cancelled, at the driver too, and asked again: the next finds what it did."""
 LOOK_SECONDS = 5.0
 ANEW = 12
 """Every so many looks it is asked what it can do: a newer version may have taken its place."""
@@ -55,6 +58,8 @@ class Driver:
         self.controller: frozenset[int] = frozenset()
         self.places = self.stages = False
         self._channel: Channel | None = None
+        self._calls: Counter[Channel] = Counter()
+        """How many are under way on each connection."""
         self._trouble = ""
         self._looks = 0
 
@@ -62,14 +67,12 @@ class Driver:
         self, service: str, method: str, request: Any, answer: Any, seconds: float = CALL_SECONDS
     ) -> Any:
         """The answer to one call. Raises DriverError."""
-        if self._channel is None:
-            self._channel = Channel(path=self.socket)
-        asked = UnaryUnaryMethod[Any, Any](
-            self._channel, f"/csi.v1.{service}/{method}", type(request), answer
-        )
+        path = f"/csi.v1.{service}/{method}"
         try:
-            async with asyncio.timeout(seconds + 1):
-                return await asked(request, timeout=seconds)
+            with self._connection() as channel:
+                asked = UnaryUnaryMethod[Any, Any](channel, path, type(request), answer)
+                async with asyncio.timeout(seconds + 1):
+                    return await asked(request, timeout=seconds)
         except GRPCError as error:
             reason = error.message or error.status.name
             raise DriverError(
@@ -82,6 +85,26 @@ class Driver:
         except (OSError, StreamTerminatedError) as error:
             reason = f"{type(error).__name__}: {error}" if isinstance(error, OSError) else "it went away"
             raise DriverError(f"driver {self.name} does not answer on {self.socket} ({reason})") from error
+
+    @contextmanager
+    def _connection(self) -> Iterator[Channel]:
+        """The connection for one call. One that was given up is closed when its last call ends."""
+        channel = self._channel = self._channel or Channel(path=self.socket)
+        self._calls[channel] += 1
+        try:
+            yield channel
+        finally:
+            self._calls[channel] -= 1
+            if not self._calls[channel]:
+                del self._calls[channel]
+                if channel is not self._channel:
+                    channel.close()
+
+    def _give_up_connection(self) -> None:
+        """Let later calls connect anew, as another program may have the socket. Those under way go on."""
+        channel, self._channel = self._channel, None
+        if channel is not None and channel not in self._calls:
+            channel.close()
 
     async def look(self) -> None:
         """See whether it is there, and what it can do."""
@@ -98,7 +121,7 @@ class Driver:
             self._trouble = ""
         except DriverError as error:
             self.described = None
-            self.close()  # what is under way is asked for again
+            self._give_up_connection()
             if str(error) != self._trouble:
                 self._trouble = str(error)
                 log.warning("a CSI driver can't be used: %s", error)
@@ -137,7 +160,7 @@ class Driver:
         return frozenset(each.rpc.type for each in said.capabilities if each.HasField("rpc"))
 
     def close(self) -> None:
-        """Let go of the connection."""
-        if self._channel is not None:
-            self._channel.close()
-            self._channel = None
+        """Close all connections, which ends the calls under way."""
+        self._give_up_connection()
+        for channel in self._calls:
+            channel.close()

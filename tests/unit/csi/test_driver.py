@@ -27,7 +27,7 @@ from cluster.spec import (
     VolumeSpec,
 )
 from tests.support.csi_driver import Answer, Driver, Storage
-from worker.csi import CSIVolumes, driver, volumes
+from worker.csi import CSIVolumes, controller, driver, volumes
 
 ROOT = Path(__file__).parents[3]
 ACCESS = AccessMode(scope="single", sharing="none", mount_volume=MountVolume(fs_type="ext4"))
@@ -143,6 +143,39 @@ async def test_a_driver_that_hangs_is_not_waited_for_for_ever(
         (node.storage.root / "hold" / "CreateVolume").unlink()
     assert outcome.refused is False
     assert "CreateVolume" in outcome.error
+
+
+async def test_a_slow_probe_cancels_no_other_call(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    begun = asyncio.Event()
+
+    class Telling(Driver):
+        def handler(self, path: str, answer: Answer, *types: Any) -> Callable[[Any], Awaitable[None]]:
+            handle = super().handler(path, answer, *types)
+
+            async def told(stream: Any) -> None:
+                if path.endswith("CreateVolume"):
+                    begun.set()
+                await handle(stream)
+
+            return told
+
+    disk, hold = driver.Driver("disk", node.socket), node.storage.root / "hold"
+    async with node.up(Telling):
+        await disk.look()
+        for name in ("CreateVolume", "Probe"):
+            (hold / name).touch()
+        making = asyncio.create_task(controller.carry_out(disk, Order(verb=Verb.CREATE, id="v", spec=SPEC)))
+        await begun.wait()
+        with monkeypatch.context() as patch:
+            patch.setattr(driver, "LOOK_SECONDS", 0.05)
+            await disk.look()
+        assert disk.described is None
+        for name in ("CreateVolume", "Probe"):
+            (hold / name).unlink()
+        assert (await making).info is not None
+        await disk.look()
+        assert disk.described is not None
+        disk.close()
 
 
 class Half(Driver):
