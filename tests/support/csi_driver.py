@@ -76,6 +76,7 @@ class Driver:
             "Controller/ControllerGetCapabilities": (self.controller, wire.Nothing, wire.Capabilities),
             "Controller/CreateVolume": (self.create, wire.CreateVolume, wire.VolumeCreated),
             "Controller/DeleteVolume": (self.delete, wire.DeleteVolume, wire.Nothing),
+            "Controller/ValidateVolumeCapabilities": (self.validate, wire.ValidateVolume, wire.Validated),
             "Controller/ControllerPublishVolume": (
                 self.attach,
                 wire.ControllerPublish,
@@ -169,6 +170,11 @@ class Driver:
         if folder.exists():
             folder.rename(folder.with_suffix(".deleted"))
         return wire.Nothing()
+
+    def validate(self, request: Any) -> Any:
+        self.storage.volume(request.volume_id)
+        capabilities = need(request.capabilities, "volume_capabilities")
+        return wire.Validated(confirmed={"context": request.context, "capabilities": capabilities})
 
     def attach(self, request: Any) -> Any:
         self.storage.volume(request.volume_id)

@@ -8,6 +8,9 @@ from cluster.spec import Topology, VolumeSpec
 from worker.csi.driver import CONTROLLER, CREATES, HANDS_OVER, Driver, DriverError
 from worker.csi.messages import wire
 
+HANDLE = "shoal.volume-handle"
+"""The option that names a volume which the driver has already, by its id: Kubernetes' `volumeHandle`."""
+
 _ON_ONE_NODE = {"readonly": 2}
 _ON_MANY = {"readonly": 3, "onewriter": 4, "all": 5}
 _SINGLE_NODE_WRITER = 1
@@ -39,7 +42,7 @@ async def carry_out(driver: Driver, order: Order) -> Outcome:
     match order.verb:
         case Verb.CREATE:
             return Outcome(info=await _create(driver, order))
-        case Verb.DELETE if CREATES in driver.controller:
+        case Verb.DELETE if _provisioned(driver, order.spec):
             request = wire.DeleteVolume(volume_id=order.volume_id, secrets=order.secrets)
             await driver.call(CONTROLLER, "DeleteVolume", request, wire.Nothing)
         case Verb.PUBLISH if HANDS_OVER in driver.controller:
@@ -62,13 +65,16 @@ async def carry_out(driver: Driver, order: Order) -> Outcome:
     return Outcome()
 
 
+def _provisioned(driver: Driver, spec: VolumeSpec) -> bool:
+    """Whether the driver makes the volume for the cluster, and so deletes it. Others' volumes stay theirs."""
+    return CREATES in driver.controller and HANDLE not in (spec.driver_opts or {})
+
+
 async def _create(driver: Driver, order: Order) -> VolumeInfo:
-    """The new volume; or, if the driver makes none, the one that it has under this name."""
+    """The new volume, or the one that the driver has already."""
     spec = order.spec
-    if CREATES not in driver.controller:
-        if driver.controller:
-            await _validate(driver, order)
-        return VolumeInfo(volume_id=spec.name)
+    if not _provisioned(driver, spec):
+        return await _existing(driver, order)
     capacity, places = spec.cluster.capacity_range, spec.cluster.accessibility_requirements
     request = wire.CreateVolume(
         name=spec.name,
@@ -102,12 +108,24 @@ def _place(place: Topology) -> Any:
     return wire.Topology(segments=place.segments or {})
 
 
-async def _validate(driver: Driver, order: Order) -> None:
+async def _existing(driver: Driver, order: Order) -> VolumeInfo:
+    """A volume that was made by others. No CreateVolume tells its context, so its options are that."""
+    context = dict(order.spec.driver_opts or {})
+    volume = VolumeInfo(volume_id=context.pop(HANDLE, order.spec.name), context=context)
+    if not volume.volume_id:
+        raise DriverError(f"option {HANDLE} is empty: write the volume's id at {driver.name}", refused=True)
+    if driver.controller:
+        await _validate(driver, order, volume)
+    return volume
+
+
+async def _validate(driver: Driver, order: Order, volume: VolumeInfo) -> None:
     """See whether a volume that was made by others is there, and can be used like this."""
     request = wire.ValidateVolume(
-        volume_id=order.spec.name,
+        volume_id=volume.volume_id,
+        context=volume.context,
         capabilities=[capability(order.spec)],
-        parameters=order.spec.driver_opts or {},
+        parameters=volume.context,
         secrets=order.secrets,
     )
     said = await driver.call(CONTROLLER, "ValidateVolumeCapabilities", request, wire.Validated)

@@ -15,7 +15,7 @@ from grpclib.server import Server
 from msgspec.structs import replace
 
 from cluster.csi import Order, Verb
-from cluster.objects import CSIDriver
+from cluster.objects import CSIDriver, VolumeInfo
 from cluster.seams import MILLISECOND, SystemClock
 from cluster.spec import (
     AccessMode,
@@ -226,3 +226,27 @@ async def test_a_driver_without_a_controller_has_its_volumes_already(node: Node)
         gone = await node.volumes.carry_out(Order(verb=Verb.DELETE, id="v", spec=SPEC, volume_id="papers"))
         assert gone.error == ""
     assert not (node.storage.root / "calls").exists()
+
+
+async def test_the_options_of_a_volume_that_is_there_are_its_context(node: Node) -> None:
+    """Nodes are told the context, and some drivers take all that they need from it."""
+    options = {"server": "nas.example", "share": "/papers"}
+    async with node.up(Plain):
+        order = Order(verb=Verb.CREATE, id="v", spec=replace(SPEC, driver_opts=options))
+        assert (await node.volumes.carry_out(order)).info == VolumeInfo(volume_id="papers", context=options)
+
+
+async def test_a_volume_that_is_there_is_named_by_its_id_and_never_deleted(node: Node) -> None:
+    id = "nas.example#papers"
+    options = {"shoal.volume-handle": id, "share": "/papers"}
+    order = Order(verb=Verb.CREATE, id="v", spec=replace(SPEC, driver_opts=options))
+    async with node.up():
+        missing = await node.volumes.carry_out(order)
+        assert (missing.refused, f"there is no volume {id}" in missing.error) == (True, True)
+        empty = replace(order, spec=replace(SPEC, driver_opts={"shoal.volume-handle": ""}))
+        assert "shoal.volume-handle is empty" in (await node.volumes.carry_out(empty)).error
+        (node.storage.root / "volumes" / id).mkdir()
+        found = await node.volumes.carry_out(order)
+        assert found.info == VolumeInfo(volume_id=id, context={"share": "/papers"})
+        assert (await node.volumes.carry_out(replace(order, verb=Verb.DELETE, volume_id=id))).error == ""
+    assert {call["call"] for call in node.calls()} == {"ValidateVolumeCapabilities"}
