@@ -21,6 +21,7 @@ from cluster.objects import Endpoint, Network, Node, Service, Task, UpdateStatus
 from cluster.release import only_steers, release
 from cluster.request import api_version, body, object_version, parse_filters, strict_flag
 from cluster.scaling import MAX, MIN, replicas, with_scaled_replicas
+from cluster.schedule import schedule
 from cluster.spec import EndpointSpec, Placement, ServiceSpec
 from cluster.states import TaskState, UpdateState
 from cluster.stored_form import stored_service, with_defaults
@@ -299,7 +300,9 @@ def rolled_back(service: Service, version: int, now: int) -> Service:
     if service.previous_spec is None:
         raise FailedPrecondition(f"service {service.spec.name} does not have a previous spec")
     if is_job(service):
-        return _superseded(service, service.previous_spec, now)  # nothing is updated: the job runs again
+        back = _superseded(service, service.previous_spec, now)  # nothing is updated: the job runs again
+        # One with a schedule does not: the `ForceUpdate` that comes back asks for no run.
+        return back if schedule(back.spec.labels) is None else replace(back, job_status=service.job_status)
     return replace(
         service,
         spec=with_scaled_replicas(service.previous_spec, service.spec),

@@ -13,6 +13,7 @@ from cluster.schedule import Schedule, check_schedule, schedule
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, ReplicatedJobMode, ReplicatedMode, ServiceMode, ServiceSpec, TaskSpec
 from cluster.states import TaskState
+from manager.api.services import rolled_back
 from tests.fakes.world import World
 
 MINUTE = 60 * SECOND
@@ -102,6 +103,18 @@ def test_a_change_runs_nothing_and_force_runs_it_now() -> None:
     cluster.service(job("*/5 * * * *", image="v2", force=1))
     assert len(cluster.at(16)) == 1, "what was due before the change is over"
     assert len(cluster.at(20)) == 2
+
+
+def test_a_rollback_runs_nothing_also_after_force() -> None:
+    cluster = Cluster(job())
+    cluster.service(job(force=1))
+    assert len(cluster.at(1)) == 1
+    cluster.complete()
+    for minutes in (2, 3):  # there, and back again
+        (service,) = cluster.view.all(Service)
+        cluster.put(rolled_back(service, cluster.view.index, cluster.now))
+        assert len(cluster.at(minutes)) == 1
+    assert len(cluster.at(10)) == 2
 
 
 @pytest.mark.parametrize(("ahead", "runs"), [(60, 2), (365 * 24 * 60, 3)])
