@@ -27,6 +27,7 @@ node is through, rsync has to see the end, and when rsync is, this process."""
 _OPTIONS = (
     *("--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids", "--delete"),
     *("--one-file-system", "--no-motd", "--timeout=60"),
+    "--modify-window=-1",  # compare times to the nanosecond; by default whole seconds count
 )
 
 
@@ -109,7 +110,15 @@ async def _speak(process: asyncio.subprocess.Process, stream: Stream) -> tuple[i
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)  # what it has started, too
+            await _drain(output, errors)
             await process.wait()
+
+
+async def _drain(*pipes: asyncio.StreamReader) -> None:
+    """Read pipes to their end: asyncio tells of a process's exit only after that."""
+    for pipe in pipes:
+        while await pipe.read(PIECE):
+            pass
 
 
 async def _complaints(errors: asyncio.StreamReader) -> bytes:

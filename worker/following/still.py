@@ -43,6 +43,8 @@ class Stillness:
         earlier = (each.until for each in self._holds if not set(each.groups).isdisjoint(groups))
         hold = _Hold(data, groups, min(earlier, default=asyncio.get_running_loop().time() + LONGEST_SECONDS))
         self._holds.append(hold)
+        # By a timer of its own: what is cancelled below may take any time to clean up.
+        alarm = asyncio.get_running_loop().call_at(hold.until, _thaw_all, groups)
         try:
             self._note(data)
             async with asyncio.timeout_at(hold.until if groups else None):
@@ -50,6 +52,7 @@ class Stillness:
                     await _freeze(group)
                 yield
         finally:
+            alarm.cancel()
             self._holds.remove(hold)
             for group in groups:
                 if not any(group in each.groups for each in self._holds):
@@ -65,6 +68,11 @@ class Stillness:
             new.rename(mark)
         else:
             mark.unlink(missing_ok=True)
+
+
+def _thaw_all(groups: Sequence[Path]) -> None:
+    for group in groups:
+        thaw(group)
 
 
 def let_go(data: Path) -> None:

@@ -103,3 +103,34 @@ async def test_a_full_disk_is_named(folders: tuple[Path, Path]) -> None:
             await copy(source, target)
     finally:
         unmount(str(target))
+
+
+async def test_a_change_within_the_same_second_is_copied(folders: tuple[Path, Path], tmp_path: Path) -> None:
+    source, _ = folders
+    for content, at in (("one", 5_000_000_001), ("two", 5_000_000_002)):
+        (source / "page").write_text(content)
+        os.utime(source / "page", ns=(at, at))
+        await copy(source, tmp_path / content, *([tmp_path / "one"] if content == "two" else []))
+    assert (tmp_path / "two" / "page").read_text() == "two"
+
+
+async def test_a_giver_that_is_cancelled_on_a_stuck_link_ends(folders: tuple[Path, Path]) -> None:
+    source, target = folders
+    (source / "big").write_bytes(os.urandom(16 << 20))
+    there, back, stuck = Frames(8), Frames(8), asyncio.Event()
+
+    class Stuck(Stream):
+        async def send(self, data: bytes) -> None:
+            if len(data) > 10_000:
+                await asyncio.sleep(0.5)  # rsync fills its pipe meanwhile
+                stuck.set()
+                await asyncio.Event().wait()
+            await super().send(data)
+
+    giving = asyncio.create_task(give(source, Stuck(there, back)))
+    taking = asyncio.create_task(take(Stream(back, there), target, (), changing=False))
+    await stuck.wait()
+    giving.cancel()
+    taking.cancel()
+    _, pending = await asyncio.wait((giving, taking), timeout=20)
+    assert not pending

@@ -84,3 +84,25 @@ async def test_copies_that_overlap_do_not_add_their_times_up(
     ended = await asyncio.gather(first, endless(), return_exceptions=True)
     assert [type(each) for each in ended] == [TimeoutError, TimeoutError]
     assert (group / "cgroup.freeze").read_text() == "0"
+
+
+async def test_they_go_on_in_time_though_the_copy_never_finishes_cleaning_up(
+    group: Path, data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(still, "LONGEST_SECONDS", 0.05)
+    cleaning, cleaned = asyncio.Event(), asyncio.Event()
+
+    async def copy() -> None:
+        async with Stillness().holding([group], data):
+            try:
+                await asyncio.Event().wait()
+            finally:
+                cleaning.set()
+                await cleaned.wait()
+
+    copying = asyncio.create_task(copy())
+    await cleaning.wait()
+    state = (group / "cgroup.freeze").read_text()
+    cleaned.set()
+    await asyncio.gather(copying, return_exceptions=True)
+    assert state == "0"
