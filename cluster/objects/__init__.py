@@ -7,7 +7,14 @@ Frozen: a change is a new object (`msgspec.structs.replace`). Timestamps are nan
 from cluster.objects.audit import AuditRecord
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.cluster import AcmeAccount, Cluster, JoinTokens, KeyEpochs, RootCA, RootRotation
-from cluster.objects.following import FollowingVolume, VolumeCopy
+from cluster.objects.following import (
+    VOLUME_LEASES,
+    Failover,
+    FollowingVolume,
+    LeftBehind,
+    SetAside,
+    VolumeCopy,
+)
 from cluster.objects.network import Network, Subnet
 from cluster.objects.node import (
     ContainerAttachment,
@@ -44,6 +51,7 @@ LATER_KINDS = (AuditRecord.kind, Volume.kind, FollowingVolume.kind)
 __all__ = [
     "EVERYBODY",
     "LATER_KINDS",
+    "VOLUME_LEASES",
     "AcmeAccount",
     "AnyObject",
     "AuditRecord",
@@ -54,10 +62,12 @@ __all__ = [
     "ContainerStatus",
     "Endpoint",
     "EngineDescription",
+    "Failover",
     "FollowingVolume",
     "JobStatus",
     "JoinTokens",
     "KeyEpochs",
+    "LeftBehind",
     "ManagerStatus",
     "Network",
     "NetworkAttachment",
@@ -75,6 +85,7 @@ __all__ = [
     "RootRotation",
     "Secret",
     "Service",
+    "SetAside",
     "StoreObject",
     "Subnet",
     "TakenPort",

@@ -1,29 +1,74 @@
-"""Volumes whose content follows their task from node to node."""
+"""Replicated volumes: their data follows the task from node to node, and other nodes keep copies."""
 
 from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
 
+VOLUME_LEASES = "volume_leases"
+"""In a node's `knows`: it fences its writers, sets overtaken data aside, and copies from node to node."""
+
 
 class VolumeCopy(Record, frozen=True):
-    """A whole copy on a node, of the content as it was at a time (ns, by the managers' clocks)."""
+    """A whole copy on a node, of the data as it was at a time (ns, by the managers' clocks)."""
 
     node_id: str
     at: int
     newer: bool = False
     """It may be of a later time: the node was let copy for a task that then did not start."""
+    released: int = 0
+    """The owner's `down_at`, once this node's promises to it have run out: the copy may take over."""
+
+
+class LeftBehind(Record, frozen=True):
+    """The folder on a node that handed the data over whole, at a time. It is not renewed, so it is no copy."""
+
+    node_id: str
+    at: int
+    generation: int
+
+
+class Failover(Record, frozen=True):
+    """A copy took the place of the data. What was written between `copy_at` and `lost_at` is missing, and so
+    is what a node that was only cut off accepted after that. Times are in ns; nodes are named by hostname.
+
+    `generation` is the volume's after it, and names the failover. `by` is the user; empty: Shoal itself.
+    """
+
+    generation: int
+    at: int
+    copy_at: int
+    lost_at: int
+    from_node_id: str
+    from_host: str
+    to_host: str
+    by: str = ""
+    acknowledged_at: int = 0
+    acknowledged_by: str = ""
+
+
+class SetAside(Record, frozen=True):
+    """Data that a node keeps instead of overwriting it, until a user removes or restores it.
+
+    `at`: when it was set aside (ns). `size`: in bytes.
+    """
+
+    id: str
+    node_id: str = ""
+    at: int = 0
+    size: int = 0
+    reason: str = ""
 
 
 class FollowingVolume(StoreObject, frozen=True):
-    """Where the content of a volume is. The id is the volume's name.
+    """Where the data of a replicated volume is. The id is the volume's name.
 
-    Only one node has the present content, and only one task may use it. `generation` rises whenever that is
-    another node, so that what was said about an earlier one counts no more.
+    Only one node, the owner, has the present data, and only one task may use it. `generation` rises whenever
+    that is another node, so that what was said about an earlier one counts no more.
     """
 
     kind: ClassVar[str] = "following_volume"
     node_id: str = ""
-    """The node with the present content; empty: there is none yet."""
+    """The owner; empty: there is none yet."""
     generation: int = 0
     task_id: str = ""
     """The task that uses it, or is about to; another one has to wait for its end."""
@@ -31,11 +76,29 @@ class FollowingVolume(StoreObject, frozen=True):
     most_copies: int = 1
     every: int = 0
     """The time from one copy to the next, in ns."""
+    max_age: int = 0
+    """An older copy takes over only by hand (ns); 0: the default, which follows from `every`."""
+    plain: bool = False
+    """Its nodes keep it in a plain folder, also where they could keep it in a disk image."""
     labels: tuple[tuple[str, str], ...] = ()
     copies: tuple[VolumeCopy, ...] = ()
     receivers: tuple[str, ...] = ()
     """The nodes that are to have copies."""
     folders: tuple[str, ...] = ()
     """The nodes that have a folder of the volume, whatever is in it."""
+    left_behind: tuple[LeftBehind, ...] = ()
+    overtaken: tuple[str, ...] = ()
+    """The nodes whose folders may hold writes that the present data lacks: they set them aside."""
+    leased: int = 0
+    """The longest failover delay that the owner may still count on (ns): no copy takes over sooner."""
+    size: int = 0
+    """Of the data in bytes, as the owner last said."""
+    storage: str = ""
+    """How the owner keeps it: `image` or `folder`; empty: it has not said."""
+    errors: dict[str, str] = {}
+    """By node id: why it gets no new copy; of the owner, what is wrong with its disk or its network."""
+    failovers: tuple[Failover, ...] = ()
+    """Those that are not acknowledged, and the latest others; oldest first."""
+    set_aside: tuple[SetAside, ...] = ()
     removed: bool = False
     """A user has removed it: it goes when no node has a folder any more."""

@@ -92,6 +92,7 @@ class NodeDescription(Record, frozen=True):
     subnets: tuple[NodeSubnet, ...] = ()
     http_port: int = 0  # where it takes HTTP requests for services; 0: nowhere
     https_port: int = 0
+    volume_port: int = 0  # where other nodes reach its replicated volumes; 0: only through the leader
     http_trouble: str = ""  # why it takes none at present
     devices: tuple[str, ...] | None = None
     """Those that are described by CDI (vendor.com/class=name); None: its version of Shoal tells none."""
@@ -107,6 +108,8 @@ class NodeStatus(Record, frozen=True):
     state: NodeState = NodeState.UNKNOWN
     message: str = ""
     address: str = ""
+    down_at: int = 0
+    """When it was last marked down (ns, the leader's clock). It tells one outage from the next."""
 
 
 class ManagerStatus(Record, frozen=True):

@@ -1,0 +1,1 @@
+"""What becomes of tasks and volumes whose node is down."""

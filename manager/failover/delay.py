@@ -1,0 +1,28 @@
+"""The failover delay of a service: how long its task is waited for on a node that is down. Pure."""
+
+from collections.abc import Iterable
+
+from cluster.failover import NEVER, default_delay, failover_after
+from cluster.objects import Node
+from cluster.spec import ServiceSpec
+from manager.orchestrator.constraint_enforcer import unfit
+
+
+def failover_delay(spec: ServiceSpec, node_id: str, nodes: Iterable[tuple[str, Node]]) -> int:
+    """Return the delay in ns for a task of this service on this node; `nodes` are all, by id."""
+    said = failover_after(spec.labels)
+    if said is not None:
+        return said
+    delay, mode = default_delay(spec), spec.mode
+    if mode.global_ is not None or mode.global_job is not None:
+        return NEVER if delay else 0
+    return NEVER if pinned(spec, node_id, nodes) else delay
+
+
+def pinned(spec: ServiceSpec, node_id: str, nodes: Iterable[tuple[str, Node]]) -> bool:
+    """Tell whether the service's constraints admit this node and no other."""
+    template = spec.task_template
+    if template.placement is None or not template.placement.constraints:
+        return False
+    fitting = (id for id, node in nodes if not unfit(template, node))
+    return next(fitting, None) == node_id and next(fitting, None) is None
