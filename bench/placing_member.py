@@ -105,7 +105,8 @@ class PlacingMember(Member):
         await self._quiet()
 
         async def lose() -> None:
-            await self.store.update(partial(mark_down, node_id=node_id, reason="heartbeat failure"))
+            down = partial(mark_down, node_id=node_id, reason="heartbeat failure", now=time.time_ns())
+            await self.store.update(down)
 
         return await self._timed(tasks, lose)
 

@@ -96,6 +96,8 @@ class NodeDescription(Record, frozen=True):
     http_trouble: str = ""  # why it takes none at present
     devices: tuple[str, ...] | None = None
     """Those that are described by CDI (vendor.com/class=name); None: its version of Shoal tells none."""
+    local_volumes: dict[str, int] = {}
+    """Its named volumes of the driver `local` that have content: name → when it was made (ns)."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """The driver of that name."""

@@ -73,11 +73,13 @@ def describe(tx: Transaction, node_id: str, description: NodeDescription) -> Non
         tx.update(replace(node, description=description))
 
 
-def mark_down(tx: Transaction, node_id: str, reason: str) -> None:
-    """Write that a node is down."""
+def mark_down(tx: Transaction, node_id: str, reason: str, now: int) -> None:
+    """Write that a node is down. `now` is the wall clock in ns; each outage gets a later time than the one
+    before it, also from a clock that was set back."""
     node = tx.get(Node, node_id)
     if node is not None and node.status.state != NodeState.DOWN:
-        status = replace(node.status, state=NodeState.DOWN, message=reason)
+        down_at = max(now, node.status.down_at + 1)
+        status = replace(node.status, state=NodeState.DOWN, message=reason, down_at=down_at)
         tx.update(replace(node, status=status))
 
 

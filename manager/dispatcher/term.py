@@ -377,10 +377,9 @@ class Term:
             if session is not None:
                 self.closed(session)
                 session.close()
+        down = partial(mark_down, reason="heartbeat failure", now=self._clock.now())
         try:
-            await self._store.batch(
-                [partial(mark_down, node_id=id, reason="heartbeat failure") for id in node_ids]
-            )
+            await self._store.batch([partial(down, node_id=id) for id in node_ids])
             back = [id for id in node_ids if id in self.sessions]
             await self._store.batch([partial(mark_ready, node_id=id) for id in back])
         except ShoalError as error:
