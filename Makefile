@@ -17,6 +17,8 @@ BIN := .venv/bin
 # Before a command that root runs: however it ends, what it made in the clone becomes its owner's.
 OWNED := trap ./setup/hand-over EXIT; trap 'exit 130' INT TERM;
 RUNNING := required playground
+# For replicated volumes. An installation goes on without one that the distribution lacks.
+RECOMMENDED := rsync btrfs
 
 .PHONY: install deb docker-cli setup tools demo test test-roots test-machines check audit fuzz chaos chaos-engine simulate bench clean
 
@@ -28,6 +30,7 @@ demo:
 
 install:
 	@./setup/system required
+	@for each in $(RECOMMENDED); do ./setup/system $$each || echo "Going on without $$each, which is optional."; done
 	@./setup/python
 	@exec $(BIN)/shoal install
 

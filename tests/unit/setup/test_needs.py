@@ -100,3 +100,14 @@ def test_ansible_installs_all_that_is_required() -> None:
     defaults = yaml.safe_load((ROOT / "ansible/roles/shoal/defaults/main.yml").read_text())
     required = {need.packages["apt"][0] for need in needs() if need.level is Level.REQUIRED}
     assert required <= set(defaults["shoal_packages"])
+
+
+def test_each_way_to_install_brings_what_replicated_volumes_use() -> None:
+    (names,) = re.findall(r"^RECOMMENDED := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    recommended = [need for need in needs() if need.names[0] in names.split()]
+    assert {need.level for need in recommended} == {Level.OPTIONAL}
+    packages = {need.packages["apt"][0] for need in recommended}
+    assert packages == {"rsync", "btrfs-progs"}
+    assert f"\nRecommends: {', '.join(sorted(packages))}\n" in (ROOT / "setup/deb.py").read_text()
+    defaults = yaml.safe_load((ROOT / "ansible/roles/shoal/defaults/main.yml").read_text())
+    assert packages <= set(defaults["shoal_packages"])

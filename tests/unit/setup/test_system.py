@@ -24,6 +24,7 @@ for word; do
   case $word in
     a-tools) ln -sf /bin/true FOLDER/bin/b-tool ;;
     c-new) ln -sf /bin/true FOLDER/bin/c-tool ;;
+    d-tools) ln -sf /bin/true FOLDER/bin/d-tool ;;
     a-data) touch FOLDER/a-file ;;
   esac
 done
@@ -55,10 +56,10 @@ class System:
         script = INSTALL.replace("FOLDER", str(self.folder))
         self.give(name, script.replace("for word", f"{before}\nfor word"))
 
-    def set_up(self) -> "subprocess.CompletedProcess[str]":
-        """Run the script for what is required."""
+    def set_up(self, wanted: str = "required") -> "subprocess.CompletedProcess[str]":
+        """Run the script for a level or a name."""
         environment = {"PATH": str(self.folder / "bin"), "TMPDIR": str(self.folder)}
-        command = [str(self.folder / "setup/system"), "required"]
+        command = [str(self.folder / "setup/system"), wanted]
         return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
     @property
@@ -129,6 +130,12 @@ def test_without_root_the_packages_are_named_and_nothing_is_tried(system: System
     assert "a-tools" in done.stdout
     assert "sudo" in done.stderr
     assert system.calls == []
+
+
+def test_an_optional_program_is_installed_by_its_name(system: System) -> None:
+    system.give_manager("dnf")
+    assert system.set_up("d-tool").returncode == 0
+    assert system.calls == ["dnf install -y d-tools"]
 
 
 def test_what_no_package_brought_is_named(system: System) -> None:

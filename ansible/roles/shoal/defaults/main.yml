@@ -7,6 +7,7 @@ shoal_prefix: /opt/shoal
 # The interpreter on the host that the virtual environment is made with: 3.11 or newer.
 shoal_python: /usr/bin/python3
 shoal_packages:
+  - btrfs-progs # optional: for replicated volumes
   - ca-certificates
   - conmon
   - crun
@@ -14,6 +15,7 @@ shoal_packages:
   - libnftables1
   - nftables
   - python3-venv
+  - rsync # optional: for replicated volumes
   - tini
   - util-linux
 
