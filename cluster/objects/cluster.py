@@ -83,3 +83,4 @@ class Cluster(StoreObject, frozen=True):
     key_epochs: KeyEpochs = KeyEpochs()
     users: tuple[User, ...] = ()
     acme: AcmeAccount = AcmeAccount()
+    heartbeat_fixed: bool = False  # a user chose the spec's period, also if it is SwarmKit's default

@@ -25,6 +25,7 @@ from manager.allocator.networks import ingress_network
 from manager.api.access import ACCESS, Access, cluster_of
 from manager.api.answer import answer
 from manager.api.asking import caller, writes
+from manager.api.heartbeat import with_asked_period, with_shown_period
 from manager.api.reads import state
 from manager.ca.root import signing, wanted_tls
 from manager.keys.locks import with_autolock
@@ -33,7 +34,8 @@ from manager.store import Transaction, View
 
 async def inspect_swarm(request: web.Request) -> web.Response:
     """GET /swarm, to administrators with the join tokens."""
-    cluster = cluster_of(await state(request))
+    view = await state(request)
+    cluster = with_shown_period(cluster_of(view), view.count(Node))
     tokens = caller(request).may(Rights.ADMIN)
     return answer(cluster_json(cluster, issuer=_issuer(cluster), tokens=tokens))
 
@@ -63,7 +65,8 @@ async def update_swarm(request: web.Request) -> web.Response:
             tokens = replace(tokens, worker=new_join_token(root.certificate, access.rng))
         if strict_flag(request, "rotateManagerToken"):
             tokens = replace(tokens, manager=new_join_token(root.certificate, access.rng))
-        locked = with_autolock(changed, access.rng, rotate=strict_flag(request, "rotateManagerUnlockKey"))
+        timed = with_asked_period(changed, cluster, spec.dispatcher, tx.count(Node))
+        locked = with_autolock(timed, access.rng, rotate=strict_flag(request, "rotateManagerUnlockKey"))
         tx.update(replace(locked, root_ca=replace(root, join_tokens=tokens)))
 
     await writes(request).update(update)
@@ -148,7 +151,7 @@ def info(access: Access, view: View) -> dict[str, Any]:
     if warnings:
         result["Warnings"] = warnings
     if cluster is not None:
-        result["Cluster"] = _described(cluster)
+        result["Cluster"] = _described(with_shown_period(cluster, len(nodes)))
     return result
 
 

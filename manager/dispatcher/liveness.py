@@ -24,11 +24,12 @@ def heartbeat_period(cluster: Cluster | None, nodes: int) -> int:
     """How often agents should report (ns): as the operator wants, else 1 s, and longer in big clusters, so
     that a leader gets some twenty a second at most.
 
-    The docker CLI sends SwarmKit's default when the user says nothing of the heartbeat, so that is no wish.
+    SwarmKit's default is stored when the user says nothing of the heartbeat, so that is no wish unless
+    `heartbeat_fixed` says so.
     """
     dispatcher = cluster.spec.dispatcher if cluster else None
     wanted = dispatcher.heartbeat_period if dispatcher else 0
-    if wanted and wanted != HEARTBEAT_PERIOD:
+    if cluster is not None and wanted and (cluster.heartbeat_fixed or wanted != HEARTBEAT_PERIOD):
         return wanted
     return min(SLOWEST, max(SECOND, SECOND * nodes // SMALL_CLUSTER))
 

@@ -23,7 +23,9 @@ _ca = (
 )
 _others = (
     click.option("--task-history-limit", type=int, help="How many old tasks to keep for each replica."),
-    click.option("--dispatcher-heartbeat", help="How often nodes report, such as 5s."),
+    click.option(
+        "--dispatcher-heartbeat", help="How often nodes report, such as 5s; 0s: the managers choose."
+    ),
     click.option("--snapshot-interval", type=Count(1), help="Log entries between two snapshots."),
     click.option("--max-snapshots", type=Count(0), help="Former snapshots that managers keep."),
 )

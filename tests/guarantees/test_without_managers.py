@@ -67,7 +67,7 @@ def patient(cluster: Cluster) -> Iterator[Cluster]:
     """Nodes count as down after 12 s: a busy machine may take longer than 3 s to start a daemon again."""
     cluster.docker("swarm", "update", "--dispatcher-heartbeat", "4s")
     yield cluster
-    cluster.docker("swarm", "update", "--dispatcher-heartbeat", "5s")  # Docker's default: as managers choose
+    cluster.docker("swarm", "update", "--dispatcher-heartbeat", "0s")  # as the managers choose
 
 
 def test_everything_goes_on_without_managers_and_while_every_process_of_shoal_restarts(
