@@ -27,10 +27,12 @@ from worker.engine import Engine
 from worker.following.memory import LiveMoves
 from worker.following.volumes import FollowingVolumes
 from worker.usage import by_service, count
+from worker.volumes.inventory import with_content
 
 log = logging.getLogger("shoal.daemon.agent")
 
 LOOK_SECONDS = 10.0
+VOLUMES_INTERVAL_SECONDS = 2.0
 
 
 class AgentRunner:
@@ -51,6 +53,7 @@ class AgentRunner:
         self._rng = rng
         self._volumes = volumes
         self._moves = moves
+        self._local_volumes: dict[str, int] = {}
         self._agent: Agent | None = None
         self._session: Session | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -106,6 +109,7 @@ class AgentRunner:
         )
         self._agent = agent
         self._volumes.changed()
+        await self._list_volumes()
         await agent.start()
         connector = TLSConnector(
             self._store.client_context, lambda: membership.cluster_id, membership.nearest
@@ -115,6 +119,7 @@ class AgentRunner:
             asyncio.create_task(agent.run(), name="agent"),
             asyncio.create_task(self._session.run(), name="session"),
             asyncio.create_task(self._tell_changes(agent), name="description"),
+            asyncio.create_task(self._tell_volumes(agent), name="local volumes"),
         ]
         for task in self._tasks:
             task.add_done_callback(self._ended)
@@ -127,6 +132,19 @@ class AgentRunner:
                     await self._network.description_changed.wait()
             self._network.description_changed.clear()
             await _tell(agent)
+
+    async def _tell_volumes(self, agent: Agent) -> None:
+        """Tell the managers when a local volume gets content, or is removed."""
+        while True:
+            await asyncio.sleep(VOLUMES_INTERVAL_SECONDS)
+            if await self._list_volumes():
+                await _tell(agent)
+
+    async def _list_volumes(self) -> bool:
+        """Find the local volumes that have content; return whether they are others than before."""
+        known, volumes = self._local_volumes, self._engine.volumes.all()
+        self._local_volumes = await asyncio.to_thread(with_content, volumes, known) if volumes else {}
+        return self._local_volumes != known
 
     async def subnets(self) -> tuple[NodeSubnet, ...]:
         """Those that this node lives in, as they are now."""
@@ -198,6 +216,7 @@ class AgentRunner:
             https_port=self._network.http_ports[1],
             http_trouble=self._network.http_trouble,
             devices=tuple(cdi.read(settings.cdi_folders).devices),
+            local_volumes=self._local_volumes,
             csi_drivers=self._engine.csi.described,
         )
 

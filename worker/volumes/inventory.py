@@ -1,0 +1,35 @@
+"""Which named local volumes of this node have content. The managers send tasks where their data is."""
+
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from worker.volumes.store import Volume
+
+MAX_REPORTED = 256
+"""A node's description names at most so many volumes: the newest."""
+
+
+def with_content(volumes: Iterable[Volume], known: Mapping[str, int]) -> dict[str, int]:
+    """Return name → creation time (ns) of the named volumes in folders of this node that hold anything.
+
+    A volume that is `known` from the last call stays until it is removed, so that one that is emptied now
+    and then causes no writes. Reads directories: call it in a thread.
+    """
+    found: dict[str, int] = {}
+    for volume in sorted(volumes, key=lambda volume: (-volume.created_at, volume.name)):
+        if volume.driver != "local" or volume.anonymous or volume.mount_options:
+            continue
+        if known.get(volume.name) == volume.created_at or _holds_anything(volume.path):
+            found[volume.name] = volume.created_at
+        if len(found) == MAX_REPORTED:
+            break
+    return found
+
+
+def _holds_anything(path: Path) -> bool:
+    try:
+        with os.scandir(path) as entries:
+            return next(entries, None) is not None
+    except OSError:  # it is being removed, or its disk fails: no task should be sent here for it
+        return False
