@@ -12,6 +12,8 @@ LABEL = "shoal.failover.after"
 NEVER = 1 << 62
 """A delay in ns that never ends."""
 LOCAL_VOLUME_DELAY, REPLICATED_VOLUME_DELAY = 60 * SECOND, 300 * SECOND
+AWAITED = "waited for"
+"""The status message that the API shows for a task while it is waited for: it does not count as running."""
 MIN_REPLICATED_DELAY, MAX_DELAY = 10 * SECOND, 365 * 86400 * SECOND
 
 

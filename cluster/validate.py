@@ -15,6 +15,7 @@ from cluster.defaults import MAX_CONFIG_SIZE, MAX_SECRET_SIZE, MIN_NODE_CERT_EXP
 from cluster.depends_on import check_depends_on
 from cluster.encryption import check_encryption
 from cluster.errors import BadRequest, Conflict, Forbidden, InvalidArgument, NotFound, NotImplementedHere
+from cluster.failover import check_failover
 from cluster.following import check_following
 from cluster.http_routes import check_http
 from cluster.live_moves import check_live_moves
@@ -66,6 +67,7 @@ _LABEL_CHECKS: dict[str, Callable[[ServiceSpec], object]] = {
     "shoal.rebalance": check_rebalancing,
     "shoal.priority": lambda spec: check_priority(spec.labels),
     "shoal.min-running": check_min_running,
+    "shoal.failover.": check_failover,
     "shoal.move": check_live_moves,
     "shoal.release.": check_release,
     "shoal.scale.": check_scaling,

@@ -31,6 +31,7 @@ from manager.dispatcher.relay.passing import Relay
 from manager.dispatcher.relay.relays import Relays, many
 from manager.dispatcher.relay.streams import Wire
 from manager.encryption.keeper import EpochKeeper
+from manager.failover.controller import TaskFailover
 from manager.following.keeper import CopyKeeper
 from manager.guidance import no_leader, warnings
 from manager.leader import Leadership, Runnable
@@ -264,6 +265,7 @@ class Core:
             self._certificates,
             RequestErrors(store, clock, self._dispatcher.requests),
             ResourceEnforcer(store, clock),
+            TaskFailover(store, clock, lambda: scheduler.table),
             OrphanKeeper(store, clock),
             EpochKeeper(store, clock),
             VolumeKeeper(store, clock),

@@ -136,7 +136,7 @@ class Encoded:
 
 ENCODED: web.AppKey[Encoded] = web.AppKey("encoded", Encoded)
 OF_TASKS = (Task, Network, Service, Node)
-OF_SERVICES = (Service, Task, Network)
+OF_SERVICES = (Service, Task, Network, Node)
 
 
 def _list(pieces: Iterable[bytes]) -> bytes:

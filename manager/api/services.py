@@ -35,6 +35,7 @@ from manager.api.lookup import find_service
 from manager.api.reads import state
 from manager.api.references import named, resolve
 from manager.api.versions import STATUS, understood
+from manager.failover.awaited import on_down_node
 from manager.orchestrator.job import executed, is_job, of_iteration
 from manager.orchestrator.replicated_job import is_replicated_job, max_concurrent
 from manager.orchestrator.situation import dirty, update_paused
@@ -85,15 +86,15 @@ def _status(view: View, service: Service) -> tuple[int, int, int]:
     """Running, desired and completed tasks."""
     tasks = view.tasks_of_service(service.id)
     if is_job(service):
-        return _job_status(service, tasks)
-    wanted = [task for task in tasks if not task.desired_state.stops]
+        return _job_status(view, service, tasks)
+    wanted = [task for task in tasks if not task.desired_state.stops and not on_down_node(view, task)]
     running = sum(task.status.state is TaskState.RUNNING for task in wanted)
     mode = service.spec.mode
     desired = len(wanted) if mode.replicated is None else mode.replicated.replicas or 0
     return running, desired, 0
 
 
-def _job_status(service: Service, tasks: Iterable[Task]) -> tuple[int, int, int]:
+def _job_status(view: View, service: Service, tasks: Iterable[Task]) -> tuple[int, int, int]:
     """Of the present iteration. As SwarmKit says it: a replicated job desires as many as may run at once, a
     global one those that have not completed yet."""
     present = [task for task in tasks if of_iteration(service, task)]
@@ -103,7 +104,7 @@ def _job_status(service: Service, tasks: Iterable[Task]) -> tuple[int, int, int]
         for task in present
         if task.status.state is not TaskState.COMPLETE and not task.desired_state.stops
     ]
-    running = sum(task.status.state is TaskState.RUNNING for task in wanted)
+    running = sum(task.status.state is TaskState.RUNNING and not on_down_node(view, task) for task in wanted)
     desired = max_concurrent(service) if is_replicated_job(service) else len(wanted)
     return running, desired, len(done)
 

@@ -4,8 +4,11 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
+from cluster.failover import AWAITED
 from cluster.objects import Node, Service, TakenPort, Task
 from cluster.states import NodeState, TaskState
+from manager.explain.words import host
+from manager.failover.awaited import awaited
 from manager.store import View
 
 _MOST = 3
@@ -38,7 +41,8 @@ def closed_ports(service: Service, taken: TakenPorts) -> list[str]:
 
 class Notices:
     """What a running task says as its error, as nothing else of a service can: that its ports are closed on a
-    node. What is closed at single addresses only is left to the explanation of the service."""
+    node. What is closed at single addresses only is left to the explanation of the service. A task that is
+    waited for says that its node is down."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -46,9 +50,12 @@ class Notices:
             key: whole for key, ports in taken_ports(view).items() if (whole := _everywhere(ports))
         }
         self._known: dict[str, str] = {}
+        self._down = {node.id for node in view.all(Node) if node.status.state is NodeState.DOWN}
 
     def of(self, task: Task) -> str:
         """The words for a task; "" for most."""
+        if self._awaited(task):
+            return f"node {host(self._view, task.node_id)} is down: the task is waited for"
         running = task.status.state == task.desired_state == TaskState.RUNNING
         if not self._taken or not running or task.status.error:
             return ""
@@ -62,7 +69,13 @@ class Notices:
     def told(self, task: Task) -> Task:
         """The task with these words."""
         notice = self.of(task)
-        return replace(task, status=replace(task.status, error=notice)) if notice else task
+        if not notice:
+            return task
+        message = AWAITED if self._awaited(task) else task.status.message
+        return replace(task, status=replace(task.status, error=notice, message=message))
+
+    def _awaited(self, task: Task) -> bool:
+        return task.node_id in self._down and awaited(self._view, task)
 
 
 def _everywhere(ports: Iterable[tuple[str, TakenPort]]) -> list[tuple[str, TakenPort]]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from itertools import islice
 
 from cluster import effective
 from cluster.ids import new_id
@@ -10,12 +11,14 @@ from cluster.scaling import scaling
 from cluster.schedule import schedule
 from cluster.states import NodeState, TaskState, UpdateState
 from cluster.validate import mode_word
+from manager.explain.failover import left_data
 from manager.explain.http import Trouble, unreached
 from manager.explain.ports import closed_ports, taken_ports
 from manager.explain.runs import ended_before
 from manager.explain.situation import NoChance, situation_of
 from manager.explain.task import TaskExplanation, explain_task
 from manager.explain.words import host, many, span
+from manager.failover.awaited import on_down_node
 from manager.following.told import sentences
 from manager.orchestrator.global_ import is_global
 from manager.orchestrator.global_job import is_global_job
@@ -72,6 +75,9 @@ def explain_service(
     told.why += why
     told.advice += advice
     told.why += sentences(view, situation.tasks, now)
+    left = list(islice(left_data(view, service), _MOST))
+    told.why[:0] = [each.why for each in left]
+    told.advice[:0] = [each.advice for each in left]
     nobody = f"task {new_id(NoChance())}"
     for subject, note in plan.notes.items():
         words = note.replace(nobody, "a new task")
@@ -98,7 +104,7 @@ def explain_service(
         told.next.append(f"it gets {load.least} to {load.most} tasks, as its load asks{because}")
     if is_job(service) and _goes_on(present(situation)):
         told.next.append("when a task completes it counts, and the next one starts if any is left")
-    elif not told.tasks and not plan.steps and not updating and times is None and load is None:
+    elif not told.tasks and not left and not plan.steps and not updating and times is None and load is None:
         told.next.append("nothing: it is as its spec asks, until something changes")
     return told
 
@@ -120,13 +126,15 @@ def _standing(view: View, service: Service) -> str:
     if is_job(service):
         of_now = [task for task in tasks if of_iteration(service, task)]
         wanted = [task for task in of_now if not task.desired_state.stops]
-        running = sum(task.status.state == TaskState.RUNNING for task in wanted)
+        running = sum(
+            task.status.state == TaskState.RUNNING and not on_down_node(view, task) for task in wanted
+        )
         done = len({task.slot or task.node_id for task in of_now if task.status.state == TaskState.COMPLETE})
         if is_replicated_job(service):
             total, at_once = total_completions(service), max_concurrent(service)
             return f"{name}: {done} of {total} completed, {running} running, at most {at_once} at a time"
         return f"{name}: completed on {many(done, 'node')}, running on {running}"
-    wanted = [task for task in tasks if not task.desired_state.stops]
+    wanted = [task for task in tasks if not task.desired_state.stops and not on_down_node(view, task)]
     running = sum(task.status.state == TaskState.RUNNING for task in wanted)
     serving = sum(task.status.state == TaskState.RUNNING and task.status.fit for task in wanted)
     sick = f", {running - serving} of them without connections" if serving < running else ""

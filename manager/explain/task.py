@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from cluster import effective
 from cluster.objects import Node, Service, Task, TaskStatus
 from cluster.states import NodeState, RestartCondition, TaskState
+from manager.explain.failover import left_data_of, wait_for
 from manager.explain.runs import cure, ended_before, how_it_ended, siblings
 from manager.explain.situation import NoChance, situation_of
 from manager.explain.words import host, many, place, span
@@ -17,12 +18,14 @@ from manager.orchestrator.start_order import waits_for
 from manager.scheduler.why import Nodes, NodeVerdict, advice
 from manager.store import View
 
+_AS_IT_SHOULD = "it runs as it should"
+
 
 @dataclass
 class TaskExplanation:
     """Sentences. `next_at`: when the next step is due by the wall clock (ns), 0 when no time is set. `nodes`:
     what each node says to a task that waits for one. `ended`: the run, this one or one before, whose end is
-    the first reason."""
+    the first reason. `awaits`: it waits for a node that is down."""
 
     task: Task
     node: str
@@ -35,6 +38,7 @@ class TaskExplanation:
     advice: list[str] = field(default_factory=list)
     nodes: list[NodeVerdict] = field(default_factory=list)
     ended: Task | None = None
+    awaits: bool = False
 
 
 def explain_task(view: View, task: Task, now: int, nodes: Nodes | None = None) -> TaskExplanation:
@@ -76,7 +80,13 @@ def _wanted(told: TaskExplanation, view: View, situation: Situation | None, now:
     elif task.held:
         _held(told, view, situation)
     elif status.state < TaskState.ASSIGNED:
-        _pending(told, nodes)
+        if not (at_home := nodes.waits_at_home(task)):
+            _pending(told, nodes)
+        elif not _node_awaited(told, view, situation, task):
+            told.why.append(at_home)
+            told.next.append("it gets that node as soon as it fits there")
+    elif situation is not None and situation.waiting.awaited(task) and not is_global_job(situation.service):
+        _node_awaited(told, view, situation, task)
     elif node is not None and node.status.state != NodeState.READY:
         told.why.append(f"node {told.node} is {node.status.state.value}: nothing is heard of the task")
         told.next.append(
@@ -86,6 +96,9 @@ def _wanted(told: TaskExplanation, view: View, situation: Situation | None, now:
         )
     elif status.state == TaskState.RUNNING:
         _running(told, situation, now)
+        if situation is not None and (left := left_data_of(view, situation.data, task)) is not None:
+            told.why = [left.why, *(words for words in told.why if words != _AS_IT_SHOULD)]
+            told.advice.append(left.advice)
     elif task.desired_state < TaskState.RUNNING:
         _waiting(told, view, situation, now)
     elif status.state == TaskState.STARTING:
@@ -96,6 +109,18 @@ def _wanted(told: TaskExplanation, view: View, situation: Situation | None, now:
         told.next.append("it starts when its image is there and its network is set up")
     if situation is not None and situation.dirty(task):
         told.next.append("it does not run the service's present spec: the update replaces it in its turn")
+
+
+def _node_awaited(told: TaskExplanation, view: View, situation: Situation | None, task: Task) -> bool:
+    """Say for how long the node of a task, or of its data, is waited for; False if it is not down."""
+    wait = wait_for(view, situation.service, task, situation.now) if situation is not None else None
+    if wait is None:
+        return False
+    told.why.append(wait.why)
+    told.next.append(wait.next)
+    told.advice.append(wait.advice)
+    told.next_at, told.awaits = wait.until, True
+    return True
 
 
 def _restarted(told: TaskExplanation, view: View, now: int) -> None:
@@ -156,7 +181,8 @@ def _waiting(told: TaskExplanation, view: View, situation: Situation | None, now
                 f"it waits until task {other.id} on node {host(view, other.node_id)} has stopped: "
                 "two tasks of a slot never run at once"
             )
-            told.next.append("it starts when that is reported")
+            if not _node_awaited(told, view, situation, other):
+                told.next.append("it starts when that is reported")
             return
     told.why.append("it is ready, and about to be started")
 
@@ -168,7 +194,7 @@ def _running(told: TaskExplanation, situation: Situation | None, now: int) -> No
         told.next.append("it gets connections again as soon as the check succeeds")
     elif task.status.healthy:
         again = f"it runs again for {span(now - task.running_at)}"
-        told.why.append("it runs as it should" if told.ended is None else again)
+        told.why.append(_AS_IT_SHOULD if told.ended is None else again)
         if task.status.message not in ("", "started"):
             told.why.append(f"it {task.status.message}")
     else:

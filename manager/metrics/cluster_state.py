@@ -59,10 +59,13 @@ def _tasks(view: View) -> Iterator[Metric]:
     wanted: Counter[str] = Counter()
     running: Counter[str] = Counter()
     waiting: Counter[str] = Counter()
+    down = {node.id for node in view.all(Node) if node.status.state is NodeState.DOWN}
     for task in view.all(Task):
         state = task.status.state
         states[state] += 1
         if task.desired_state > TaskState.COMPLETE:  # it should stop; the property takes twice as long
+            continue
+        if task.node_id in down:  # it is waited for, or about to be replaced
             continue
         wanted[task.service_id] += 1
         if state is TaskState.RUNNING:

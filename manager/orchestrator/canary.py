@@ -22,7 +22,11 @@ def more(plan: Plan, situation: Situation, slots: Sequence[Slot]) -> int:
         return first
     tried = [new for slot in slots if (new := _up_to_date(situation, slot)) is not None]
     since = sorted(
-        task.running_at for task in tried if task.status.state == TaskState.RUNNING and task.status.healthy
+        task.running_at
+        for task in tried
+        if task.status.state == TaskState.RUNNING
+        and task.status.healthy
+        and not situation.waiting.awaited(task)
     )
     told = f"{len(tried)} of {len(slots)} tasks have the new version"
     if settings.after and len(since) >= first > 0:

@@ -50,7 +50,7 @@ def reconcile(situation: Situation) -> Plan:
             plan.notes[slot.name] = f"its task stops: {reason}"
         elif node is not None and not refusal(situation.service, node):
             remaining.append(slot)
-        elif node is not None and _being_replaced(slot):
+        elif node is not None and node.status.state != NodeState.DOWN and _being_replaced(slot):
             seen_through.append(slot)
     for node_id, node in situation.nodes.items():
         reason = refusal(situation.service, node)

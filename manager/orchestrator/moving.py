@@ -13,6 +13,7 @@ from cluster.live_moves import moves_live
 from cluster.objects import Service, Task
 from cluster.seams import SECOND
 from cluster.states import TaskState
+from manager.failover.data_node import moved_from
 from manager.orchestrator.plan import Change, Desire, Plan
 from manager.orchestrator.situation import Situation, Slot, TaskFactory, group, misplaced
 from manager.store import Transaction
@@ -38,7 +39,7 @@ class Move(Change):
         copies their content."""
         because, waits = f"it takes the place of task {old.id}: {reason}", follows(service.spec)
         new = factory.new_task(service, now, slot=old.slot, wait=waits, because=because)
-        return cls(replace(new, moves=old.id), service)
+        return cls(moved_from(old, replace(new, moves=old.id), service.spec), service)
 
     def overtaken(self, tx: Transaction) -> bool:
         """Whether the service changed, or the old task does not run any more."""

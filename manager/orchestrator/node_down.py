@@ -8,6 +8,7 @@ given to others only after a while, in which the node, if it lives, has heard th
 from cluster.objects import Node, Task
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
+from manager.failover.awaited import awaited
 from manager.orchestrator.controller import Controller
 from manager.orchestrator.plan import Observe, Plan, Release
 from manager.store import Event, View
@@ -15,6 +16,8 @@ from manager.store import Event, View
 ORPHANED_AFTER = 24 * 3600 * SECOND
 HELD = 30 * SECOND
 """So long an orphaned task keeps its addresses."""
+AWAITED_INTERVAL = 3600 * SECOND
+"""A task that is awaited is not orphaned; whether it still is, is asked so often."""
 
 
 def orphans(view: View, node_id: str, now: int) -> Plan:
@@ -37,6 +40,10 @@ def orphans(view: View, node_id: str, now: int) -> Plan:
             plan.wake(node.updated_at + ORPHANED_AFTER, ORPHANED_AFTER)
             return plan
         message = "node was down for 24 hours"
+        waited_for = {task.id for task in alive if awaited(view, task)}
+        if waited_for:
+            plan.wake(now + AWAITED_INTERVAL, AWAITED_INTERVAL)
+            alive = [task for task in alive if task.id not in waited_for]
     else:
         return plan
     for task in alive:

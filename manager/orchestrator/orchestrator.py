@@ -22,6 +22,8 @@ class Orchestrator(Controller):
         super().__init__(store, clock)
         self._factory = TaskFactory(rng)
         self._everywhere: tuple[object, frozenset[str]] = (None, frozenset())
+        self._awaiting: set[str] = set()
+        """The services with awaited tasks: any node may become one that such a task could go to."""
 
     def subjects(self, view: View) -> set[str]:
         """All services."""
@@ -38,7 +40,8 @@ class Orchestrator(Controller):
                 of = view.get(Service, task.service_id)
                 return {of.id} if of is not None and _matters(view, event, of) else set()
             case Node() as node if node_matters(event):
-                return {task.service_id for task in view.tasks_on_node(node.id)} | self._on_node_change(view)
+                on_node = {task.service_id for task in view.tasks_on_node(node.id)}
+                return on_node | self._on_node_change(view) | self._awaiting
         return set()
 
     def _on_node_change(self, view: View) -> frozenset[str]:
@@ -59,6 +62,7 @@ class Orchestrator(Controller):
         """Reconcile one service; nothing when it is gone (the reaper's work)."""
         service = view.get(Service, subject)
         if service is None:
+            self._awaiting.discard(subject)
             return Plan()
         situation = Situation(
             service=service,
@@ -68,6 +72,11 @@ class Orchestrator(Controller):
             now=self.now(subject),
             factory=self._factory.of(view.cluster()),
         )
+        constrained = service.spec.task_template.placement is not None
+        if constrained and any(map(situation.waiting.awaited, situation.tasks)):
+            self._awaiting.add(subject)
+        else:
+            self._awaiting.discard(subject)
         return reconcile(situation)
 
 
@@ -99,6 +108,7 @@ def _is_on_its_way(event: Event) -> bool:
         and isinstance(new, Task)
         and old.desired_state == new.desired_state
         and old.node_id == new.node_id
+        and old.given_up == new.given_up
         and (old.status.state == new.status.state or new.status.state < TaskState.RUNNING)
         and not new.moves
     )
@@ -113,6 +123,8 @@ def _matters(view: View, event: Event, service: Service) -> bool:
     if not isinstance(old, Task):
         as_asked = new.spec_version == service.spec_version and new.desired_state is TaskState.RUNNING
         return not (as_asked and not new.moves and _alone(view, service))
+    if old.given_up != new.given_up:
+        return True
     begins = old.status.state < TaskState.RUNNING and new.status.state is TaskState.RUNNING
     if begins and old.desired_state == new.desired_state and _alone(view, service):
         return False

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from cluster.objects import Node, Service
 from cluster.rebalancing import may_move
 from cluster.seams import MILLISECOND, SECOND, Clock, Random
+from manager.failover.data_node import keeps_to_data
 from manager.orchestrator.moving import Move
 from manager.orchestrator.orchestrator import node_matters
 from manager.orchestrator.plan import Plan
@@ -91,7 +92,7 @@ def _matters(event: Event) -> bool:
 
 
 def _movable(service: Service) -> bool:
-    return is_replicated(service) and may_move(service.spec.labels)
+    return is_replicated(service) and may_move(service.spec.labels) and not keeps_to_data(service.spec)
 
 
 def _name(node: Node | None) -> str:

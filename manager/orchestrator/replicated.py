@@ -31,7 +31,7 @@ def reconcile(situation: Situation) -> Plan:
 
     kept = set(slots)
     if len(slots) > wanted:
-        kept = {slot.number for slot in _by_worth(list(slots.values()))[:wanted]}
+        kept = {slot.number for slot in _by_worth(situation, list(slots.values()))[:wanted]}
         for number in sorted(set(slots) - kept):
             reason = f"the service was scaled down to {wanted}"
             plan.do(*(Desire(task, TaskState.REMOVE, reason) for task in slots[number].tasks))
@@ -46,7 +46,7 @@ def reconcile(situation: Situation) -> Plan:
         new = situation.factory.new_task(
             situation.service, situation.now, slot=number, wait=wait, because=because
         )
-        plan.do(Create(new))
+        plan.do(Create(situation.data.directed(new)))
         plan.notes[f"slot {number}"] = f"scaled up to {wanted}: a task is created"
 
     remaining = [slots[number] for number in sorted(kept)]
@@ -60,13 +60,16 @@ def reconcile(situation: Situation) -> Plan:
     return plan
 
 
-def _by_worth(slots: list[Slot]) -> list[Slot]:
+def _by_worth(situation: Situation, slots: list[Slot]) -> list[Slot]:
     """Slots, those to keep first: running ones before others, and of these the ones that leave the nodes
     evenly loaded (the n-th task of a node counts as n)."""
     on_node: Counter[str] = Counter()
     worth: dict[int, tuple[bool, int, int]] = {}
-    for slot in sorted(slots, key=lambda slot: (not slot.running, slot.number)):
+    idle = {
+        slot.number: not slot.running or any(map(situation.waiting.awaited, slot.runnable)) for slot in slots
+    }
+    for slot in sorted(slots, key=lambda slot: (idle[slot.number], slot.number)):
         node = next((task.node_id for task in slot.runnable), "")
         on_node[node] += 1
-        worth[slot.number] = (not slot.running, on_node[node], slot.number)
+        worth[slot.number] = (idle[slot.number], on_node[node], slot.number)
     return sorted(slots, key=lambda slot: worth[slot.number])

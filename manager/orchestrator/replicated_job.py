@@ -67,7 +67,7 @@ def reconcile(situation: Situation) -> Plan:
         new = situation.factory.new_task(
             situation.service, situation.now, slot=number, wait=number in held, because=because
         )
-        plan.do(Create(new))
+        plan.do(Create(situation.data.directed(new)))
         plan.notes[f"slot {number}"] = "a task is created"
     plan.notes["job"] = f"{done} of {total} completed" + (f", {failed} failed for good" if failed else "")
     return plan

@@ -176,7 +176,7 @@ def replace(plan: Plan, situation: Situation, slot: Slot, task: Task, verdict: V
         restarts=NO_RESTARTS if situation.dirty(task) else verdict.history,
         because=f"it replaces task {task.id}: {verdict.reason}",
     )
-    plan.do(*stop, Create(new, replaces=task))
+    plan.do(*stop, Create(situation.data.directed(new), replaces=task))
     plan.notes[slot.name] = f"replaced by task {new.id}: {verdict.reason}" + (
         f"; it starts in {verdict.delay / SECOND:.1f} s" if verdict.delay else ""
     )
@@ -204,7 +204,7 @@ def _retire(plan: Plan, situation: Situation, slot: Slot, alive: list[Task]) -> 
     A successor that ends at once has made nothing needless: what served goes on.
     """
     clean = [task for task in alive if not situation.dirty(task)]
-    if not clean:
+    if not clean or (len(alive) > 1 and all(map(situation.waiting.awaited, clean))):
         return
     keep = max(clean, key=lambda task: (task.status.state, -task.created_version, -task.created_at))
     ready = keep.status.state == TaskState.RUNNING

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Protocol
 
 import msgspec
 
@@ -16,6 +15,8 @@ from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, PortConfig, TaskSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
 from cluster.stored_form import task_with_defaults
+from manager.failover.awaited import NodesById, Waiting
+from manager.failover.data_node import LocalData
 from manager.orchestrator.constraint_enforcer import unfit, violation
 
 
@@ -96,16 +97,6 @@ class TaskFactory:
         )
 
 
-class NodesById(Protocol):
-    """What a decision asks of the nodes: a dict, or a view's."""
-
-    def get(self, id: str, /) -> Node | None:
-        """The node with this id, if there is one."""
-
-    def items(self) -> Iterable[tuple[str, Node]]:
-        """All nodes, by id."""
-
-
 @dataclass(frozen=True)
 class Situation:
     """A service, its tasks in the order of their creation, the nodes, the version of the state that these are
@@ -117,6 +108,16 @@ class Situation:
     version: int
     now: int
     factory: TaskFactory
+
+    @cached_property
+    def waiting(self) -> Waiting:
+        """Says which tasks are waited for on nodes that are down."""
+        return Waiting(self.service.spec, self.nodes)
+
+    @cached_property
+    def data(self) -> LocalData:
+        """Says where the slots have their local volumes."""
+        return LocalData(self.service.spec, self.tasks, self.nodes)
 
     @cached_property
     def _removed(self) -> dict[int, list[Task]]:
@@ -243,15 +244,16 @@ def stopped(situation: Situation, task: Task) -> bool:
     if task.status.state < TaskState.ASSIGNED and task.desired_state.stops:
         return True  # its node has never heard of it, and will not start it if it does
     node = situation.nodes.get(task.node_id)
-    return node is None or node.status.state == NodeState.DOWN
+    return node is None or (node.status.state == NodeState.DOWN and not situation.waiting.awaited(task))
 
 
 def misplaced(situation: Situation, task: Task) -> str:
-    """Why the task can't stay on its node, or "". A paused node keeps its tasks.
+    """Why the task can't stay on its node, or "". A paused node keeps its tasks; one that is down, those
+    that are awaited.
 
     A task that another placement left alone is held to that one: its own is of the past.
     """
-    if not task.node_id:
+    if not task.node_id or situation.waiting.awaited(task):
         return ""
     placement = situation.service.spec.task_template.placement
     if task.spec.placement != placement and not situation.dirty(task):

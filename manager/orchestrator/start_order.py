@@ -17,6 +17,7 @@ from cluster.objects import Node, Service, Task
 from cluster.seams import Clock
 from cluster.spec import ServiceSpec
 from cluster.states import TaskState
+from manager.failover.awaited import on_down_node
 from manager.orchestrator.controller import Controller
 from manager.orchestrator.global_ import is_global
 from manager.orchestrator.global_job import is_global_job
@@ -85,7 +86,7 @@ class StartOrder(Controller):
     """Runs on the leader."""
 
     name = "start order"
-    watches = (Service, Task)
+    watches = (Service, Task, Node)
 
     def __init__(self, store: Store, clock: Clock) -> None:
         super().__init__(store, clock)
@@ -105,6 +106,8 @@ class StartOrder(Controller):
                 return {service.id} | self._waiting
             case Task() as task if task.held:
                 return {task.service_id} if _matters(event) else set()
+            case Node():
+                return set(self._waiting)
             case _:
                 return set(self._waiting) if self._waiting and _matters(event) else set()
 
@@ -187,6 +190,7 @@ def standing(view: View, service: Service, condition: str) -> Standing:
     if is_global(service):
         # Those of nodes that may not run it any more have a past only.
         slots = [slot for slot in slots if slot.runnable or slot.newest.status.state in ENDED_BY_ITSELF]
+        slots = [slot for slot in slots if not (slot.runnable and on_down_node(view, slot.newest))]
     behind = [slot for slot in slots if not _there(view, service, slot, condition)]
     ended = [slot.newest for slot in behind if not slot.runnable]
     wanted = _wanted(service, len(slots))
@@ -205,6 +209,8 @@ def _there(view: View, service: Service, slot: Slot, condition: str) -> bool:
         return False
     if condition == COMPLETED or status.state is TaskState.COMPLETE:
         return status.state is TaskState.COMPLETE
+    if on_down_node(view, task):
+        return False
     if status.state is TaskState.RUNNING:
         return status.healthy or condition == STARTED
     begun = status.state is TaskState.STARTING and status.container is not None and status.container.pid > 0

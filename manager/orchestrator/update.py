@@ -201,7 +201,7 @@ def _give_up(plan: Plan, situation: Situation, cause: str) -> bool:
 
 def _replace(plan: Plan, situation: Situation, slot: Slot, config: UpdateConfig) -> None:
     """Put an up-to-date task into a slot."""
-    start_first = config.order == "start-first"
+    start_first = config.order == "start-first" and not any(map(situation.waiting.awaited, slot.tasks))
     runnable = slot.runnable
     running = [task for task in runnable if task.status.state == TaskState.RUNNING]
     kept = running[-1:] if start_first else []
@@ -220,7 +220,7 @@ def _replace(plan: Plan, situation: Situation, slot: Slot, config: UpdateConfig)
         wait=wait,
         because=f"it replaces task {slot.newest.id}: {what}",
     )
-    plan.do(*stops, Create(new))
+    plan.do(*stops, Create(situation.data.directed(new)))
     order = "starts before the old one stops" if kept else "starts when the old one has stopped"
     plan.notes[slot.name] = f"updated: task {new.id} {order}"
 

@@ -14,10 +14,12 @@ from cluster.usage import Rate
 from cluster.validate import mode_word
 from manager.dispatcher.observed import Observed
 from manager.explain import ServiceExplanation, TaskExplanation, explain_service
+from manager.explain.failover import left_data
 from manager.explain.http import unreached
 from manager.explain.ports import TakenPorts, closed_ports, taken_ports
 from manager.explain.runs import ended_before
 from manager.explain.words import host, many, place, sentence
+from manager.failover.awaited import on_down_node
 from manager.orchestrator.job import is_job, never_ran, of_iteration
 from manager.orchestrator.replicated import replicas
 from manager.overview.last_lines import LastLines, Logs
@@ -212,7 +214,7 @@ class _Standing:
         self.update = update.state.value if update is not None else ""
         waits = self.running + done < self.desired and not never_ran(service)
         closed = bool(closed_ports(service, taken) or unreached(view, service)[0])
-        self._troubled = waits or "paused" in self.update or closed
+        self._troubled = waits or "paused" in self.update or closed or any(left_data(view, service))
         self._restarted = [task for task in running if task.restarts.count > 1]
         self.networks = tuple(
             network.spec.name
@@ -294,7 +296,9 @@ def _well(view: View, task: Task) -> bool:
 
 
 def _reasons(told: ServiceExplanation, lines: Mapping[str, str]) -> _Reasons:
-    why = [*told.why, *_of_tasks(told.tasks, lines)][:_MOST_REASONS]
+    awaiting = [task for task in told.tasks if task.awaits]
+    others = [task for task in told.tasks if not task.awaits]
+    why = [*_of_tasks(awaiting, lines), *told.why, *_of_tasks(others, lines)][:_MOST_REASONS]
     return _Reasons(tuple(map(sentence, why)), tuple(map(sentence, told.advice[:2])))
 
 
@@ -325,7 +329,7 @@ def _node(view: View, node: Node, observed: Observed, leader: str) -> NodeRow:
         connected=node.id in observed.connected,
         message="" if node.status.state is NodeState.READY else why_down(view, node, observed),
         availability=node.spec.availability.value,
-        tasks=sum(not task.desired_state.stops for task in running),
+        tasks=sum(not task.desired_state.stops and not on_down_node(view, task) for task in running),
         cpu=round(used.cpu, 2) if used is not None and used.cpu is not None else None,
         cpus=usage.cpus if usage else resources.nano_cpus // 10**9,
         memory=usage.memory if usage else 0,

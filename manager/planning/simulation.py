@@ -16,6 +16,7 @@ from cluster.states import NodeState, TaskState
 from manager.allocator.claims import Allocations
 from manager.allocator.plan import Key, to_allocate
 from manager.allocator.plan import Plan as AllocatorPlan
+from manager.failover.give_up import give_up
 from manager.orchestrator.orchestrator import reconcile
 from manager.orchestrator.reaper import reap
 from manager.orchestrator.replicated import replicas
@@ -42,6 +43,7 @@ class Simulation:
         """Why the tasks that have no node have none, by task id."""
         self._factory = TaskFactory(rng).of(view.cluster())
         self._wakes: list[int] = []
+        self._down: list[Node] = []
         self._table = NodeTable.of(view)
         self._allocations = Allocations.of(view)
         self._waiting = {task.id: task for task in view.all(Task) if _to_place(task)}
@@ -94,6 +96,7 @@ class Simulation:
 
     def _round(self, services: Collection[str]) -> bool:
         self._wakes = []
+        self._down = [node for node in self.view.all(Node) if node.status.state is NodeState.DOWN]
         decided = [self.write(self._orchestrate(id)) for id in sorted(services)]
         allocated = self.write(self._allocate(services))
         placed = self.write(self._schedule())
@@ -115,6 +118,10 @@ class Simulation:
             factory=self._factory,
         )
         plan = reconcile(situation)
+        if self._down:
+            downtimes = {node.id: max(0, self.now - node.status.down_at) for node in self._down}
+            failover = give_up(self.view, service, downtimes, self._table, self.now, poll=False)
+            plan.merge(failover)
         self._wakes += [at for at, _ in plan.waits]
         plan.merge(start_order(self.view, service))
         return plan.writes()

@@ -1,6 +1,7 @@
 """Where the content of a task's volumes is, as far as that decides where the task goes. Pure."""
 
 from cluster.following import follows_task, volumes_of
+from cluster.local_data import has_local_volumes
 from cluster.objects import Node, Task
 from manager.following.decide import goes_on_at, lost
 from manager.scheduler.table import NodeTable
@@ -12,7 +13,11 @@ _CONTENT, _COPY = -2, -1
 def alike(task: Task) -> Alike:
     """Tasks with the same key go where any of them would. Those with volumes of their own each have another
     place."""
-    return task.service_id, task.spec_version, task.slot if follows_task(task) else 0
+    return (
+        task.service_id,
+        task.spec_version,
+        task.slot if follows_task(task) or has_local_volumes(task) else 0,
+    )
 
 
 def nearness(table: NodeTable, task: Task) -> dict[str, int]:

@@ -16,6 +16,7 @@ from manager.scheduler.bitmaps import Bits
 from manager.scheduler.content import nearness, waits_for
 from manager.scheduler.filters import Requirements
 from manager.scheduler.fitting import Levels, fitting
+from manager.scheduler.home import Home, home
 from manager.scheduler.index import NodeIndex
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
@@ -44,7 +45,8 @@ class Decision:
 def decide(table: NodeTable, group: Sequence[Task], now: int) -> Decision:
     """Place tasks of one service and spec version: among the suitable nodes, first as the spread preferences
     say, then where fewest of this service run (a node where it keeps failing comes last), then where fewest
-    tasks run at all. `now` is monotonic ns, for how recent failures are. The table is left as it is.
+    tasks run at all. A node with a task's data comes before all that. `now` is monotonic ns, for how recent
+    failures are. The table is left as it is.
     """
     if not group:
         return Decision(())
@@ -56,6 +58,8 @@ def decide(table: NodeTable, group: Sequence[Task], now: int) -> Decision:
     index, preferences = table.index, spread_keys(first)
     if reason := waits_for(table, first):
         return Decision((), tuple(group), f"no suitable node ({reason})")
+    if len(group) == 1 and (found_home := home(table, first, needs)) is not None:
+        return _at_home(first, found_home, needs)
     running = table.levels(first.service_id)
     found = fitting(index, needs, running)
     refusals = found.refusals
@@ -79,6 +83,16 @@ def decide(table: NodeTable, group: Sequence[Task], now: int) -> Decision:
         given = needs.volumes.take(node) if needs.volumes is not None else ()
         placements.append(Placement(task, node.id, candidate.claim(), reason, given))
     return Decision(tuple(placements))
+
+
+def _at_home(task: Task, found: Home, needs: Requirements) -> Decision:
+    """Give a task the node with its data, or leave it waiting for that node."""
+    if found.waits:
+        return Decision((), (task,), f"no suitable node ({found.waits})")
+    node = found.info.node
+    given = needs.volumes.take(node) if needs.volumes is not None else ()
+    claimed = _Candidate(found.info, needs, 0).claim()
+    return Decision((Placement(task, node.id, claimed, "the node has the data of its volumes", given),))
 
 
 def _volume_troubles(needs: Requirements, nodes: Iterable[NodeInfo]) -> set[str]:

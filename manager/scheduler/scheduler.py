@@ -185,7 +185,7 @@ class Scheduler:
 
     def _make_room(self, decision: Decision) -> list[Callable[[Transaction], None]]:
         """Have tasks of a lower priority stop for those that fitted nowhere."""
-        stopped = victims(self._table, decision.unplaced) if decision.unplaced else []
+        stopped = victims(self._table, decision.unplaced) if decision.unplaced and decision.refusals else []
         for task in stopped:
             self._table.put_task(replace(task, desired_state=TaskState.SHUTDOWN))
             log.info("a task makes room", extra={"task": task.id, "for": decision.unplaced[0].service_name})

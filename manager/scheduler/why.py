@@ -9,6 +9,7 @@ from cluster.states import NodeState
 from manager.scheduler import constraint, filters
 from manager.scheduler.content import waits_for
 from manager.scheduler.filters import Requirements, refusal
+from manager.scheduler.home import home
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
 from manager.store import View
@@ -40,6 +41,15 @@ class Nodes:
     def waits_for(self, task: Task) -> str:
         """What no node can have at present: the content of the task's volumes. "" if there is nothing."""
         return waits_for(self._table, task)
+
+    def waits_at_home(self, task: Task) -> str:
+        """Say why a task waits for the node with its local data, or return ""."""
+        table = self._table
+        try:
+            found = home(table, task, Requirements.of(task, table.drivers, table.encrypted, table.volumes))
+        except InvalidArgument:
+            return ""
+        return found.waits if found is not None else ""
 
     def verdicts(self, task: Task) -> list[NodeVerdict]:
         """Every node's verdict on a waiting task, by hostname; of one made for a node, only that node's."""

@@ -57,6 +57,7 @@ common_options = options(
     many("--http", "Lead HTTP requests to it: host=shop.example.org, path=/api, port=8080"),
     one("--priority", "Higher ones get their nodes first, and others make room: -1000 to 1000"),
     one("--min-running", "So many tasks always run, in updates and drains: 2 or 80%"),
+    one("--failover-after", "How long a task is waited for when its node is down: 90s, 0 or never"),
     switch("--rebalance", "Let tasks move to nodes that have less to do"),
     one("--move", "live: a task that moves to another node takes its memory along", click.Choice([LIVE])),
     one("--canary", "In an update: how many tasks are tried first: 2 or 10%"),

@@ -6,6 +6,7 @@ from typing import Any
 from cluster import (
     depends_on,
     effective,
+    failover,
     generic_resources,
     http_routes,
     live_moves,
@@ -132,6 +133,7 @@ def _orchestrated(flags: Flags) -> dict[str, str]:
     said = {
         priority.LABEL: flags["priority"],
         min_running.LABEL: flags["min_running"],
+        failover.LABEL: flags["failover_after"],
         rebalancing.LABEL: None if moves is None else str(moves).lower(),
         live_moves.LABEL: flags["move"],
         release.CANARY: flags["canary"],

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from cluster.depends_on import NEVER_HEALTHY
+from cluster.failover import AWAITED
 from cluster.states import TaskState
 from shoal.cli.client import Json
 
@@ -34,6 +35,8 @@ def progress(condition: str, service: Json, tasks: Iterable[Json]) -> Progress:
     newest: dict[tuple[int, str], Json] = {}
     for task in sorted(tasks, key=lambda task: str(task.get("CreatedAt", ""))):
         newest[(int(task.get("Slot") or 0), "" if task.get("Slot") else str(task.get("NodeID")))] = task
+    if "Global" in (service["Spec"].get("Mode") or {}):
+        newest = {key: task for key, task in newest.items() if not _awaited(task)}
     wanted = _wanted(service, len(newest))
     if condition == "service_completed_successfully":
         return _completed(service, newest, wanted)
@@ -42,8 +45,12 @@ def progress(condition: str, service: Json, tasks: Iterable[Json]) -> Progress:
     return Progress(count >= wanted, f"{count} of {wanted} {_plural(wanted)} {word}{_trouble(newest)}")
 
 
+def _awaited(task: Json) -> bool:
+    return bool(task["Status"].get("Message") == AWAITED)
+
+
 def _started(task: Json) -> bool:
-    return task["Status"]["State"] in _STARTED
+    return task["Status"]["State"] in _STARTED and not _awaited(task)
 
 
 def _healthy(task: Json) -> bool:
@@ -51,7 +58,7 @@ def _healthy(task: Json) -> bool:
     status = task["Status"]
     if status["State"] == TaskState.COMPLETE.word:
         return "JobIteration" in task or status.get("Message") != NEVER_HEALTHY
-    return bool(status["State"] == TaskState.RUNNING.word)
+    return status["State"] == TaskState.RUNNING.word and not _awaited(task)
 
 
 def _completed(service: Json, newest: Mapping[tuple[int, str], Json], wanted: int) -> Progress:

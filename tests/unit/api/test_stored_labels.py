@@ -38,6 +38,7 @@ FAMILIES: dict[str, tuple[dict[str, str], tuple[str, ...]]] = {
     ),
     "ready": ({"shoal.ready.cmd": "true"}, tuple(f".{name}" for name in READY_NAMES)),
     "container": ({}, tuple(f".{name}" for name in OPTIONS)),
+    "failover": ({}, (".after",)),
     "publish": ({}, ("", ".80", ".policy", ".proxy-protocol")),
     **dict.fromkeys(("priority", "min-running", "rebalance", "move", "depends-on", "shared"), ({}, ("",))),
 }
@@ -115,7 +116,7 @@ def test_what_means_nothing_is_off() -> None:
     "key",
     [
         *("priority", "min-running", "rebalance", "move", "schedule", "scale.max", "release.version"),
-        *("release.after", "ready.since", "container.owner", "http.path", "depends-on"),
+        *("release.after", "ready.since", "container.owner", "http.path", "depends-on", "failover.after"),
     ],
 )
 async def test_an_update_is_not_refused_for_labels_that_it_leaves_alone(api: Api, key: str) -> None:

@@ -1,0 +1,99 @@
+"""Sentences about tasks that wait for a node that is down, and about local data that was left behind."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from cluster.failover import LABEL, NEVER, failover_after
+from cluster.following import follows_task
+from cluster.local_data import has_local_volumes
+from cluster.objects import Node, Service, Task
+from cluster.states import NodeState
+from manager.explain.words import host, place, span
+from manager.failover.awaited import Waiting
+from manager.failover.data_node import LocalData, keeps_to_data
+from manager.failover.give_up import owned_volumes
+from manager.store import View
+
+
+class Wait(NamedTuple):
+    """Why a task waits for a node, what ends the wait, and what a user can do. `until`: when it is expected
+    to end by the wall clock (ns); 0: no time is set."""
+
+    why: str
+    next: str
+    advice: str
+    until: int = 0
+
+
+class LeftData(NamedTuple):
+    """That a task runs without its earlier data, and what a user can do."""
+
+    why: str
+    advice: str
+
+
+def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
+    """Describe the wait for the task's node, or for the node with its data; None if that one is not down."""
+    node = view.get(Node, task.node_id or task.data_node)
+    if node is None or node.status.state is not NodeState.DOWN:
+        return None
+    name, delay = host(view, node.id), Waiting(service.spec, view.by_id(Node)).delay(node.id)
+    has_data = has_local_volumes(task) or follows_task(task)
+    waits = f"node {name} is down{' and has its data' if has_data else ''}: the task waits for it"
+    drain = (
+        f"If node {name} is gone for good, `docker node update --availability drain {name}` ends the wait."
+    )
+    until = node.status.down_at + delay
+    if delay == NEVER:
+        if failover_after(service.spec.labels) == NEVER:
+            reason = f"{LABEL} is never"
+        else:
+            reason = "it can run nowhere else"
+        why, then, until = f"{waits} without a limit, as {reason}", "", 0
+    elif until > now:
+        why, then = (
+            f"{waits} about {span(until - now)} more",
+            f"; else it is replaced in about {span(until - now)}",
+        )
+    else:
+        why, until = f"{waits} until another node can take over", 0
+        then = "; else it is replaced as soon as another node can run it"
+    if owned := owned_volumes(view, task, node.id):
+        drain = f"If node {name} is gone for good, `shoal volume failover {owned[0]}` goes on from a copy."
+        then = then and f"; else a copy of volume {owned[0]} takes over, once that is safe"
+    elif then and has_local_volumes(task):
+        then += ", without the data of its local volumes"
+    return Wait(why, f"it goes on there when the node is back{then}", drain, until)
+
+
+def left_data(view: View, service: Service) -> Iterator[LeftData]:
+    """Yield a description for each running task of the service whose earlier data lies on another node."""
+    if not keeps_to_data(service.spec):
+        return
+    tasks = view.tasks_of_service(service.id)
+    data = LocalData(service.spec, tasks, view.by_id(Node))
+    for task in tasks:
+        if (found := left_data_of(view, data, task)) is not None:
+            yield found
+
+
+def left_data_of(view: View, data: LocalData, task: Task) -> LeftData | None:
+    """Describe the data that one running task lacks; None if it has its own."""
+    stranded = data.stranded(task)
+    if stranded is None:
+        return None
+    here, there = host(view, task.node_id), host(view, stranded.node.id)
+    volumes = f"volume{'s' if len(stranded.names) > 1 else ''} {', '.join(stranded.names)}"
+    back = "" if stranded.node.status.state is NodeState.READY else f" once {there} is back"
+    move = (
+        f"`shoal task move {place(task)} {there}`"
+        if task.job_iteration is None
+        else f"`docker service update --constraint-add node.hostname=={there} {task.service_name}`"
+    )
+    return LeftData(
+        f"task {place(task)} runs on node {here} without the data of its {volumes}, "
+        f"which lies on node {there}",
+        f"To go on with that data, run {move}{back}; what was written on {here} stays there. "
+        f"To do without it, remove the ended containers on {there}, "
+        f"and there `docker volume rm {' '.join(stranded.names)}`.",
+    )

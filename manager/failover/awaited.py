@@ -1,0 +1,61 @@
+"""Which tasks are awaited: their node is down, and nothing takes their place yet. Pure."""
+
+from collections.abc import Iterable
+from typing import Protocol
+
+from cluster.following import follows_task
+from cluster.objects import Node, Service, Task
+from cluster.spec import ServiceSpec
+from cluster.states import Availability, NodeState, TaskState
+from manager.failover.delay import failover_delay
+from manager.store import View
+
+
+class NodesById(Protocol):
+    """What a decision asks of the nodes: a dict, or a view's."""
+
+    def get(self, id: str, /) -> Node | None:
+        """The node with this id, if there is one."""
+
+    def items(self) -> Iterable[tuple[str, Node]]:
+        """All nodes, by id."""
+
+
+class Waiting:
+    """Answers for the tasks of one service, by its present spec. Each node's delay is worked out once."""
+
+    def __init__(self, spec: ServiceSpec, nodes: NodesById) -> None:
+        self._spec = spec
+        self._nodes = nodes
+        self._delays: dict[str, int] = {}
+
+    def delay(self, node_id: str) -> int:
+        """Return the failover delay for the service's tasks on a node, in ns."""
+        if node_id not in self._delays:
+            self._delays[node_id] = failover_delay(self._spec, node_id, self._nodes.items())
+        return self._delays[node_id]
+
+    def awaited(self, task: Task) -> bool:
+        """Tell whether the task is waited for. A drain ends the wait, except for replicated volumes: those
+        have to get another owner first."""
+        node = self._nodes.get(task.node_id)
+        return (
+            node is not None
+            and node.status.state is NodeState.DOWN
+            and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING
+            and task.given_up != node.status.down_at
+            and (node.spec.availability is not Availability.DRAIN or follows_task(task))
+            and self.delay(node.id) > 0
+        )
+
+
+def awaited(view: View, task: Task) -> bool:
+    """Tell whether a task of the view is waited for. One whose service is gone is not."""
+    service = view.get(Service, task.service_id) if on_down_node(view, task) else None
+    return service is not None and Waiting(service.spec, view.by_id(Node)).awaited(task)
+
+
+def on_down_node(view: View, task: Task) -> bool:
+    """Tell whether the task's node is down: whatever its status says, it does not count as running."""
+    node = view.get(Node, task.node_id)
+    return node is not None and node.status.state is NodeState.DOWN

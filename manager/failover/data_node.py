@@ -1,0 +1,136 @@
+"""Where a slot's local data is: the node that its next task prefers, and data that was left behind. Pure."""
+
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster import scaling
+from cluster.failover import failover_after, local_volumes
+from cluster.local_data import local_names, reported_names, started
+from cluster.objects import Node, Task
+from cluster.spec import ServiceSpec
+from cluster.states import TaskState
+from manager.failover.awaited import NodesById
+from manager.orchestrator.constraint_enforcer import unfit
+
+MAX_HISTORY = 8
+"""A task remembers so many nodes with data of its slot: the earliest ones."""
+
+
+class Stranded(NamedTuple):
+    """Volumes of a task whose earlier data lies on another node than the task's."""
+
+    node: Node
+    names: list[str]
+
+
+def keeps_to_data(spec: ServiceSpec) -> bool:
+    """Tell whether the service's tasks stay with their local volumes."""
+    has_volumes = any(True for _ in local_volumes(spec.task_template.container_spec))
+    return has_volumes and failover_after(spec.labels) != 0
+
+
+def moved_from(old: Task, new: Task, spec: ServiceSpec) -> Task:
+    """Return the new task of a move, which remembers the data that it leaves on the old one's node."""
+    if not keeps_to_data(spec):
+        return new
+    return replace(new, data_node=old.node_id, data_history=_unique((*old.data_history, old.node_id)))
+
+
+class LocalData:
+    """Knows where the slots of one replicated service or job have their local data."""
+
+    def __init__(self, spec: ServiceSpec, tasks: Sequence[Task], nodes: NodesById) -> None:
+        """Args: tasks: all of the service, in the order of their creation."""
+        self._spec = spec
+        self._tasks = tasks
+        self._nodes = nodes
+        self._applies = keeps_to_data(spec)
+
+    def directed(self, new: Task) -> Task:
+        """Return a new task with the node of its slot's data, if there is one."""
+        if not self._applies or not new.slot:
+            return new
+        last = self._last.get(new.slot)
+        node = self._nodes.get(_data_node(last)) if last is not None else None
+        if last is not None and node is not None and local_names(last, node) & local_names(new, node):
+            if not self._own_names(new) and self._slots_on[node.id][0] != new.slot:
+                return new  # of the replicas that share a volume there, one stays and the others spread
+            history = [id for id in last.data_history if reported_names(new, self._nodes.get(id))]
+        else:
+            holders = self._holders(new)
+            fitting = [each for each in holders if not unfit(new.spec, each)]
+            if not holders:
+                return new
+            node, history = (fitting or holders)[-1], [each.id for each in holders]
+        return replace(
+            new,
+            data_node=node.id,
+            data_history=_unique((*history, node.id)),
+            given_up=node.status.down_at
+            if (new.slot, node.id, node.status.down_at) in self._given_up
+            else None,
+        )
+
+    def stranded(self, task: Task) -> Stranded | None:
+        """Return what a running task lacks: volumes that an earlier node of its slot still has."""
+        if not self._applies or task.status.state is not TaskState.RUNNING or task.desired_state.stops:
+            return None
+        for node_id in task.data_history:
+            node = self._nodes.get(node_id)
+            names = reported_names(task, node)
+            if node_id == task.node_id and (names or node_id == task.data_node):
+                return None
+            if node is not None and names:
+                shared = not self._own_names(task) and node_id in self._slots_on  # another replica has it
+                return None if shared else Stranded(node, names)
+        return None
+
+    @cached_property
+    def _last(self) -> dict[int, Task]:
+        """By slot, the task that knows best where the data is: one that is still wanted, else the newest."""
+        knowing = [task for task in self._tasks if _data_node(task)]
+        return {task.slot: task for task in sorted(knowing, key=lambda task: not task.desired_state.stops)}
+
+    @cached_property
+    def _slots_on(self) -> dict[str, list[int]]:
+        """By node, the slots whose data is there: those that are still wanted first, then by number."""
+        found: dict[str, list[int]] = {}
+        for task in sorted(self._last.values(), key=lambda task: (task.desired_state.stops, task.slot)):
+            found.setdefault(_data_node(task), []).append(task.slot)
+        return found
+
+    @cached_property
+    def _given_up(self) -> set[tuple[int, str, int | None]]:
+        return {(task.slot, task.node_id or task.data_node, task.given_up) for task in self._tasks}
+
+    @cached_property
+    def _reported(self) -> dict[str, list[tuple[int, Node]]]:
+        found: dict[str, list[tuple[int, Node]]] = {}
+        for _, node in self._nodes.items():
+            for name, created_at in node.description.local_volumes.items():
+                found.setdefault(name, []).append((created_at, node))
+        return found
+
+    def _holders(self, task: Task) -> list[Node]:
+        """Return the nodes that report a volume of this slot alone; the one that made it last comes last."""
+        found = [each for name in self._own_names(task) for each in self._reported.get(name, ())]
+        return [node for _, node in sorted(found, key=lambda each: (each[0], each[1].id))]
+
+    def _own_names(self, task: Task) -> frozenset[str]:
+        """Return the names of the task's local volumes that no other slot mounts."""
+        job = self._spec.mode.replicated_job
+        slots = (job.total_completions or job.max_concurrent or 1) if job else scaling.replicas(self._spec)
+        names = local_names(task)
+        return names if slots <= 1 else names - local_names(replace(task, slot=task.slot + 1))
+
+
+def _data_node(task: Task) -> str:
+    """Return where the task ran; for one that never started, where its slot's data was before."""
+    return task.node_id if started(task) else task.data_node
+
+
+def _unique(node_ids: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(node_ids))[:MAX_HISTORY]

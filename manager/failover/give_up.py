@@ -1,0 +1,123 @@
+"""When the wait for a task on a down node ends, and that of a new task for the node with its data. Pure."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from cluster.errors import InvalidArgument
+from cluster.failover import NEVER
+from cluster.following import follows_task, volumes_of
+from cluster.local_data import has_local_volumes, started
+from cluster.objects import FollowingVolume, Node, Service, Task
+from cluster.seams import SECOND
+from cluster.states import Availability, NodeState, TaskState
+from manager.failover.awaited import Waiting, on_down_node
+from manager.orchestrator.plan import Change, Plan
+from manager.orchestrator.situation import age, task_spec
+from manager.scheduler.filters import Requirements
+from manager.scheduler.fitting import fitting
+from manager.scheduler.preemption import victims
+from manager.scheduler.table import NodeTable
+from manager.store import Transaction, View
+
+ROOM_INTERVAL = 2 * SECOND
+"""While no other node could run an overdue task, the question is asked again so often."""
+
+
+@dataclass(frozen=True)
+class GiveUp(Change):
+    """Ends a task's wait for a node, for the node's present outage."""
+
+    task: Task
+    node: Node
+
+    def apply(self, tx: Transaction) -> None:
+        """Write it, unless the node has come back since the decision."""
+        task, node = tx.get(Task, self.task.id), tx.get(Node, self.node.id)
+        down_at = self.node.status.down_at
+        if node is None or node.status.state is not NodeState.DOWN or node.status.down_at != down_at:
+            return
+        if task is not None and task.node_id == self.task.node_id and task.given_up != down_at:
+            tx.update(replace(task, given_up=down_at))
+
+    def __str__(self) -> str:
+        return f"{self.task.id}: give up waiting for node {self.node.id}"
+
+
+def waits_for_data(task: Task, node: Node) -> bool:
+    """Tell whether a task without a node may be kept waiting for this one, which is down."""
+    unplaced = not task.node_id and not task.desired_state.stops
+    return unplaced and task.data_node == node.id and task.given_up != node.status.down_at
+
+
+def owned_volumes(view: View, task: Task, node_id: str) -> list[str]:
+    """Return the task's replicated volumes whose present data is on this node."""
+    volumes = (view.get(FollowingVolume, name) for name in volumes_of(task))
+    return [volume.id for volume in volumes if volume is not None and volume.node_id == node_id]
+
+
+def give_up(
+    view: View, service: Service, downtimes: dict[str, int], table: NodeTable, now: int, *, poll: bool = True
+) -> Plan:
+    """Decide which of a service's tasks wait no longer, and when to look again.
+
+    Args:
+        downtimes: for how long each node that is down has been so, in ns.
+        table: the scheduler's, which says whether another node could run a task.
+        now: the time that the plan's waits count from, in ns.
+        poll: look again for room that is lacking now; a simulation does that after each of its steps.
+    """
+    plan, waiting = Plan(), Waiting(service.spec, view.by_id(Node))
+    slots: dict[int, list[Task]] = {}
+    for task in view.tasks_of_service(service.id):
+        slots.setdefault(task.slot, []).append(task)
+    for slot in slots.values():
+        for task in slot:
+            node_id = task.node_id or task.data_node
+            node = view.get(Node, node_id) if node_id in downtimes else None
+            if node is None or not (waiting.awaited(task) or waits_for_data(task, node)):
+                continue
+            if owned_volumes(view, task, node.id):
+                continue
+            if _pointless(view, task, node, slot) or not waiting.delay(node.id):
+                plan.do(GiveUp(task, node))
+            elif waiting.delay(node.id) == NEVER:
+                continue
+            elif (left := waiting.delay(node.id) - downtimes[node.id]) > 0:
+                plan.wake(now + left, left)
+            elif task.desired_state.stops or not task.slot or _fits_elsewhere(table, service, task):
+                plan.do(GiveUp(task, node))
+            elif poll:
+                plan.wake(now + ROOM_INTERVAL, ROOM_INTERVAL)
+    return plan
+
+
+def _pointless(view: View, task: Task, node: Node, slot: Sequence[Task]) -> bool:
+    """Tell whether it gains nothing to wait for a node that owns none of the task's replicated volumes."""
+    if node.spec.availability is Availability.DRAIN:
+        return True
+    if not task.slot:
+        return False
+    has_data = has_local_volumes(task) and (started(task) or task.data_node == node.id)
+    if not has_data and (follows_task(task) or task.desired_state < TaskState.RUNNING):
+        return True
+    return any(_has_taken_over(view, other, task) for other in slot if other.node_id != node.id)
+
+
+def _has_taken_over(view: View, other: Task, task: Task) -> bool:
+    """Tell whether another task of the slot, on another node, does the work already."""
+    if other.status.state is TaskState.RUNNING and not other.desired_state.stops:
+        return not on_down_node(view, other)
+    return task.desired_state.stops and started(other) and age(other) > age(task) and other.moves != task.id
+
+
+def _fits_elsewhere(table: NodeTable, service: Service, task: Task) -> bool:
+    """Tell whether a ready node has room for the task's successor, or would make it."""
+    successor = replace(task, node_id="", spec=task_spec(service), service_labels=service.spec.labels or {})
+    try:
+        needs = Requirements.of(successor, table.drivers, table.encrypted)
+    except InvalidArgument:
+        return False
+    needs = replace(needs, volumes=None)  # cluster volumes are free only once the task is given up
+    return bool(fitting(table.index, needs, table.levels(service.id)).nodes or victims(table, [successor]))
