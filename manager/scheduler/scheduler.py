@@ -113,7 +113,7 @@ class Scheduler:
                 self._something_changed()
 
     def _note_task(self, task: Task, old: StoreObject | None = None) -> None:
-        if self._table.put_task(task):
+        if self._table.put_task(task) or (isinstance(old, Task) and old.given_up != task.given_up):
             self._something_changed()
         if isinstance(old, Task) and not old.status.state.terminal and _failed(task):
             self._table.task_failed(task, self._clock.monotonic())
