@@ -1,0 +1,163 @@
+"""Tasks with local volumes on real hosts: they are waited for, and stay with their data."""
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from shoal.cli.client import Json
+from tests.support.cluster import Cluster, eventually, playground
+
+pytestmark = pytest.mark.playground
+
+VOLUME = ("--mount", "type=volume,source=data,target=/d")
+ON_WORKERS = ("--constraint", "node.role==worker", "--restart-delay", "200ms")
+WRITER = ("--", "sh", "-c", "echo run >> /d/runs; echo ok > /d/index.html; exec httpd -f -h /d")
+
+
+@pytest.fixture(scope="module")
+def hosts(docker_command: None, archive: Path) -> Iterator[Cluster]:
+    """One manager and two workers: the leader is never the host that is lost."""
+    with playground(managers=1) as cluster:
+        cluster.load(archive)
+        yield cluster
+
+
+@pytest.fixture
+def cluster(hosts: Cluster) -> Iterator[Cluster]:
+    hosts.mark()
+    try:
+        yield hosts
+    finally:
+        hosts.playground.heal()
+        hosts.wait_ready(1)
+        hosts.clear()
+
+
+def shoal(cluster: Cluster, *words: str) -> str:
+    host = cluster.playground.host("host1").docker_host
+    command = [sys.executable, "-m", "shoal", *words]
+    done = subprocess.run(
+        command, env={**os.environ, "DOCKER_HOST": host}, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def problems(cluster: Cluster) -> str:
+    return " ".join(cluster.curl("host1", "GET", "/shoal/overview")[1]["Problems"])
+
+
+def replicas(cluster: Cluster, service: str) -> str:
+    return cluster.docker("service", "ls", "--filter", f"name={service}", "--format", "{{.Replicas}}")
+
+
+def wait_down(cluster: Cluster, host: str) -> None:
+    eventually(f"{host} is down", lambda: cluster.nodes()[host]["Status"]["State"] == "down")
+
+
+def runs(cluster: Cluster, task: Json) -> int:
+    """Return how many tasks have started on the volume that this one has."""
+    return len(
+        cluster.enter(task, "while [ ! -e /d/index.html ]; do usleep 50000; done; cat /d/runs").split()
+    )
+
+
+def served(cluster: Cluster) -> bool:
+    url = f"http://{cluster.address('host1')}:8080/"
+    return cluster.from_client("curl", "-s", "-m", "1", url).stdout.strip() == "ok"
+
+
+def test_the_same_container_goes_on_after_a_partition_and_a_task_without_data_is_replaced(
+    cluster: Cluster,
+) -> None:
+    (task,) = cluster.run("db", *VOLUME, *ON_WORKERS, "-p", "8080:80", *WRITER)
+    host, pid = cluster.host_of(task), cluster.container(task)["State"]["Pid"]
+    (pinned,) = cluster.run("pinned", "--constraint", f"node.hostname=={host}")
+    cluster.run("web", *ON_WORKERS, replicas=2)
+    eventually("db serves", lambda: served(cluster))
+
+    cluster.playground.partition(host)
+    heal_at = time.monotonic() + 5
+    wait_down(cluster, host)
+    eventually(
+        "web has left",
+        lambda: len(found := cluster.spread(cluster.tasks_in("web", "running"))) == 2 and host not in found,
+    )
+    assert (replicas(cluster, "db"), replicas(cluster, "pinned")) == ("0/1", "0/1")
+    assert f"node {host} is down: the task is waited for" in cluster.complaint("db")
+    eventually(
+        "top tells", lambda: f"node {host} is down and has its data: the task waits" in problems(cluster)
+    )
+    assert "it can run nowhere else" in shoal(cluster, "service", "explain", "pinned")
+
+    time.sleep(max(0, heal_at - time.monotonic()))
+    cluster.playground.heal()
+    eventually("db serves again", lambda: served(cluster))
+    assert [each["ID"] for each in cluster.tasks("db")] == [task["ID"]]
+    assert [each["ID"] for each in cluster.tasks("pinned")] == [pinned["ID"]]
+    assert cluster.container(task)["State"]["Pid"] == pid
+    assert cluster.container(pinned)["State"]["Running"]
+    assert (replicas(cluster, "db"), replicas(cluster, "pinned")) == ("1/1", "1/1")
+
+
+def test_after_a_reboot_the_task_starts_on_its_own_data(cluster: Cluster) -> None:
+    (task,) = cluster.run("db", *VOLUME, *ON_WORKERS, *WRITER)
+    host = cluster.host_of(task)
+    assert runs(cluster, task) == 1
+    cluster.playground.kill(host)
+    try:
+        wait_down(cluster, host)
+    finally:
+        cluster.playground.start(host)
+    successor = cluster.replaced("db", task)
+    assert cluster.host_of(successor) == host
+    eventually("it has the data of the first", lambda: runs(cluster, successor) == 2)
+
+
+def test_a_crash_loop_stays_with_its_volume_and_so_does_a_service_that_is_made_anew(cluster: Cluster) -> None:
+    script = (
+        "cd /d; echo run >> runs; [ $(wc -l < runs) -gt 6 ] || exit 1; echo lasts | tee index.html; sleep 1d"
+    )
+    cluster.create("db", *VOLUME, *ON_WORKERS, "--", "sh", "-c", script)
+    cluster.eventual_logs("db", "lasts")
+    (task,) = cluster.running("db", 1)
+    host = cluster.host_of(task)
+    assert set(cluster.spread(cluster.tasks("db"))) == {host}
+    assert runs(cluster, task) == 7
+
+    cluster.run("ballast", "--constraint", f"node.hostname=={host}", replicas=2)
+    cluster.docker("service", "rm", "db")
+    (anew,) = cluster.run("db", *VOLUME, *ON_WORKERS, *WRITER)
+    assert cluster.host_of(anew) == host, "though the other worker has less to do"
+
+
+def test_after_a_short_delay_the_task_starts_elsewhere_and_top_says_where_its_data_is(
+    cluster: Cluster,
+) -> None:
+    (task,) = cluster.run("db", *VOLUME, *ON_WORKERS, *WRITER)
+    host = cluster.host_of(task)
+    assert runs(cluster, task) == 1
+    shoal(cluster, "service", "update", "--detach", "--no-resolve-image", "--failover-after", "3s", "db")
+    assert "shoal.failover.after" in cluster.refused(
+        "service", "update", "-d", "--label-add", "shoal.failover.after=soon", "db"
+    )
+
+    cluster.playground.partition(host)
+    elsewhere = cluster.replaced("db", task)
+    assert cluster.host_of(elsewhere) != host
+    lies_there = f"without the data of its volume data, which lies on node {host}"
+    eventually("top tells", lambda: lies_there in problems(cluster))
+    cluster.playground.heal()
+    cluster.wait_ready(1)
+    assert f"shoal task move db.1 {host}" in " ".join(shoal(cluster, "service", "explain", "db").split())
+
+    shoal(cluster, "task", "move", "db.1", host)
+    back = cluster.replaced("db", elsewhere)
+    assert cluster.host_of(back) == host
+    eventually("it has the data of the first", lambda: runs(cluster, back) == 2)
+    eventually("top has no problem", lambda: not problems(cluster))
