@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from msgspec.structs import replace
 
 from cluster.container_options import said, stored_options
+from cluster.following import DRIVER
 from cluster.network_drivers import HOST
 from cluster.objects import Network
 from cluster.spec import ContainerSpec, DriverConfig, Mount, Privileges, ServiceSpec
@@ -30,6 +31,8 @@ _NFS_OPTIONS = frozenset({
 })  # fmt: skip
 """The options of mount(8) and nfs(5) that leave a mount one of NFS. With `bind` the kernel ignores the type,
 and mounts the node's folder that `device` names."""
+_REPLICATED_OPTIONS = frozenset({"copies", "every", "max-age", "storage"})
+"""The options of the driver shoal that name nothing on a node."""
 _INSIDE = ("volume", "tmpfs", "image")
 _DEFAULT = ("", "default")
 
@@ -83,7 +86,8 @@ def _of_mount(mount: Mount) -> Iterator[str]:
         yield f"{mount.source} of the node"
     driver = mount.volume_options.driver_config if mount.volume_options else None
     options = (driver.options if driver else None) or {}
-    if options and not _is_nfs(options):
+    replicated = driver is not None and driver.name == DRIVER and options.keys() <= _REPLICATED_OPTIONS
+    if options and not replicated and not _is_nfs(options):
         yield f"driver options for the volume {mount.source or mount.target}"
 
 
