@@ -1,12 +1,12 @@
 """The manager's recent events, fed by a store watch: one reader of the store, however many clients."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from cluster.event_ring import MAX_BYTES, MAX_EVENTS, EventRing, EventsLost, Logged
 from cluster.events import event_line
-from cluster.objects import Config, Network, Node, Secret, Service
+from cluster.objects import Config, FollowingVolume, Network, Node, Secret, Service
 from cluster.seams import Clock
-from manager.api.event_messages import described
+from manager.api.event_messages import described, volume_events
 from manager.store import Event, Store, Watch, WatchLagged
 
 _LOST = (
@@ -31,7 +31,7 @@ class EventLog(EventRing):
     async def run(self) -> None:
         """Follow the store until cancelled. When the store was replaced by a snapshot, begin anew."""
         while True:
-            view, watch = self._store.watch(*OBSERVED)
+            view, watch = self._store.watch(*OBSERVED, FollowingVolume)
             with watch:
                 if self._watch is not None:
                     self.begin_anew(self._clock.now())
@@ -55,12 +55,31 @@ class EventLog(EventRing):
     def _take(self, commits: Sequence[tuple[Event, ...]]) -> None:
         for commit in commits:
             self.index = commit[-1].index
-            self.add(*map(_logged, commit))
+            if logged := [each for event in commit for each in _of_event(event)]:
+                self.add(*logged)
 
     def index_before(self, position: int) -> int:
         """An index after which every change is at `position` or later."""
         event = self.at(position)
         return event.index - 1 if event is not None else self.index
+
+
+def _of_event(event: Event) -> Iterator[Logged]:
+    volume = event.object
+    if not isinstance(volume, FollowingVolume):
+        yield _logged(event)
+        return
+    for action, attributes in volume_events(event):
+        yield Logged(
+            kind="volume",
+            action=action,
+            id=volume.id,
+            name=volume.id,
+            labels=dict(volume.labels),
+            at=event.at,
+            index=event.index,
+            line=event_line("volume", action, volume.id, attributes, "swarm", event.at),
+        )
 
 
 def _logged(event: Event) -> Logged:

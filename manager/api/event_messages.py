@@ -4,8 +4,15 @@
 can tell whether anything is missing.
 """
 
+from collections.abc import Iterator
+
+from cluster.following import DRIVER
 from cluster.objects import Config, Network, Node, Secret, Service, StoreObject
+from cluster.objects.following import Failover, FollowingVolume
+from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
+from cluster.timestamps import rfc3339
+from manager.following.changes import missing, new_failovers, newly_acknowledged
 from manager.store import Event
 
 
@@ -19,6 +26,29 @@ def described(event: Event) -> dict[str, str]:
     elif isinstance(event.old, Node) and isinstance(event.new, Node):
         _node_changes(attributes, event.old, event.new)
     return attributes
+
+
+def volume_events(event: Event) -> Iterator[tuple[str, dict[str, str]]]:
+    """Yield the actions and attributes of a replicated volume's change; a routine copy has none."""
+    old, new = event.old, event.new
+    if not isinstance(old, FollowingVolume) or not isinstance(new, FollowingVolume):
+        return
+    common = {"name": new.id, "driver": DRIVER, "version": str(event.index)}
+    for failover in new_failovers(old, new):
+        yield "failover", common | _of_failover(failover, failover.by)
+    for failover in newly_acknowledged(old, new):
+        yield "acknowledge", common | _of_failover(failover, failover.acknowledged_by)
+
+
+def _of_failover(failover: Failover, user: str) -> dict[str, str]:
+    return {
+        "node.old": failover.from_host,
+        "node.new": failover.to_host,
+        "missing.from": rfc3339(failover.copy_at),
+        "missing.until": rfc3339(failover.lost_at),
+        "missing.seconds": f"{missing(failover) / SECOND:.3f}",
+        **({"user": user} if user else {}),
+    }
 
 
 def _name(obj: StoreObject) -> str:

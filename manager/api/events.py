@@ -1,4 +1,4 @@
-"""/events: what happens to services, nodes, secrets, configs and networks, as a stream of JSON lines.
+"""/events: what happens to services, nodes, secrets, configs, networks and volumes, as JSON lines.
 
 Any manager serves it from what it applies itself. The stream misses nothing of what the filters let pass, or
 ends with an event that says so, and then breaks off, so that the docker command fails too.

@@ -12,6 +12,7 @@ from cluster.objects import (
     AuditRecord,
     Cluster,
     Config,
+    FollowingVolume,
     Network,
     Node,
     Secret,
@@ -23,6 +24,7 @@ from cluster.objects import (
 from cluster.rights import SHOAL, Caller
 from cluster.seams import Random
 from cluster.stored_form import with_defaults
+from manager.following.changes import audited
 from manager.history.kept import content, let_contents_go, specification
 from manager.rights.visible import stack_of
 from manager.store import Transaction
@@ -93,14 +95,16 @@ def _record(
     differences = tuple(told(old, new))
     if old is not None and new is not None and not differences:
         return
+    if isinstance(old, FollowingVolume) and old.removed and new is None:
+        return  # its removal was recorded when a user asked for it
     record = AuditRecord(
         id=id,
         user=caller.name,
         address=caller.address,
-        action="create" if old is None else "remove" if new is None else "update",
-        object_kind=obj.kind,
+        action=_action(old, new),
+        object_kind=Volume.kind if isinstance(obj, FollowingVolume) else obj.kind,
         object_id=obj.id,
-        name=obj.description.hostname if isinstance(obj, Node) else name_of(obj),
+        name=_name(obj),
         differences=(*differences[:MAX_DIFFERENCES], *([because] if because else [])),
         stack=stack_of(old or obj),
         before=specification(old),
@@ -109,6 +113,18 @@ def _record(
     tx.create(record)
     if record.content:
         let_contents_go(tx)
+
+
+def _action(old: StoreObject | None, new: StoreObject | None) -> str:
+    if isinstance(old, FollowingVolume) and isinstance(new, FollowingVolume) and new.removed > old.removed:
+        return "remove"
+    return "create" if old is None else "remove" if new is None else "update"
+
+
+def _name(obj: StoreObject) -> str:
+    if isinstance(obj, Node):
+        return obj.description.hostname
+    return obj.id if isinstance(obj, FollowingVolume) else name_of(obj)
 
 
 def _known(tx: Transaction) -> bool:
@@ -126,6 +142,8 @@ def told(old: StoreObject | None, new: StoreObject | None) -> Iterator[str]:
         yield from map(_sentence, differences(with_defaults(old.spec), with_defaults(new.spec)))
     elif isinstance(old, Cluster) and isinstance(new, Cluster):
         yield from _of_cluster(old, new)
+    elif isinstance(old, FollowingVolume) and isinstance(new, FollowingVolume):
+        yield from audited(old, new)
     elif isinstance(old, Node | Network | Secret | Config | Volume) and type(old) is type(new):
         yield from map(_sentence, differences(old.spec, new.spec))
 

@@ -4,7 +4,17 @@ from msgspec.structs import replace
 
 from cluster.errors import Forbidden, NotFound
 from cluster.http_routes import ACME, http_route, is_acme_secret
-from cluster.objects import Cluster, Config, KeyEpochs, Network, Node, Secret, Service, StoreObject
+from cluster.objects import (
+    Cluster,
+    Config,
+    FollowingVolume,
+    KeyEpochs,
+    Network,
+    Node,
+    Secret,
+    Service,
+    StoreObject,
+)
 from cluster.priority import priority
 from cluster.rights import Caller, Rights
 from manager.rights.node_power import node_power, same_power
@@ -27,6 +37,8 @@ def check_changes(tx: Transaction, caller: Caller, begin: int = 0) -> None:
             caller.require(Rights.OPERATOR)
             if isinstance(new, Node) and (new.role, new.spec.role) != (old.role, old.spec.role):
                 caller.require(Rights.ADMIN)
+        elif isinstance(new or old, FollowingVolume):
+            caller.require(Rights.OPERATOR)
         else:
             caller.require(Rights.DEPLOYER)
             _check_own(old, new, caller)

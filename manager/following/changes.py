@@ -1,0 +1,59 @@
+"""What users are told of a change of a replicated volume: failovers, and data that is set aside. Pure."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+
+from cluster.objects.following import Failover, FollowingVolume
+from cluster.quantities import duration_text
+from cluster.seams import SECOND
+
+
+def missing(failover: Failover) -> int:
+    """Return the length of the span whose writes a failover lacks, in ns."""
+    return max(0, failover.lost_at - failover.copy_at)
+
+
+def failover_text(failover: Failover) -> str:
+    """Describe a failover and its missing span; the words follow the volume's name."""
+    by = f" by {failover.by}" if failover.by else ""
+    end = _rounded_up(max(failover.lost_at, failover.copy_at))
+    return (
+        f"failed over from {failover.from_host} to the copy on {failover.to_host}{by} at {utc(failover.at)}: "
+        f"what was written from {utc(failover.copy_at)} to {utc(end)} "
+        f"({duration_text(_rounded_up(missing(failover)))}) is missing"
+    )
+
+
+def utc(at: int) -> str:
+    """Format a time in ns to the second: `2026-01-02 15:04:05 UTC`."""
+    return f"{datetime.fromtimestamp(at // SECOND, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def new_failovers(old: FollowingVolume, new: FollowingVolume) -> list[Failover]:
+    """Return the failovers that a change adds."""
+    known = {each.generation for each in old.failovers}
+    return [each for each in new.failovers if each.generation not in known]
+
+
+def newly_acknowledged(old: FollowingVolume, new: FollowingVolume) -> list[Failover]:
+    """Return the failovers that a change acknowledges."""
+    known = {each.generation for each in old.failovers if each.acknowledged_at}
+    return [each for each in new.failovers if each.acknowledged_at and each.generation not in known]
+
+
+def audited(old: FollowingVolume, new: FollowingVolume) -> Iterator[str]:
+    """Yield what the audit log records of a change; nothing of routine copies and moves."""
+    if new.removed and not old.removed:
+        yield "removed, with its copies"
+    yield from map(failover_text, new_failovers(old, new))
+    for failover in newly_acknowledged(old, new):
+        yield f"acknowledged that it {failover_text(failover)}"
+    before, after = ({each.id: each for each in volume.set_aside} for volume in (old, new))
+    for id in sorted(after.keys() - before.keys()):
+        yield f"data set aside as {id} ({after[id].reason})"
+    for id in sorted(before.keys() - after.keys()):
+        yield f"data {id} is no longer set aside"
+
+
+def _rounded_up(nanoseconds: int) -> int:
+    return -(-nanoseconds // SECOND) * SECOND
