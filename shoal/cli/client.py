@@ -190,8 +190,7 @@ class Engine:
         connection = self._connect(timeout)
         try:
             try:
-                connection.request(method, path, body=data, headers=sent)  # type: ignore[arg-type]
-                response = connection.getresponse()
+                response = _ask(connection, method, path, data, sent)
             except (OSError, http.client.HTTPException) as error:
                 raise Unreachable(self._advice(error)) from error
             with response:
@@ -317,6 +316,26 @@ class Engine:
             method, self._prefixed(path, query), body, headers or {}, timeout=None
         ) as response:
             yield response
+
+
+def _ask(
+    connection: http.client.HTTPConnection, method: str, path: str, body: object, headers: Mapping[str, str]
+) -> http.client.HTTPResponse:
+    """Send a request. An engine that refuses a long upload hangs up amid it, and has said why."""
+    try:
+        connection.request(method, path, body=body, headers=headers)  # type: ignore[arg-type]
+    except (BrokenPipeError, ConnectionResetError) as error:
+        if not hasattr(body, "read"):
+            raise
+        try:
+            response = connection.getresponse()
+        except (OSError, http.client.HTTPException):
+            raise error from None
+        if response.status < 400:
+            response.close()
+            raise
+        return response
+    return connection.getresponse()
 
 
 def _query_value(value: object) -> str:

@@ -46,6 +46,7 @@ _COMMANDS = {
     "upgrade": ("shoal.upgrade.commands", "upgrade", "Upgrade the cluster, one machine after the other."),
     "user": ("shoal.cli.user", "user", "Say who may do what with the cluster."),
     "version": ("shoal.cli.system", "version", "Show the versions of this command and of the engine."),
+    "volume": ("shoal.cli.volume", "volume", "Manage replicated volumes: copies, failovers, export, import."),
 }
 
 
