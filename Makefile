@@ -3,6 +3,7 @@
 # make deb        dist/shoal_….deb, a package for machines like this one
 # make docker-cli  Docker's client, unpacked into .venv/bin where there is none; no daemon
 # sudo make test   installs what the tests need too, then runs every one
+# sudo make test-apps  PostgreSQL, Redis and SQLite under faults, held against what they acknowledged
 # make test-roots  the README's first commands in minimal Debian systems
 # make test-machines   a cluster of two Debian machines with kernels of their own
 # make check       ruff, mypy, import rules, audit of code and dependencies
@@ -20,7 +21,7 @@ RUNNING := required playground
 # For replicated volumes. An installation goes on without one that the distribution lacks.
 RECOMMENDED := rsync btrfs
 
-.PHONY: install deb docker-cli setup tools demo test test-roots test-machines check audit fuzz chaos chaos-engine simulate bench clean
+.PHONY: install deb docker-cli setup tools demo test test-apps test-roots test-machines check audit fuzz chaos chaos-engine simulate bench clean
 
 demo:
 	@echo "Shoal's demo: a cluster of three hosts on this machine"
@@ -50,6 +51,9 @@ tools:
 
 test: setup
 	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run
+
+test-apps: setup
+	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m playground tests/apps
 
 test-roots: tools
 	@$(OWNED) $(BIN)/python -m tests.roots

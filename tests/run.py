@@ -44,8 +44,8 @@ STAGES = (
     ),
     Stage(
         "tests on this kernel and on playground hosts",
-        ("tests/playground", "tests/host", "tests/guarantees", "tests/chaos"),
-        "(host or playground) and not realtime and not alone",
+        ("tests/playground", "tests/apps", "tests/host", "tests/guarantees", "tests/chaos"),
+        "(host or playground) and not realtime and not alone and not long",
         PARALLEL,
     ),
 )

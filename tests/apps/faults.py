@@ -1,0 +1,77 @@
+"""Faults of disks, links and daemons, for hosts with disks of their own (`Site.disk`)."""
+
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from shoal.playground import processes
+from shoal.playground.boxes import Boxes
+from tests.apps.events import await_nodes
+from tests.apps.stack import PATIENCE_SECONDS, Shop
+from tests.apps.stores import DB, PSQL
+from tests.support.cluster import eventually
+
+MIB = 1 << 20
+
+
+def _run(shop: Shop, host: str, *command: str) -> str:
+    done = shop.playground.run(host, command)
+    assert done.returncode == 0, f"{command}: {done.stderr}"
+    return done.stdout
+
+
+def _data(shop: Shop, host: str) -> Path:
+    """Return a path by which this process reaches the host's disk."""
+    pid = processes.inits(shop.playground.layout.directory)[host]
+    return Path(f"/proc/{pid}/root{shop.playground.host(host).home}/data")
+
+
+def load_table(shop: Shop, mebibytes: int) -> None:
+    """Give PostgreSQL a new table of bytes that don't compress, in place of the last one."""
+    rows = "SELECT string_agg(uuid_send(gen_random_uuid()), '') FROM generate_series(1, 64 * 1024 * {}) AS n"
+    statement = f"CREATE UNLOGGED TABLE ballast AS {rows.format(mebibytes)} GROUP BY n / 64"
+    shop.run_in(DB, *PSQL, "DROP TABLE IF EXISTS ballast", "--command", statement, "--command", "CHECKPOINT")
+
+
+@contextmanager
+def slow_link(shop: Shop, host: str, rate: str = "20mbit") -> Iterator[None]:
+    """The host sends no faster than this."""
+    _run(shop, host, *f"tc qdisc add dev eth0 root tbf rate {rate} burst 64k latency 50ms".split())
+    yield
+    _run(shop, host, "tc", "qdisc", "del", "dev", "eth0", "root")
+
+
+@contextmanager
+def full_disk(shop: Shop, host: str, left: int = 8 * MIB) -> Iterator[None]:
+    """The host's disk has only so many bytes left: enough to begin with, not to finish."""
+    filler = _data(shop, host) / "filler"
+    with filler.open("wb") as file:
+        os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(filler).free - left)
+    yield
+    filler.unlink()
+
+
+@contextmanager
+def daemon_killed(shop: Shop, host: str) -> Iterator[None]:
+    """The host's shoald gets SIGKILL, and is started again afterwards."""
+    status = Boxes(shop.playground.layout, print).daemon_status(shop.playground.host(host))
+    assert status.pid, f"shoald on {host} has ended by itself: {status.exit}"
+    _run(shop, host, "sh", "-c", f"kill -9 {status.pid}")
+    yield
+    shop.playground.restart_daemon(host)
+    await_nodes(shop)
+
+
+def await_receiving(shop: Shop, host: str, count: int = 4 * MIB) -> None:
+    """Wait until the host has received so many more bytes: far more than requests and heartbeats take."""
+    pid = processes.inits(shop.playground.layout.directory)[host]
+    counter = Path(f"/proc/{pid}/root/sys/class/net/eth0/statistics/rx_bytes")
+    goal = int(counter.read_text()) + count
+    eventually(f"data arrives at {host}", lambda: int(counter.read_text()) > goal, PATIENCE_SECONDS)
+
+
+def used(shop: Shop, host: str) -> int:
+    """Return the bytes that are in use on the host's disk."""
+    return shutil.disk_usage(_data(shop, host)).used

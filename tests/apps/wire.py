@@ -1,0 +1,107 @@
+"""As much of the stores' protocols as it takes to write a number and to learn who acknowledged it.
+
+Client libraries try again by themselves, and so hide which request an answer belongs to. Whatever is no
+acknowledgement raises OSError.
+"""
+
+import http.client
+import socket
+import struct
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from io import BufferedReader
+from pathlib import Path
+
+Writer = Callable[[int], str]
+"""Stores a number, and returns the name of the instance that acknowledged it."""
+
+PASSWORD = (Path(__file__).parent / "shop/db_password.txt").read_text().strip()
+_CONNECT_SECONDS, _ANSWER_SECONDS = 1.0, 5.0
+_POSTGRES_PROTOCOL, _CLEARTEXT_PASSWORD = 3 << 16, struct.pack("!i", 3)
+
+
+@contextmanager
+def _connection(address: str, port: int) -> Iterator[tuple[socket.socket, BufferedReader]]:
+    with socket.create_connection((address, port), _CONNECT_SECONDS) as link, link.makefile("rb") as answers:
+        link.settimeout(_ANSWER_SECONDS)
+        yield link, answers
+
+
+def _exactly(answers: BufferedReader, count: int) -> bytes:
+    if len(data := answers.read(count)) < count:
+        raise ConnectionError("the server has closed the connection")
+    return data
+
+
+@contextmanager
+def postgres_writer(address: str, port: int) -> Iterator[Writer]:
+    """Connect to PostgreSQL (its manual, "Frontend/Backend Protocol")."""
+    with _connection(address, port) as (link, answers):
+
+        def send(kind: bytes, body: bytes) -> None:
+            link.sendall(kind + struct.pack("!i", len(body) + 4) + body)
+
+        def until_ready() -> str:
+            value = ""
+            while True:
+                kind, length = struct.unpack("!ci", _exactly(answers, 5))
+                body = _exactly(answers, length - 4)
+                if kind == b"Z":
+                    return value
+                if kind == b"E":
+                    raise ConnectionError(body.decode(errors="replace"))
+                if (kind, body) == (b"R", _CLEARTEXT_PASSWORD):
+                    send(b"p", f"{PASSWORD}\0".encode())
+                elif kind == b"D":
+                    value = body[6:].decode()
+
+        def write(number: int) -> str:
+            send(
+                b"Q", b"INSERT INTO orders VALUES (%d) RETURNING pg_postmaster_start_time()::text\0" % number
+            )
+            return until_ready()
+
+        send(b"", struct.pack("!i", _POSTGRES_PROTOCOL) + b"user\0postgres\0database\0shop\0\0")
+        until_ready()
+        yield write
+
+
+@contextmanager
+def redis_writer(address: str, port: int) -> Iterator[Writer]:
+    """Connect to Redis (RESP, with inline commands)."""
+    with _connection(address, port) as (link, answers):
+
+        def ask(command: bytes, expected: bytes) -> int:
+            link.sendall(command + b"\r\n")
+            line = answers.readline()
+            if not (line.startswith(expected) and line.endswith(b"\r\n")):
+                raise ConnectionError(line.decode(errors="replace"))
+            return int(line[1:])
+
+        def write(number: int) -> str:
+            ask(b"SADD carts %d" % number, b":")
+            return instance
+
+        info = _exactly(answers, ask(b"INFO server", b"$") + 2).decode()
+        instance = info.partition("run_id:")[2].split()[0]
+        yield write
+
+
+@contextmanager
+def http_writer(table: str, address: str, port: int) -> Iterator[Writer]:
+    """Write through one of the shop's own programs."""
+
+    def write(number: int) -> str:
+        with closing(http.client.HTTPConnection(address, port, timeout=_CONNECT_SECONDS)) as connection:
+            try:
+                connection.request("POST", f"/{table}/{number}")
+                connection.sock.settimeout(_ANSWER_SECONDS)
+                with connection.getresponse() as answer:
+                    body = answer.read().decode()
+            except http.client.HTTPException as error:
+                raise ConnectionError(repr(error)) from error
+        if answer.status != http.client.CREATED or not body:
+            raise ConnectionError(f"{answer.status}: {body}")
+        return body
+
+    yield write
