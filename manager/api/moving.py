@@ -14,6 +14,7 @@ from manager.api.asking import caller, writes
 from manager.api.explain import named_task
 from manager.api.lookup import find_node
 from manager.explain.words import place
+from manager.failover.awaited import on_down_node
 from manager.orchestrator.moving import Move
 from manager.orchestrator.replicated import is_replicated
 from manager.orchestrator.situation import TaskFactory, dirty
@@ -67,6 +68,8 @@ def _refusal(view: View, service: Service, task: Task, node: Node) -> str:
         return "only those of replicated services move"
     if not _runs(task):
         return "it does not run"
+    if on_down_node(view, task):
+        return "its node is down; `shoal task explain` says what ends the wait for it"
     if task.node_id == node.id:
         return f"it is on node {name} already"
     if node.status.state is not NodeState.READY or node.spec.availability is not Availability.ACTIVE:

@@ -16,6 +16,7 @@ from manager.autoscaler.decide import Decision, Wish, decide
 from manager.autoscaler.loads import Meter, of_requests, of_visits
 from manager.dispatcher.usages import Used
 from manager.dispatcher.visits import Visits
+from manager.failover.awaited import on_down_node
 from manager.orchestrator.situation import update_paused
 from manager.orchestrator.update import UNDER_WAY
 from manager.rights import record_own
@@ -39,11 +40,13 @@ class _Scaled:
     service: Service
     settings: Scaling
     tasks: tuple[Task, ...]
+    view: View
 
     @property
     def serving(self) -> list[Task]:
-        """Those that run, and are healthy."""
-        return [t for t in self.tasks if t.status.state is TaskState.RUNNING and t.status.healthy]
+        """Those that run, and are healthy, on nodes that are not down."""
+        running = (t for t in self.tasks if t.status.state is TaskState.RUNNING and t.status.healthy)
+        return [task for task in running if not on_down_node(self.view, task)]
 
 
 class Autoscaler:
@@ -159,6 +162,7 @@ def _scaled(view: View) -> list[_Scaled]:
             service,
             settings,
             tuple(task for task in view.tasks_of_service(service.id) if not task.desired_state.stops),
+            view,
         )
         for service in view.all(Service)
         if (settings := scaling(service.spec)) is not None

@@ -19,6 +19,7 @@ from cluster.spec import (
     VolumeOptions,
 )
 from cluster.states import Availability, NodeState, TaskState, UpdateState
+from manager.api.moving import _refusal
 from manager.api.services import _status
 from manager.explain import explain_service
 from manager.explain.ports import Notices
@@ -206,6 +207,7 @@ async def test_an_awaited_task_does_not_count_as_running_and_says_why(cluster: C
     view, service = cluster.view, cluster.db
     assert _status(view, service) == (0, 1, 0)
     assert not standing(view, service, "service_started").met
+    assert "its node is down" in _refusal(view, service, cluster.tasks[0], cluster.node("b"))
     shown = Notices(view).told(cluster.tasks[0]).status
     assert (shown.message, shown.error) == (AWAITED, "node a is down: the task is waited for")
     listed = [{"Slot": 1, "Status": {"State": "running", "Message": shown.message}}]
