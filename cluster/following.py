@@ -1,4 +1,4 @@
-"""Volumes of the driver `shoal`: their content follows the task that uses it.
+"""Replicated volumes, those of the driver `shoal`: their data follows the task that uses it.
 
 What a service may ask of them, and what nodes and managers say to each other about them.
 """
@@ -9,42 +9,64 @@ from typing import NamedTuple
 import msgspec
 
 from cluster import template
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, NotFound
 from cluster.min_running import LABEL as MIN_RUNNING
-from cluster.objects import Task
+from cluster.objects import FollowingVolume, SetAside, Task
 from cluster.quantities import duration, whole
 from cluster.scaling import scaling
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
 
 DRIVER = "shoal"
-COPIES, EVERY = "copies", "every"
+COPIES, EVERY, MAX_AGE, STORAGE = "copies", "every", "max-age", "storage"
+IMAGE, FOLDER = "image", "folder"
+"""The two ways in which a node keeps a volume."""
+DEFAULT_MAX_AGE = 600 * SECOND
 MOST_COPIES = 10
 SHORTEST, USUAL, LONGEST = 5 * SECOND, 60 * SECOND, 7 * 86400 * SECOND
 _NAME_TOLD = "name it: an anonymous volume is found by nobody on another node"
 
 
+class OlderManagers(NotFound):
+    """The manager that was asked is of a release that does not know the request."""
+
+
 class Wanted(NamedTuple):
-    """Of a volume: how many copies there are on other nodes, the time between them (ns), its labels."""
+    """A volume's options and labels, as `FollowingVolume` describes them; times are in ns."""
 
     copies: int = 1
     every: int = USUAL
     labels: tuple[tuple[str, str], ...] = ()
+    max_age: int = 0
+    plain: bool = False
 
 
 def options(given: Mapping[str, str] | None) -> Wanted:
-    """Raises InvalidArgument."""
+    """Read a volume's driver options. Raises InvalidArgument."""
     given = given or {}
     for name in given:
-        if name not in (COPIES, EVERY):
-            raise InvalidArgument(f'invalid option: "{name}" (driver {DRIVER} has {COPIES} and {EVERY})')
+        if name not in (COPIES, EVERY, MAX_AGE, STORAGE):
+            raise InvalidArgument(
+                f'invalid option: "{name}" (driver {DRIVER} has {COPIES}, {EVERY}, {MAX_AGE} and {STORAGE})'
+            )
     copies = whole(given.get(COPIES, "1"), MOST_COPIES)
     if copies is None:
         raise InvalidArgument(f"option {COPIES}: write a number from 0 to {MOST_COPIES}")
     every = duration(given[EVERY]) if EVERY in given else USUAL
     if not SHORTEST <= every <= LONGEST:
         raise InvalidArgument(f"option {EVERY}: write a time from 5s to 168h")
-    return Wanted(copies, every)
+    age = duration(given[MAX_AGE]) if MAX_AGE in given else 0
+    if MAX_AGE in given and age <= every:
+        raise InvalidArgument(f"option {MAX_AGE}: write a time that is longer than the option {EVERY}")
+    storage = given.get(STORAGE, IMAGE).strip().lower()
+    if storage not in (IMAGE, FOLDER):
+        raise InvalidArgument(f"option {STORAGE}: write {IMAGE} or {FOLDER}")
+    return Wanted(copies, every, max_age=age, plain=storage == FOLDER)
+
+
+def max_age(volume: FollowingVolume) -> int:
+    """Return how old (ns) a copy may be, when its owner is lost, to take over unasked."""
+    return volume.max_age or max(DEFAULT_MAX_AGE, 3 * volume.every)
 
 
 def mounts(container: ContainerSpec | None) -> Iterator[Mount]:
@@ -168,14 +190,32 @@ class Answer(msgspec.Struct, frozen=True):
     """Why the task can't have it at present."""
     empty: bool = False
     """What this node may have under that name is of a volume that was removed."""
+    address: str = ""
+    """Where `source` takes connections ("ip:port"); empty: only through the leader."""
+    has_copies: bool = False
+    """Other nodes have copies, so a node that has nothing has lost the data."""
+
+
+class Folder(msgspec.Struct, frozen=True):
+    """A volume's folder on a node. `present`: it holds data that is no copy, which a volume that the managers
+    don't know begins with."""
+
+    volume: str
+    present: bool = False
+    options: dict[str, str] = {}
+    labels: dict[str, str] = {}
+    set_aside: tuple[SetAside, ...] = ()
 
 
 class Ask(msgspec.Struct, frozen=True):
     """…/duties: what is this node to do?"""
 
+    folders: tuple[Folder, ...] = ()
+
 
 class Duty(msgspec.Struct, frozen=True):
-    """Keep a copy of a volume; or, if it was removed, remove the folder."""
+    """What a node does about a volume that another one owns: keep a copy from `source`; or, if `removed`,
+    remove the folder; or neither."""
 
     volume: str
     source: str = ""
@@ -183,12 +223,37 @@ class Duty(msgspec.Struct, frozen=True):
     every: int = USUAL
     labels: tuple[tuple[str, str], ...] = ()
     removed: bool = False
+    address: str = ""
+    plain: bool = False
+    owner: str = ""
+    """Empty if a user has removed the volume; else only the data goes that other nodes have, too."""
+    lost_at: int = 0
+    """The owner is down: promise it nothing more, and say when earlier promises have run out."""
+    leased: int = 0
+    """The longest that those may be, in ns."""
 
 
 class Duties(msgspec.Struct, frozen=True):
-    """The answer."""
+    """The answer. `owned`: the generations of the node's own volumes. `names`: all of the cluster."""
 
     duties: tuple[Duty, ...] = ()
+    owned: dict[str, int] = {}
+    names: tuple[str, ...] = ()
+
+
+class Verdict(msgspec.Struct, frozen=True):
+    """…/verdict: what the managers know of a node's folder, asked before the node replaces its content.
+
+    `lineage` tells this volume from others that had its name. `listed`: the folder is known to hold an
+    earlier state of the data. `handed_over`: the generation that the node passed on whole.
+    """
+
+    owner: bool = False
+    generation: int = 0
+    lineage: int = 0
+    listed: bool = False
+    handed_over: int = 0
+    overtaken: bool = False
 
 
 class Copied(msgspec.Struct, frozen=True):
@@ -199,10 +264,92 @@ class Copied(msgspec.Struct, frozen=True):
     age: int
 
 
+class CopyError(msgspec.Struct, frozen=True):
+    """…/failed: this node could not renew its copy."""
+
+    volume: str
+    error: str
+
+
 class Named(msgspec.Struct, frozen=True):
     """…/remove: a user removes a volume; …/gone: this node has no folder of it any more; …/status."""
 
     volume: str
+    force: bool = False
+
+
+class Mounting(msgspec.Struct, frozen=True):
+    """…/mount: a container that is not the volume's own task is to have it. With `create`, a volume that does
+    not exist is made, on this node."""
+
+    volume: str
+    create: bool = False
+    options: dict[str, str] = {}
+    labels: dict[str, str] = {}
+
+
+class Mounted(msgspec.Struct, frozen=True):
+    """The answer: whether the volume exists, and why the node can't have it; or its generation there."""
+
+    exists: bool = False
+    refusal: str = ""
+    generation: int = 0
+    empty: bool = False
+    has_copies: bool = False
+    plain: bool = False
+
+
+class Peer(msgspec.Struct, frozen=True):
+    """…/allow: another node has connected about a volume."""
+
+    volume: str
+    node_id: str
+
+
+class Allowed(msgspec.Struct, frozen=True):
+    """The answer: it may copy the data; it is a manager, and may do what users ask."""
+
+    copy: bool = False
+    manage: bool = False
+
+
+class Locate(msgspec.Struct, frozen=True):
+    """…/locate: which node does what a user asks of a volume? `node` is the user's choice, if any."""
+
+    volume: str
+    action: str
+    set_aside: str = ""
+    node: str = ""
+
+
+class Located(msgspec.Struct, frozen=True):
+    """The answer. With `ticket`, that node shows the managers that a user has asked it to replace data."""
+
+    node_id: str
+    hostname: str
+    address: str = ""
+    ticket: str = ""
+
+
+class Replace(msgspec.Struct, frozen=True):
+    """…/replace: a user puts other data in the volume's place on this node. Asked before, and with `commit`
+    after. `new`: the volume must not exist."""
+
+    volume: str
+    ticket: str
+    commit: bool = False
+    force: bool = False
+    new: bool = False
+    options: dict[str, str] = {}
+    labels: dict[str, str] = {}
+
+
+class Replaced(msgspec.Struct, frozen=True):
+    """The answer. `spare`: the node's own content is a copy of what a node that is up has."""
+
+    generation: int = 0
+    spare: bool = False
+    plain: bool = False
 
 
 class Status(msgspec.Struct, frozen=True):

@@ -250,12 +250,14 @@ class VolumesChanged(Message, frozen=True, tag="volumes_changed"):
 class VolumeWanted(Message, frozen=True, tag="volume_wanted"):
     """Another node copies a volume of this one's: connect to the manager, and name the transfer.
 
-    `still`: hold the containers that use it meanwhile, so that it is as at one moment.
+    `still`: hold the containers that use it meanwhile, so that it is as at one moment. `peer`: the other
+    node's id, if it says itself what it wants.
     """
 
     transfer: str
     volume: str
     still: bool = False
+    peer: str = ""
 
 
 class TaskWanted(Message, frozen=True, tag="task_wanted"):

@@ -16,6 +16,7 @@ from worker.events import EngineEvents
 from worker.images.store import ImageStore
 from worker.node import Machine
 from worker.runtime.oci import OCIRuntime
+from worker.volumes.gate import OpenGate, VolumeGate
 from worker.volumes.store import VolumeStore
 
 
@@ -51,6 +52,7 @@ class Engine:
     settings: Callable[[], EngineSettings] = EngineSettings
     """As they are at present."""
     csi: CSIVolumes = field(default_factory=lambda: CSIVolumes({}, Path()))
+    volume_gate: VolumeGate = field(default_factory=OpenGate)
     cluster_networks: Callable[[], Mapping[str, NetworkRecord]] = dict
     events: EngineEvents = field(default_factory=lambda: EngineEvents(SystemClock()))
     tracer: Tracer = field(default_factory=lambda: Tracer(SystemClock(), system_random()))

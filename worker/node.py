@@ -11,7 +11,7 @@ from pathlib import Path
 
 from cluster.following import DRIVER
 from cluster.log_drivers import DRIVERS
-from cluster.objects import LATER_KINDS, EngineDescription, NodeDescription
+from cluster.objects import LATER_KINDS, VOLUME_LEASES, EngineDescription, NodeDescription
 from cluster.spec import GenericResource, Platform, Resources
 from netplane.networks import drivers
 from worker.logs import journald
@@ -98,7 +98,7 @@ class Machine:
                 generic_resources=list(generic_resources) or None,
             ),
             engine=EngineDescription(
-                version=shoal_version(), labels=labels, plugins=plugins, knows=LATER_KINDS
+                version=shoal_version(), labels=labels, plugins=plugins, knows=(*LATER_KINDS, VOLUME_LEASES)
             ),
         )
 

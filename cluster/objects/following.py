@@ -2,6 +2,8 @@
 
 from typing import ClassVar
 
+from msgspec.structs import replace
+
 from cluster.objects.base import Record, StoreObject
 
 VOLUME_LEASES = "volume_leases"
@@ -16,15 +18,20 @@ class VolumeCopy(Record, frozen=True):
     newer: bool = False
     """It may be of a later time: the node was let copy for a task that then did not start."""
     released: int = 0
-    """The owner's `down_at`, once this node's promises to it have run out: the copy may take over."""
+    """The volume's `lost_at`, once this node's promises to it have run out: the copy may take over."""
 
 
 class LeftBehind(Record, frozen=True):
-    """The folder on a node that handed the data over whole, at a time. It is not renewed, so it is no copy."""
+    """A folder that is not renewed, so no copy: it has the data as it was at a time.
+
+    `generation`: the one that its node handed over whole; 0: it was a copy, and others have taken its place.
+    """
 
     node_id: str
     at: int
-    generation: int
+    generation: int = 0
+    newer: bool = False
+    """As of a copy."""
 
 
 class Failover(Record, frozen=True):
@@ -89,8 +96,14 @@ class FollowingVolume(StoreObject, frozen=True):
     left_behind: tuple[LeftBehind, ...] = ()
     overtaken: tuple[str, ...] = ()
     """The nodes whose folders may hold writes that the present data lacks: they set them aside."""
+    delay: int = 0
+    """The failover delay of its service (ns, `cluster.failover`)."""
     leased: int = 0
     """The longest failover delay that the owner may still count on (ns): no copy takes over sooner."""
+    lost_at: int = 0
+    """When the owner went down (ns); 0 while it is up. It tells one outage from the next."""
+    waited: int = 0
+    """Equals `lost_at` once the owner has been down for the delay."""
     size: int = 0
     """Of the data in bytes, as the owner last said."""
     storage: str = ""
@@ -102,3 +115,25 @@ class FollowingVolume(StoreObject, frozen=True):
     set_aside: tuple[SetAside, ...] = ()
     removed: bool = False
     """A user has removed it: it goes when no node has a folder any more."""
+
+    def owned_by(self, node_id: str) -> "FollowingVolume":
+        """Return the record with another owner, in the next generation."""
+        return replace(
+            self.without(node_id),
+            node_id=node_id,
+            generation=self.generation + 1,
+            leased=0,
+            lost_at=0,
+            waited=0,
+            storage="",
+            errors={},
+        )
+
+    def without(self, node_id: str) -> "FollowingVolume":
+        """Return the record without what it says of the content of a node's folder."""
+        return replace(
+            self,
+            copies=tuple(each for each in self.copies if each.node_id != node_id),
+            left_behind=tuple(each for each in self.left_behind if each.node_id != node_id),
+            overtaken=tuple(each for each in self.overtaken if each != node_id),
+        )

@@ -1,27 +1,37 @@
-"""Which nodes keep copies of a volume that follows its task. Pure."""
+"""Which nodes keep copies of a replicated volume. Pure."""
 
-from cluster.following import DRIVER
-from cluster.objects import FollowingVolume, Node, Task
-from cluster.states import Availability, NodeState
+from cluster.objects import FollowingVolume, Node
+from manager.following.nodes import able, knows_leases, reached
+from manager.following.users import service_of
 from manager.orchestrator.constraint_enforcer import unfit
 from manager.store import View
 
 
 def receivers(view: View, volume: FollowingVolume) -> tuple[str, ...]:
-    """The nodes that are to have copies: where the task may run, those that have some, then the ones with the
-    fewest."""
+    """Return the nodes that are to have copies: where the service may run, those that have some, then the
+    ones with the fewest. While the owner is down, nobody can get a copy, and they stay."""
+    nodes = view.by_id(Node)
     if volume.removed or not volume.node_id or not volume.most_copies:
         return ()
+    if not reached(nodes, volume.node_id):
+        return tuple(each for each in volume.receivers if nodes.get(each) is not None)
     having = {copy.node_id for copy in volume.copies}
     burden: dict[str, int] = {}
     for other in view.all(FollowingVolume):
         for node_id in other.receivers if other.id != volume.id else ():
             burden[node_id] = burden.get(node_id, 0) + 1
-    task = view.get(Task, volume.task_id)
-    able = [node for node in view.all(Node) if node.id != volume.node_id and _able(node)]
-    able.sort(
+    service = service_of(view, volume)
+    found = [
+        node
+        for node in view.all(Node)
+        if node.id != volume.node_id
+        and able(node)
+        and volume.id not in node.description.local_volumes
+        and (node.id not in volume.overtaken or knows_leases(nodes, node.id))
+    ]
+    found.sort(
         key=lambda node: (
-            task is not None and bool(unfit(task.spec, node)),
+            service is not None and bool(unfit(service.spec.task_template, node)),
             node.id not in volume.receivers,
             node.id not in having,
             node.id not in volume.folders,
@@ -29,9 +39,4 @@ def receivers(view: View, volume: FollowingVolume) -> tuple[str, ...]:
             node.id,
         )
     )
-    return tuple(sorted(node.id for node in able[: volume.most_copies]))
-
-
-def _able(node: Node) -> bool:
-    takes = node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
-    return takes and ("Volume", DRIVER) in node.description.engine.plugins
+    return tuple(sorted(node.id for node in found[: volume.most_copies]))

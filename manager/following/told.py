@@ -6,7 +6,8 @@ from cluster.following import volumes_of
 from cluster.objects import FollowingVolume, Node, Task
 from cluster.quantities import duration_text
 from cluster.seams import SECOND
-from manager.following.decide import lost
+from manager.following.failover import blocked
+from manager.following.nodes import host
 from manager.store import View
 
 
@@ -23,7 +24,11 @@ def status(view: View, volume: FollowingVolume, now: int) -> dict[str, str]:
     for node_id in volume.receivers:
         if all(copy.node_id != node_id for copy in volume.copies):
             found[f"copy on {_host(view, node_id)}"] = "not whole yet"
-    if why := lost(view.by_id(Node), volume):
+    for node_id, error in volume.errors.items():
+        found[f"error on {_host(view, node_id)}"] = error
+    for each in volume.set_aside:
+        found[f"set aside {each.id}"] = f"on {_host(view, each.node_id)}"
+    if why := blocked(view.by_id(Node), volume):
         found["waits"] = why
     return found
 
@@ -44,5 +49,4 @@ def _age(nanoseconds: int) -> str:
 
 
 def _host(view: View, node_id: str) -> str:
-    node = view.get(Node, node_id)
-    return (node.description.hostname if node is not None else "") or node_id
+    return host(view.by_id(Node), node_id)

@@ -1,21 +1,45 @@
-"""Nodes that ask about volumes whose content follows their tasks (`manager.following`)."""
+"""Nodes that ask about replicated volumes (`manager.following`)."""
 
 from collections.abc import Callable
+from functools import partial
 
 from aiohttp import web
+from msgspec.structs import replace
 
-from cluster.errors import Conflict, Forbidden, NotFound, Unavailable
-from cluster.following import Answer, Copied, Duties, Named, Status, Use, volumes_of
+from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound, Unavailable
+from cluster.following import (
+    Allowed,
+    Answer,
+    Ask,
+    Copied,
+    CopyError,
+    Duties,
+    Folder,
+    Locate,
+    Mounted,
+    Mounting,
+    Named,
+    Peer,
+    Replace,
+    Replaced,
+    Status,
+    Use,
+    Verdict,
+    volumes_of,
+)
 from cluster.messages import VolumeWanted
 from cluster.objects import FollowingVolume, Node, Task
 from cluster.request import body, flag
-from cluster.states import Role
+from cluster.volume_leases import LeaseRequest, Leases, Release
 from manager.api.access import ACCESS, Access
 from manager.api.answer import answer
 from manager.api.app import Handler, not_done, on_the_leader
-from manager.following import decide
+from manager.following import by_users, decide, failover, leases
+from manager.following.nodes import knows_leases, reached
+from manager.following.tickets import check_ticket, ticket
 from manager.following.told import status
 from manager.following.transfers import Transfers, notice_loss
+from manager.rights import record_own
 from manager.rpc.session import MAX_FRAME, Sessions
 from manager.store import Transaction, View
 
@@ -40,6 +64,15 @@ def routes(
         "/remove": remove,
         "/gone": gone,
         "/status": told,
+        "/failed": failed,
+        "/verdict": verdict,
+        "/lease": lease,
+        "/release": release,
+        "/allow": allow,
+        "/vacate": vacate,
+        "/mount": mount,
+        "/locate": locate,
+        "/replace": replace_data,
     }
     for path, handler in handlers.items():
         there = on_the_leader(handler)
@@ -80,14 +113,174 @@ async def take(request: web.Request) -> web.Response:
 
 
 async def duties(request: web.Request) -> web.Response:
-    """POST …/duties."""
-    node_id = request.match_info["node_id"]
-    view = await request.app[ACCESS].confirmed()
-    there = [
-        volume for volume in view.all(FollowingVolume) if node_id in (*volume.receivers, *volume.folders)
-    ]
+    """POST …/duties: note the node's folders, and say what it is to do."""
+    asked, node_id, access = await body(request, Ask), request.match_info["node_id"], request.app[ACCESS]
+    view, now = await access.confirmed(), access.clock.now()
+
+    def note(tx: Transaction, folder: Folder) -> None:
+        if (after := _with_report(tx, folder, node_id, now)) is not None:
+            _put(tx, tx.get(FollowingVolume, folder.volume), after, audited=True)
+
+    news = [each for each in asked.folders if _with_report(view, each, node_id, now) is not None]
+    if news:
+        await access.store.batch([partial(note, folder=each) for each in news])
+        view = access.store.view()
+    volumes = list(view.all(FollowingVolume))
+    there = (each for each in volumes if node_id in (*each.receivers, *each.folders))
     found = (decide.duty(view, volume, node_id) for volume in there)
-    return answer(Duties(tuple(duty for duty in found if duty is not None)))
+    return answer(
+        Duties(
+            duties=tuple(duty for duty in found if duty is not None),
+            owned={each.id: each.generation for each in volumes if each.node_id == node_id},
+            names=tuple(each.id for each in volumes if by_users.exists(each)),
+        )
+    )
+
+
+def _with_report(view: View, folder: Folder, node_id: str, now: int) -> FollowingVolume | None:
+    """Return the record with what a node says of its folder; None if that is nothing new."""
+    known = before = view.get(FollowingVolume, folder.volume)
+    if known is None:
+        if not folder.present or _older_managers(view):
+            return None
+        try:
+            known = by_users.created(None, folder, node_id, now)
+        except InvalidArgument:  # options of a later version
+            return None
+    after = by_users.reported(known, folder, node_id)
+    return after if after != before else None
+
+
+async def lease(request: web.Request) -> web.Response:
+    """POST …/lease: promise a node that is up that its volumes stay its own for their failover delays."""
+    asked, node_id = await body(request, LeaseRequest), request.match_info["node_id"]
+    access, held = request.app[ACCESS], {each.volume: each for each in asked.held}
+    view = await access.confirmed()
+    lost = tuple(
+        name
+        for name, each in held.items()
+        if (volume := view.get(FollowingVolume, name)) is not None
+        and volume.node_id != node_id
+        and volume.generation > each.generation
+    )
+
+    def owned(view: View) -> list[FollowingVolume]:
+        up = reached(view.by_id(Node), node_id)
+        return [volume for volume in view.all(FollowingVolume) if up and volume.node_id == node_id]
+
+    def renew(tx: Transaction, name: str) -> None:
+        if (known := tx.get(FollowingVolume, name)) is not None and known.node_id == node_id:
+            _put(tx, known, leases.renewed(known, leases.offered(tx, known), held.get(name)))
+
+    news = [
+        each.id
+        for each in owned(view)
+        if leases.renewed(each, leases.offered(view, each), held.get(each.id)) != each
+    ]
+    if news:
+        await access.store.batch([partial(renew, name=name) for name in news])
+        view = access.store.view()
+    grants = (leases.grant(view, each, min(leases.offered(view, each), each.leased)) for each in owned(view))
+    return answer(Leases(tuple(grants), lost))
+
+
+async def release(request: web.Request) -> web.Response:
+    """POST …/release."""
+    said, node_id = await body(request, Release), request.match_info["node_id"]
+    access = request.app[ACCESS]
+    await _change(access, said.volume, lambda _, known: failover.released(known, node_id, said.lost_at))
+    return answer({})
+
+
+async def verdict(request: web.Request) -> web.Response:
+    """POST …/verdict."""
+    said, node_id = await body(request, Named), request.match_info["node_id"]
+    volume = (await request.app[ACCESS].confirmed()).get(FollowingVolume, said.volume)
+    return answer(decide.verdict(volume, node_id) if volume is not None else Verdict())
+
+
+async def allow(request: web.Request) -> web.Response:
+    """POST …/allow."""
+    peer, node_id, access = await body(request, Peer), request.match_info["node_id"], request.app[ACCESS]
+    view = await access.confirmed()
+    volume = view.get(FollowingVolume, peer.volume)
+    copies = volume is not None and volume.node_id == node_id and decide.may_copy(view, volume, peer.node_id)
+    return answer(Allowed(copy=copies, manage=by_users.is_manager(view, peer.node_id)))
+
+
+async def mount(request: web.Request) -> web.Response:
+    """POST …/mount."""
+    asked, node_id, access = await body(request, Mounting), request.match_info["node_id"], request.app[ACCESS]
+    view = await access.confirmed()
+    volume = view.get(FollowingVolume, asked.volume)
+    if volume is not None and by_users.exists(volume):
+        return answer(by_users.mounted(view, volume, node_id))
+    if not asked.create or _older_managers(view):
+        return answer(Mounted())
+
+    def create(tx: Transaction) -> Mounted:
+        before = tx.get(FollowingVolume, asked.volume)
+        if before is not None and by_users.exists(before):
+            return by_users.mounted(tx, before, node_id)
+        folder = Folder(asked.volume, options=asked.options, labels=asked.labels)
+        _put(tx, before, after := by_users.created(before, folder, node_id, access.clock.now()))
+        emptied = before is not None and node_id in before.folders
+        return replace(by_users.mounted(tx, after, node_id), empty=emptied)
+
+    return answer(await access.store.update_retrying(create))
+
+
+async def locate(request: web.Request) -> web.Response:
+    """POST …/locate, for managers only."""
+    asked, view = await body(request, Locate), await request.app[ACCESS].confirmed()
+    if not by_users.is_manager(view, request.match_info["node_id"]):
+        raise Forbidden("this node is not a manager: type the command on one")
+    found = by_users.located(view, asked)
+    if asked.action != "export":
+        found = replace(
+            found, ticket=ticket(view, asked.volume, found.node_id, request.app[ACCESS].clock.now())
+        )
+    return answer(found)
+
+
+async def replace_data(request: web.Request) -> web.Response:
+    """POST …/replace, for the node that a manager has sent a user's order to."""
+    asked, node_id, access = await body(request, Replace), request.match_info["node_id"], request.app[ACCESS]
+    check_ticket(await access.confirmed(), asked.ticket, asked.volume, node_id, access.clock.now())
+
+    def write(tx: Transaction) -> Replaced:
+        before = tx.get(FollowingVolume, asked.volume)
+        if before is None:
+            _check_managers(tx)
+        after, said = by_users.replaced(tx, before, asked, node_id, access.clock.now())
+        if after is not None:
+            _put(tx, before, after, audited=asked.commit)
+        return said
+
+    return answer(await access.store.update_retrying(write))
+
+
+async def vacate(request: web.Request) -> web.Response:
+    """POST …/vacate: a node is about to empty its folder, which it may if nobody needs that."""
+    said, node_id = await body(request, Named), request.match_info["node_id"]
+
+    def change(tx: Transaction, known: FollowingVolume) -> FollowingVolume:
+        duty = decide.duty(tx, known, node_id)
+        if duty is None or not duty.removed:
+            raise Conflict(f"this node's folder of volume {known.id} is needed after all")
+        return known.without(node_id)
+
+    await request.app[ACCESS].confirmed()
+    await _change(request.app[ACCESS], said.volume, change)
+    return answer({})
+
+
+async def failed(request: web.Request) -> web.Response:
+    """POST …/failed."""
+    said, node_id = await body(request, CopyError), request.match_info["node_id"]
+    access = request.app[ACCESS]
+    await _change(access, said.volume, lambda _, known: decide.with_error(known, node_id, said.error))
+    return answer({})
 
 
 async def copied(request: web.Request) -> web.Response:
@@ -103,15 +296,11 @@ async def remove(request: web.Request) -> web.Response:
     """POST …/remove. That nothing is known of the volume is no error: it was never used by a service."""
     said, node_id = await body(request, Named), request.match_info["node_id"]
 
-    def change(tx: Transaction, known: FollowingVolume) -> FollowingVolume:
-        asking = tx.get(Node, node_id)
-        if node_id not in known.folders and (asking is None or asking.role is not Role.MANAGER):
-            raise Forbidden(f"remove {known.id}: it is on other nodes. Remove it there, or on a manager")
-        if (user := decide.using(tx, known)) is not None:
-            raise Conflict(f"remove {known.id}: volume is in use by task {user.name}")
-        return decide.removed(known)
+    def write(tx: Transaction) -> None:
+        if (known := tx.get(FollowingVolume, said.volume)) is not None:
+            _put(tx, known, by_users.removed(tx, known, node_id, force=said.force), audited=True)
 
-    await _change(request.app[ACCESS], said.volume, change)
+    await request.app[ACCESS].store.update_retrying(write)
     return answer({})
 
 
@@ -131,24 +320,25 @@ async def told(request: web.Request) -> web.Response:
 
 
 async def copy(request: web.Request) -> web.StreamResponse:
-    """GET …/copy?volume=NAME&from=NODE: a WebSocket to rsync on that node, which has the content."""
-    access, node_id, name = (
-        request.app[ACCESS],
-        request.match_info["node_id"],
-        request.query.get("volume", ""),
-    )
+    """GET …/copy?volume=NAME&from=NODE: a WebSocket to that node. With `orders`, the asking node says itself
+    what it wants, and the other one asks whether it may."""
+    access, node_id = request.app[ACCESS], request.match_info["node_id"]
+    name, source = request.query.get("volume", ""), request.query.get("from", "")
     if not access.leading():
         return not_done("this manager does not lead")
-    view, source = await access.confirmed(), request.query.get("from", "")
-    volume = view.get(FollowingVolume, name)
-    if volume is None or volume.node_id != source:
-        raise NotFound(f"volume {name} is not on node {source} any more")
-    if not decide.may_copy(view, volume, node_id):
-        raise Forbidden(f"node {node_id} has nothing to do with volume {name}")
-    if node_id not in volume.folders:  # first: its copy may break off, or come when it is wanted no more
-        await _change(access, name, lambda _, known: decide.with_folder(known, node_id))
+    view = await access.confirmed()
+    orders = flag(request, "orders") and knows_leases(view.by_id(Node), source)
+    if not (orders and by_users.is_manager(view, node_id)):
+        volume = view.get(FollowingVolume, name)
+        if volume is None or volume.node_id != source:
+            raise NotFound(f"volume {name} is not on node {source} any more")
+        if not decide.may_copy(view, volume, node_id):
+            raise Forbidden(f"node {node_id} has nothing to do with volume {name}")
+        if node_id not in volume.folders:  # first: its copy may break off, or come when it is wanted no more
+            await _change(access, name, lambda _, known: decide.with_folder(known, node_id))
     with request.app[TRANSFERS].opened(source) as transfer:
-        wanted = VolumeWanted(transfer=transfer, volume=name, still=flag(request, "still"))
+        still, peer = flag(request, "still"), node_id if orders else ""
+        wanted = VolumeWanted(transfer=transfer, volume=name, still=still, peer=peer)
         if not request.app[SESSIONS]().tell(source, wanted):
             raise Unavailable(f"node {source}, which has volume {name}, is not connected at present")
         socket = await connected(request)
@@ -185,17 +375,23 @@ async def _change(
     await access.store.update_retrying(write)
 
 
-def _put(tx: Transaction, before: FollowingVolume | None, after: FollowingVolume) -> None:
+def _put(
+    tx: Transaction, before: FollowingVolume | None, after: FollowingVolume, *, audited: bool = False
+) -> None:
     if before is None:
         tx.create(after)
     elif after != before:
         tx.update(after)
+        if audited:
+            record_own(tx, before, after)
+
+
+def _older_managers(view: View) -> list[str]:
+    """Return the managers of a release that does not know such volumes, and would stop at the first one."""
+    older = (node for node in view.all(Node) if node.stops_at(FollowingVolume.kind))
+    return [node.description.hostname or node.id for node in older]
 
 
 def _check_managers(view: View) -> None:
-    """Managers of a release that does not know such volumes would stop at the first one."""
-    older = [
-        node.description.hostname or node.id for node in view.all(Node) if node.stops_at(FollowingVolume.kind)
-    ]
-    if older:
+    if older := _older_managers(view):
         raise Unavailable(f"volumes that follow their tasks need newer managers: upgrade {', '.join(older)}")

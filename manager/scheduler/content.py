@@ -3,7 +3,7 @@
 from cluster.following import follows_task, volumes_of
 from cluster.local_data import has_local_volumes
 from cluster.objects import Node, Task
-from manager.following.decide import goes_on_at, lost
+from manager.following.failover import blocked
 from manager.scheduler.table import NodeTable
 
 Alike = tuple[str, int, int]
@@ -29,8 +29,7 @@ def nearness(table: NodeTable, task: Task) -> dict[str, int]:
             continue
         for copy in volume.copies:
             found[copy.node_id] = found.get(copy.node_id, 0) + _COPY
-        node_id = goes_on_at(_Nodes(table), volume)
-        found[node_id] = found.get(node_id, 0) + _CONTENT
+        found[volume.node_id] = found.get(volume.node_id, 0) + _CONTENT
     return {node_id: near for node_id, near in found.items() if table.get(node_id) is not None}
 
 
@@ -38,7 +37,7 @@ def waits_for(table: NodeTable, task: Task) -> str:
     """Why the content of its volumes can't be had now; "" if it can."""
     names = volumes_of(task) if table.following and follows_task(task) else ()
     volumes = (table.following.get(name) for name in names)
-    reasons = (lost(_Nodes(table), volume) for volume in volumes if volume is not None)
+    reasons = (blocked(_Nodes(table), volume) for volume in volumes if volume is not None)
     return next(filter(None, reasons), "")
 
 

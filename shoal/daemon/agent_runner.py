@@ -14,6 +14,7 @@ from cluster.usage import NodeUsage
 from netplane.plane import NetPlane
 from shoal.daemon.diagnosis import NodeExaminer
 from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.node_port import NodePort
 from shoal.daemon.task_logs import TaskLogs
 from shoal.daemon.task_volumes import TaskVolumes
 from worker.agent.agent import Agent, NodeEvents
@@ -54,6 +55,8 @@ class AgentRunner:
         self._volumes = volumes
         self._moves = moves
         self._local_volumes: dict[str, int] = {}
+        self.volume_port: NodePort | None = None
+        """Where other nodes reach this one's replicated volumes."""
         self._agent: Agent | None = None
         self._session: Session | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -214,6 +217,7 @@ class AgentRunner:
             subnets=self._network.subnets,
             http_port=self._network.http_ports[0],
             https_port=self._network.http_ports[1],
+            volume_port=port.port if (port := self.volume_port) and port.listening else 0,
             http_trouble=self._network.http_trouble,
             devices=tuple(cdi.read(settings.cdi_folders).devices),
             local_volumes=self._local_volumes,

@@ -72,6 +72,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     audit_log: str = ""
     web_page: bool = False
     image_port: int = 0
+    volume_port: int = 7946
     http_port: int = 0
     https_port: int = 0
     acme_directory: str = ""

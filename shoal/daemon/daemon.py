@@ -21,7 +21,18 @@ from manager.guard import Bounds, Guard, log_accept_errors_once
 from manager.routing import ignore_versions
 from manager.tracing.collector import Collector
 from netplane.plane import NetPlane
-from shoal.daemon import cluster_api, diagnosis, listeners, own_overview, page, remapping, trace_api, values
+from shoal.daemon import (
+    cluster_api,
+    diagnosis,
+    listeners,
+    own_overview,
+    page,
+    remapping,
+    trace_api,
+    values,
+    volume_api,
+    volume_port,
+)
 from shoal.daemon.agent_runner import AgentRunner
 from shoal.daemon.attachments import Attachments
 from shoal.daemon.audit import AuditLog
@@ -41,6 +52,7 @@ from shoal.daemon.metrics.endpoint import Metrics
 from shoal.daemon.metrics.node import InCluster
 from shoal.daemon.metrics.requests import CountedRequests
 from shoal.daemon.networks_api import NetworksAPI
+from shoal.daemon.node_port import NodePort
 from shoal.daemon.own_overview import OwnOverview
 from shoal.daemon.proxy import ManagerProxy
 from shoal.daemon.reloading import Reloading
@@ -73,6 +85,7 @@ from worker.csi import CSIVolumes
 from worker.engine import Engine
 from worker.following.memory import LiveMoves
 from worker.following.volumes import FollowingVolumes
+from worker.following.watchdog import ProcessWatchdog
 from worker.health import HealthSupervisor
 from worker.images.store import ImageStore
 from worker.images.transport import HttpTransport
@@ -129,9 +142,21 @@ class Daemon:
             publish_events(engine)
             store = MembershipStore(engine.data_root / "swarm")
             managers = VolumeManagers(store, lambda: node.membership, self._clock)
-            following = FollowingVolumes(engine.volumes, engine.runtime, managers, self._clock)
+            watchdog = ProcessWatchdog(Path(self._config.exec_root).absolute() / "watchdog")
+            names = engine.data_root / "replicated-volumes.json"
+            following = FollowingVolumes(
+                engine.volumes, engine.runtime, managers, self._clock, watchdog, names
+            )
+            engine = replace(engine, volume_gate=following.gate)
+            changed = engine.network.description_changed.set
+            ports = {
+                number: NodePort(number, store, lambda: node.membership, self._clock, changed)
+                for number in {self._config.image_port, self._config.volume_port}
+            }
+            volume_port.routes(ports[self._config.volume_port], following)
             moves = LiveMoves(engine.runtime, engine.network, managers, self._clock)
             agents = AgentRunner(engine, store, self._clock, self._rng, following, moves)
+            agents.volume_port = ports[self._config.volume_port]
             engine = replace(engine, cluster_networks=lambda: agents.networks)
             proxy = ManagerProxy()
             files = ManagersFiles(
@@ -156,7 +181,7 @@ class Daemon:
             guard = Guard(Bounds().within(OPEN_FILES_SHARE))
             attachments = Attachments(engine, store, lambda: node.membership, self._clock)
             sharing = Sharing(
-                engine.images, store, lambda: node.membership, self._config.image_port, self._clock
+                engine.images, store, lambda: node.membership, ports[self._config.image_port], self._clock
             )
             engine.images.ask(sharing)
             standalone = Containers(engine, self._clock, self._rng, attachments)
@@ -170,6 +195,7 @@ class Daemon:
             )
             own = OwnOverview(engine, agents, self._clock)
             app = self._app(following, engine, standalone, builder, node, proxy, guard, callers, own)
+            volume_api.routes(app, managers)
             diagnosis.routes(app, engine.network, proxy, store, lambda: node.membership)
             if self._config.metrics_addr:
                 metrics = Metrics(
@@ -196,7 +222,7 @@ class Daemon:
                     health.run(),
                     standalone.run(),
                     attachments.run(),
-                    sharing.run(),
+                    *(port.run() for port in ports.values()),
                     engine.csi.run(self._clock, engine.network.description_changed.set),
                     following.run(),
                     moves.run(),
@@ -297,6 +323,7 @@ class Daemon:
         async def bodies(request: web.Request, handler: Handler) -> web.StreamResponse:
             path = split_version(request.path)[1]
             imported = path == "/images/create" and "fromSrc" in request.query
+            imported = imported or (path.startswith("/shoal/volumes/") and path.endswith("/import"))
             if path in STREAMS or imported or (request.method == "PUT" and path.endswith("/archive")):
                 return await handler(request)
 

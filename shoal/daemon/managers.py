@@ -11,6 +11,7 @@ from shoal.daemon.membership import Membership, MembershipStore
 from shoal.daemon.proxy import RemoteError
 
 T = TypeVar("T")
+UNKNOWN_ROUTE = "page not found"
 
 
 class Managers:
@@ -27,7 +28,7 @@ class Managers:
         membership = self._membership()
         if membership is None:
             raise Unavailable("this node is in no cluster")
-        reason, answered = "no manager is known", ""
+        reason, answered, older = "no manager is known", "", False
         content = msgspec.json.encode(request)
         try:
             identity = self._store.identity()
@@ -40,12 +41,17 @@ class Managers:
                 except (OSError, TimeoutError) as error:
                     reason = f"{manager.address}: {str(error) or type(error).__name__}"
                     continue
+                if said.status == 404 and _message(said.text) == UNKNOWN_ROUTE:
+                    older = True  # another one may be upgraded already
+                    continue
                 self._answers = manager.address
                 if said.status < 400:
                     return msgspec.json.decode(said.text, type=kind)
                 if said.status < 500 and not said.not_done:
                     raise RemoteError(said.status, _message(said.text))
                 answered = _message(said.text)
+        if older and not answered:
+            raise RemoteError(404, UNKNOWN_ROUTE)
         raise Unavailable(answered or f"no manager could be asked: {reason}")
 
 

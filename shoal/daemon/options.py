@@ -132,6 +132,11 @@ _IMAGES = (
         Number(0, 65535),
         "TCP port where nodes give each other layers of images, as 7946; 0: nowhere",
     ),
+    Option(
+        "volume-port",
+        Number(0, 65535),
+        "TCP port where nodes with replicated volumes reach each other; 0: only through the leading manager",
+    ),
     Option("max-concurrent-downloads", Number(1), "Layers that are pulled at once", live=True),
     Option(
         "max-download-attempts", Number(1), "How often a registry is asked before a pull fails", live=True

@@ -79,6 +79,8 @@ _ROUTES = {
         POST /commit, POST /build, POST /session, POST /grpc,
         GET /images/get, GET /images/{}/get, POST /images/load, POST /images/{}/tag,
         POST /volumes/create, PUT /volumes/{},
+        GET /shoal/volumes/{}/export, POST /shoal/volumes/{}/import, POST /shoal/volumes/{}/convert,
+        POST /shoal/volumes/{}/restore, DELETE /shoal/volumes/{}/set-aside/{},
         GET /plugins/privileges, POST /plugins/pull, POST /plugins/create
     """,
 }

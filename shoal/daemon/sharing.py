@@ -7,7 +7,6 @@ connection is TLS with the certificates of both nodes.
 import asyncio
 import contextlib
 import logging
-import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 
@@ -19,11 +18,10 @@ from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.identity import Identity
 from cluster.seams import SECOND, Clock
 from cluster.sharing import ClaimAnswer, LayerClaim, LayerEnd, LayerRequest, LayerSource
-from manager.rpc.peers import require_node
-from manager.rpc.tls import client_context, server_context
+from manager.rpc.tls import client_context
 from shoal.daemon.managers import Managers
 from shoal.daemon.membership import Membership, MembershipStore
-from worker.api.http import errors_middleware
+from shoal.daemon.node_port import NodePort
 from worker.images.errors import TransportError
 from worker.images.neighbours import Neighbour
 from worker.images.store import ImageStore
@@ -31,11 +29,8 @@ from worker.images.transport import HttpResponse, Response, translated
 
 log = logging.getLogger("shoal.daemon.sharing")
 
-_LOOK = 2 * SECOND
-"""How often the node's certificate is looked at."""
 _ASK_SECONDS = 3.0
 """The registry is asked when the managers say nothing for so long."""
-_HANDSHAKE_SECONDS = 5.0
 _TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=1, sock_read=30)
 _MISSES = 2
 """After so many nodes in a row that can't be reached none is asked for a while: a firewall, most likely."""
@@ -43,88 +38,32 @@ _REST = 3600 * SECOND
 
 
 class Sharing:
-    """This node's part in it: it serves on `port` (0: never) while the node is in a cluster."""
+    """This node's part in it: it serves on `port` while the node is in a cluster."""
 
     def __init__(
         self,
         images: ImageStore,
         store: MembershipStore,
         membership: Callable[[], Membership | None],
-        port: int,
+        port: NodePort,
         clock: Clock,
     ) -> None:
         self._images = images
         self._store = store
-        self._membership = membership
         self._port = port
         self._clock = clock
         self._managers = Managers(store, membership)
-        self._server: asyncio.Server | None = None
+        port.app.router.add_get("/layers/{digest}", self._give)
+        port.users.append(lambda: True)
         self._telling: set[asyncio.Task[None]] = set()
         self._misses = 0
         self._rests_until = 0
 
     # --- to others ----------------------------------------------------------------------------------------
 
-    async def run(self) -> None:
-        """Serve until cancelled, always with the node's present certificate."""
-        if not self._port:
-            await asyncio.Event().wait()
-        app = web.Application(middlewares=[errors_middleware])
-        app.router.add_get("/layers/{digest}", self._give)
-        runner = web.AppRunner(app, access_log=None, shutdown_timeout=1.0)
-        await runner.setup()
-        served, refusal = b"", ""
-        try:
-            while True:
-                certificate = self._certificate()
-                if certificate != served or (certificate and self._server is None):
-                    self._close()
-                    served = certificate
-                    if certificate and (error := await self._serve(runner)) != refusal:
-                        refusal = error
-                        if error:
-                            log.warning("this node gives no layers of images to others: %s", error)
-                await self._clock.sleep(_LOOK)
-        finally:
-            self._close()
-            await runner.cleanup()
-
-    async def _serve(self, runner: web.AppRunner) -> str:
-        """Listen. Returns why that is not possible."""
-        try:
-            context = server_context(self._store.identity())
-            context.verify_mode = ssl.CERT_REQUIRED
-            assert runner.server is not None, "the runner is set up"
-            self._server = await asyncio.get_running_loop().create_server(
-                runner.server,
-                port=self._port,
-                ssl=context,
-                ssl_handshake_timeout=_HANDSHAKE_SECONDS,
-            )
-        except (ShoalError, OSError) as error:
-            return str(error)
-        return ""
-
-    def _close(self) -> None:
-        if self._server is not None:
-            self._server.close()
-            self._server = None
-
-    def _certificate(self) -> bytes:
-        """The node's, or nothing while it is in no cluster."""
-        membership = self._membership()
-        if membership is None or not membership.cluster_id:
-            return b""
-        try:
-            return (self._store.certificates / "node.crt").read_bytes()
-        except OSError:  # it is joining, or leaving
-            return b""
-
     async def _give(self, request: web.Request) -> web.StreamResponse:
         """GET /layers/{digest}?from=BYTES."""
-        membership, digest = self._membership(), request.match_info["digest"]
-        peer = require_node(request, membership.cluster_id if membership else "", None, self._clock.now())
+        peer, digest = self._port.peer(request), request.match_info["digest"]
         claim = LayerClaim(digest, peer.node_id)
         if not (await self._managers.ask("layers", "/claim", claim, ClaimAnswer)).sent:
             raise NotFound(f"node {peer.node_id} was not sent here for {digest}")
@@ -150,9 +89,9 @@ class Sharing:
 
     async def find(self, digest: str, failed: Sequence[str]) -> Neighbour | None:
         """The node to get a layer from; None: the registry."""
-        if self._server is None or self._clock.monotonic() < self._rests_until:
+        if not self._port.listening or self._clock.monotonic() < self._rests_until:
             return None
-        wanted = LayerRequest(digest, self._port, tuple(failed))
+        wanted = LayerRequest(digest, self._port.port, tuple(failed))
         try:
             async with asyncio.timeout(_ASK_SECONDS):
                 source = await self._managers.ask("layers", "", wanted, LayerSource)
@@ -168,12 +107,12 @@ class Sharing:
             log.warning(
                 "layers of images come from the registry alone: other nodes can't be reached at port %d/tcp. "
                 "Open it between the nodes, or set image-port to 0",
-                self._port,
+                self._port.port,
             )
 
     def end(self, digest: str, *, whole: bool) -> None:
         """Tell the managers, without having anybody wait for that."""
-        if self._server is not None:
+        if self._port.listening:
             task = asyncio.create_task(self._tell(LayerEnd(digest, whole)))
             self._telling.add(task)
             task.add_done_callback(self._telling.discard)

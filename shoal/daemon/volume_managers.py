@@ -1,26 +1,39 @@
-"""The managers as this node's volumes see them (`worker.following.volumes.Managers`)."""
+"""The rest of the cluster as this node's replicated volumes see it (`worker.following.managers.Managers`)."""
 
+import asyncio
+import logging
 from collections.abc import AsyncGenerator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TypeVar
 
 import aiohttp
 import msgspec
+from aiohttp import web
 from yarl import URL
 
 from cluster.errors import Conflict, Unavailable
+from cluster.following import OlderManagers
 from cluster.seams import SECOND, Clock
+from cluster.volume_leases import Holder, Promise
 from manager.following.transfers import notice_loss
 from manager.rpc.tls import MANAGER_NAME, client_context
-from shoal.daemon.managers import Managers
+from shoal.daemon.managers import UNKNOWN_ROUTE, Managers
 from shoal.daemon.membership import Membership, MembershipStore
 from shoal.daemon.proxy import RemoteError
+
+log = logging.getLogger("shoal.volumes")
 
 T = TypeVar("T")
 _PATIENCE = 20 * SECOND
 """How long a leader is waited for."""
+_FOR_USERS = ("/locate", "/replace")
+"""Requests whose refusals users get with their own status."""
 _PAUSE = SECOND // 4
 _TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=3)
+_CLOSE = aiohttp.ClientWSTimeout(ws_close=1.0)
+_DIRECT_TIMEOUT_SECONDS = 5.0
+_DIRECT_RETRY = 60 * SECOND
+"""After a node could not be reached directly, it is reached through the leader for so long."""
 
 
 class VolumeManagers:
@@ -33,6 +46,7 @@ class VolumeManagers:
         self._membership = membership
         self._managers = Managers(store, membership)
         self._clock = clock
+        self._unreached: dict[str, int] = {}
 
     @property
     def present(self) -> bool:
@@ -47,18 +61,68 @@ class VolumeManagers:
             try:
                 return await self._managers.ask("following", path, request, kind)
             except RemoteError as error:
-                raise Conflict(str(error).rpartition(" desc = ")[2]) from error
+                if str(error) == UNKNOWN_ROUTE:
+                    raise OlderManagers("the managers are too old for this: upgrade them first") from error
+                refusal = Conflict(str(error).rpartition(" desc = ")[2])
+                refusal.status = error.status if path in _FOR_USERS else refusal.status
+                raise refusal from error
             except Unavailable:
                 if self._clock.monotonic() >= until:
                     raise
             await self._clock.sleep(_PAUSE)
 
     @asynccontextmanager
-    async def copy(self, volume: str, source: str, *, still: bool) -> AsyncGenerator["Frames"]:
-        """A stream from the node that has a volume."""
-        query = {"volume": volume, "from": source, "still": str(int(still))}
-        async with self._connected("copy", query) as frames:
+    async def copy(
+        self, volume: str, source: str, *, still: bool, address: str = ""
+    ) -> AsyncGenerator["Frames"]:
+        """Connect to a node about a volume: at its address, or else through the leader."""
+        async with AsyncExitStack() as stack:
+            frames = None
+            if address and self._unreached.get(address, 0) <= self._clock.monotonic():
+                try:
+                    frames = await stack.enter_async_context(self._direct(source, address, volume))
+                except Unavailable as error:
+                    self._unreached[address] = self._clock.monotonic() + _DIRECT_RETRY
+                    log.info("a volume goes through the leader", extra={"node": source, "reason": str(error)})
+            if frames is None:
+                query = {"volume": volume, "from": source, "still": str(int(still)), "orders": "1"}
+                frames = await stack.enter_async_context(self._connected("copy", query))
             yield frames
+
+    async def promise(self, holder: Holder, asked: Promise) -> None:
+        """Get the promise of a node with a copy. Raises Unavailable, Conflict."""
+        if not holder.address:
+            raise Unavailable("it has no volume-port open")
+        url, content = f"https://{holder.address}/volumes/promise", msgspec.json.encode(asked)
+        try:
+            async with (
+                self._http() as http,
+                http.post(url, data=content, server_hostname=holder.node_id) as said,
+            ):
+                if said.status != 200:
+                    raise Conflict("it makes no promise")
+        except aiohttp.ClientError as error:
+            raise Unavailable(getattr(error, "strerror", "") or type(error).__name__) from error
+
+    def _http(self) -> aiohttp.ClientSession:
+        connector = aiohttp.TCPConnector(ssl=client_context(self._store.identity()))
+        return aiohttp.ClientSession(connector=connector, timeout=_TIMEOUT)
+
+    @asynccontextmanager
+    async def _direct(self, node_id: str, address: str, volume: str) -> AsyncGenerator["Frames"]:
+        """Connect to a node's own port. Raises Unavailable."""
+        url = URL(f"https://{address}/volumes/order").with_query(volume=volume)
+        async with self._http() as http:
+            try:
+                async with asyncio.timeout(_DIRECT_TIMEOUT_SECONDS):
+                    socket = await http.ws_connect(url, server_hostname=node_id, timeout=_CLOSE)
+            except (aiohttp.ClientError, OSError) as error:
+                raise Unavailable(f"{address}: {str(error) or 'timeout'}") from error
+            try:
+                notice_loss(socket.get_extra_info("socket"))
+                yield Frames(socket)
+            finally:
+                await socket.close()
 
     @asynccontextmanager
     async def give(self, transfer: str) -> AsyncGenerator["Frames"]:
@@ -78,15 +142,14 @@ class VolumeManagers:
         reason, membership = "no manager is known", self._membership()
         if membership is None:
             raise Unavailable("this node is in no cluster")
-        connector = aiohttp.TCPConnector(ssl=client_context(self._store.identity()))
-        async with aiohttp.ClientSession(connector=connector, timeout=_TIMEOUT) as http:
+        async with self._http() as http:
             for manager in membership.managers:
                 url = URL(f"https://{manager.address}/following/{membership.node_id}/{path}")
                 try:
                     socket = await http.ws_connect(
                         url.with_query(query),
                         server_hostname=MANAGER_NAME,
-                        timeout=aiohttp.ClientWSTimeout(ws_close=1.0),
+                        timeout=_CLOSE,
                     )
                 except (aiohttp.ClientError, OSError, TimeoutError) as error:
                     reason = f"{manager.address}: {getattr(error, 'message', '') or error}"
@@ -101,9 +164,9 @@ class VolumeManagers:
 
 
 class Frames:
-    """A WebSocket as `worker.following.rsync.Stream`."""
+    """A WebSocket as `worker.following.pipes.Stream`."""
 
-    def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+    def __init__(self, socket: aiohttp.ClientWebSocketResponse | web.WebSocketResponse) -> None:
         self._socket = socket
 
     def __aiter__(self) -> "Frames":
@@ -121,4 +184,4 @@ class Frames:
         try:
             await self._socket.send_bytes(data)
         except (RuntimeError, aiohttp.ClientError) as error:
-            raise ConnectionError(f"the connection to the manager is gone: {error}") from error
+            raise ConnectionError(f"the connection to the other node is gone: {error}") from error

@@ -61,7 +61,10 @@ class Volumes(Protocol):
     def changed(self) -> None:
         """The managers want other copies here than before."""
 
-    def wanted(self, transfer: str, name: str, *, still: bool) -> None:
+    def reconnected(self) -> None:
+        """A session has opened: what the managers said without one is lost."""
+
+    def wanted(self, transfer: str, name: str, *, still: bool, peer: str = "") -> None:
         """Another node copies a volume of this one's."""
 
 
@@ -238,6 +241,8 @@ class Agent:
         self._channel_tasks = [asyncio.create_task(self._report_until_closed(channel))]
         if self._visited is not None:
             self._channel_tasks.append(asyncio.create_task(tell_visits(channel, self._visited, self._clock)))
+        if self._volumes is not None:
+            self._volumes.reconnected()
         await self.redescribe()  # it may have changed since the hello
 
     async def received(self, message: ManagerMessage) -> None:
@@ -266,7 +271,7 @@ class Agent:
             case VolumesChanged() if self._volumes is not None:
                 self._volumes.changed()
             case VolumeWanted() if self._volumes is not None:
-                self._volumes.wanted(message.transfer, message.volume, still=message.still)
+                self._volumes.wanted(message.transfer, message.volume, still=message.still, peer=message.peer)
             case TaskWanted() if self._moves is not None:
                 self._moves.wanted(message)
             case RoleChanged(role=role):

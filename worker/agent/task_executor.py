@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from cluster.dataplane import NetworkRecord, Protocol
 from cluster.errors import NotFound, ShoalError
+from cluster.following import volumes_of
 from cluster.network_drivers import BRIDGE, HOST, NONE, OVERLAY
 from cluster.objects import Config, ContainerStatus, NodeDescription, Secret, Task
 from cluster.publish_at import places
@@ -48,6 +49,8 @@ from worker.runtime.model import ContainerStatus as RuntimeStatus
 from worker.runtime.runtime import Runtime
 from worker.volumes.mounts import resolve_mounts
 from worker.volumes.store import VolumeStore
+
+_KILLED = 128 + 9
 
 
 class TaskExecutor:
@@ -157,7 +160,9 @@ class TaskExecutor:
                     self._tracer.span("start container", of_task(task.trace, task.id)),
                     self._moves.taken(identifier) as memory,
                 ):
-                    await self._runtime.start_container(identifier, checkpointed=memory)
+                    names = (point.volume_name for point in self._runtime.get(identifier)[0].mounts)
+                    async with self._following.gate.starting(names, volumes_of(task)):
+                        await self._runtime.start_container(identifier, checkpointed=memory)
             except ShoalError as error:
                 await self._network.remove_sandbox(identifier)
                 raise TaskFailed(str(error), self._container_status(identifier)) from error
@@ -196,8 +201,9 @@ class TaskExecutor:
         """Wait for the end; the network goes with it, the container stays for its logs."""
         identifier = container_id(task.id)
         state = await self._runtime.wait(identifier)
+        fenced = self._following.fenced(task) if state.exit_code == _KILLED else ""
         await self._network.remove_sandbox(identifier)
-        return Ended(self._container_status(identifier), _error(state))
+        return Ended(self._container_status(identifier), fenced or _error(state))
 
     async def stop(self, task: Task) -> Ended:
         """Withdraw, signal, wait."""
@@ -341,7 +347,9 @@ class TaskExecutor:
         images = {
             mount.source: await self._image(task, mount.source) for mount in mounts if mount.type == "image"
         }
+        own = volumes_of(task)
         try:
+            await self._following.gate.admit((each for each in mounts if each.source not in own), ask=False)
             return resolve_mounts(container_id(task.id), mounts, image.config.volumes, self._volumes, images)
         except ShoalError as error:
             raise TaskRejected(str(error)) from error

@@ -6,7 +6,7 @@ from typing import Any, Protocol
 import msgspec
 from aiohttp import web
 
-from cluster.errors import InvalidArgument, NotFound, ShoalError, Unavailable
+from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
 from cluster.following import DRIVER
 from cluster.quantities import whole
 from cluster.request import api_version, body, flag, parse_filters
@@ -77,7 +77,7 @@ class _Handlers:
             if wanted.labels(volume.labels)
             and wanted.pattern("name", volume.name)
             and wanted.exact("driver", volume.driver)
-            and dangling in (None, not self._volumes.users(volume.name))
+            and dangling in (None, volume.driver != DRIVER and not self._volumes.users(volume.name))
         ]
         if not self._has_cluster(request):
             return answer({"Volumes": found, "Warnings": None})
@@ -99,6 +99,13 @@ class _Handlers:
             raise InvalidArgument(
                 f"driver {asked.driver} makes cluster volumes (CSI): say which type it should be, "
                 "--type mount or --type block"
+            )
+        said = asked.driver, asked.driver_opts or {}, asked.labels or {}
+        if asked.name and (elsewhere := await self._following.gate.refusal(asked.name, *said)):
+            if asked.driver not in ("", DRIVER):
+                raise Conflict(f"create {asked.name}: {elsewhere}")
+            return answer(
+                {**volume_json(Volume(name=asked.name, driver=DRIVER)), "Mountpoint": ""}, status=201
             )
         volume = self._volumes.create(
             asked.name, labels=asked.labels, driver=asked.driver, options=asked.driver_opts
@@ -139,7 +146,7 @@ class _Handlers:
     async def remove(self, request: web.Request) -> web.StreamResponse:
         name, force = request.match_info["name"], flag(request, "force")
         here = any(volume.name == name for volume in self._volumes.all())
-        if await self._following.remove(name):
+        if await self._following.remove(name, force=force):
             return web.Response(status=204)
         if not here and self._has_cluster(request):
             response = await self._forwarded(request)

@@ -70,6 +70,7 @@ class Containers(Checkpoints):
     ) -> None:
         volumes, defaults = self._engine.volumes, self._runtime.defaults
         ids = None if record.host.userns_mode == "host" else defaults.ids
+        await self._engine.volume_gate.admit(mounts.wanted_mounts(record.host))
         try:
             points = mounts.resolve(
                 identifier,

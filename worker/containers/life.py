@@ -5,7 +5,7 @@ import functools
 import logging
 from collections import defaultdict
 from collections.abc import AsyncIterator, Coroutine, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -116,14 +116,25 @@ class Life:
                 await self._runtime.note(with_record(opened, record))
                 loop = asyncio.get_running_loop()
                 created = functools.partial(self.attachments.created, id, loop)
-                await self._runtime.start_container(
-                    id, restarts=number, created=created, checkpointed=checkpoint
-                )
+                async with AsyncExitStack() as stack:
+                    await self._with_volumes(stack, config, number)
+                    await self._runtime.start_container(
+                        id, restarts=number, created=created, checkpointed=checkpoint
+                    )
                 await self._networks.told_of(opened)
             except BaseException as error:
                 if not self._runtime.get(id)[1].running:  # it may, if this was cancelled at the last moment
                     await asyncio.shield(self._failed_start(config, record))
                 raise _start_refusal(error) from error
+
+    async def _with_volumes(self, stack: AsyncExitStack, config: ContainerConfig, number: int) -> None:
+        """Get leave to use the container's replicated volumes. What is refused has failed to start."""
+        try:
+            names = (point.volume_name for point in config.mounts)
+            await stack.enter_async_context(self._engine.volume_gate.starting(names))
+        except (ShoalError, OSError) as error:
+            self._runtime.start_failed(config.id, error, restarts=number)
+            raise
 
     async def _connected(
         self, config: ContainerConfig, record: Record, number: int, before: Mapping[str, str]

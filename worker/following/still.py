@@ -1,87 +1,108 @@
-"""Containers held still for a moment, so that what they write is copied as it is at one moment.
+"""Containers frozen for a moment, so that what they write is copied as it is at one moment.
 
-The control groups are named in a file beside the volume while they stand still: a daemon that was killed lets
-them go on when it is back.
+Each freeze ends by a timer that depends on nothing else, and by the watchdog if shoald is killed or stalls.
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 
 from cluster.errors import Unavailable
+from cluster.seams import SECOND, Clock
+from worker.following.watchdog import Watchdog
 from worker.runtime.cgroups import thaw
 
 LONGEST_SECONDS = 10.0
-"""The longest that containers stand still."""
-_MARK = "still"
+"""The longest that containers are frozen for a copy of a plain folder."""
+BRIEF_SECONDS = 1.0
+"""The longest that they are frozen for a snapshot."""
+_WATCHDOG_DELAY = SECOND // 4
 _POLL_SECONDS = 0.005
-_FREEZES_WITHIN_SECONDS = 2.0
+_FREEZE_TIMEOUT_SECONDS = 2.0
 
 
 @dataclass(eq=False)
 class _Hold:
-    """One copy's; `until` is the loop's time."""
+    """One copy's freeze; `until` is the loop's time."""
 
-    data: Path
+    name: str
     groups: Sequence[Path]
     until: float
+    needed: bool
 
 
 class Stillness:
-    """A container stands still as long as any copy needs it: several nodes may copy a volume at a time, and a
+    """Keeps a container frozen as long as any copy needs it: several nodes may copy a volume at a time, and a
     container may have several volumes."""
 
-    def __init__(self) -> None:
+    def __init__(self, watchdog: Watchdog, clock: Clock) -> None:
+        self._watchdog, self._clock = watchdog, clock
         self._holds: list[_Hold] = []
+        self._numbers = count()
 
     @asynccontextmanager
-    async def holding(self, groups: Sequence[Path], data: Path) -> AsyncIterator[None]:
-        """Hold these control groups; `data` is the volume's folder. Raises Unavailable when they don't stop,
-        TimeoutError when one has stood still for the longest time, whichever copy began that."""
-        earlier = (each.until for each in self._holds if not set(each.groups).isdisjoint(groups))
-        hold = _Hold(data, groups, min(earlier, default=asyncio.get_running_loop().time() + LONGEST_SECONDS))
+    async def holding(self, groups: Sequence[Path]) -> AsyncIterator[None]:
+        """Freeze control groups for all of the block. Raises Unavailable when they don't stay frozen,
+        TimeoutError when one has been so for the longest time, whichever copy began that."""
+        sharing = (each for each in self._holds if each.needed and not set(each.groups).isdisjoint(groups))
+        until = min((each.until for each in sharing), default=_now() + LONGEST_SECONDS)
+        async with self._held(groups, until, needed=True), asyncio.timeout_at(until if groups else None):
+            for group in groups:
+                await _freeze(group)
+            yield
+            if not all(map(_frozen, groups)):
+                raise Unavailable("a container that uses the volume went on while it was copied")
+
+    @asynccontextmanager
+    async def briefly(self, groups: Sequence[Path]) -> AsyncIterator[None]:
+        """Freeze control groups for the block, or for its first second if it takes longer."""
+        until = _now() + BRIEF_SECONDS
+        async with self._held(groups, until, needed=False):
+            with suppress(TimeoutError, Unavailable):
+                async with asyncio.timeout_at(until):
+                    for group in groups:
+                        await _freeze(group)
+            yield
+
+    @asynccontextmanager
+    async def _held(self, groups: Sequence[Path], until: float, *, needed: bool) -> AsyncIterator[None]:
+        hold = _Hold(str(next(self._numbers)), groups, until, needed)
+        if groups:
+            deadline = self._clock.monotonic() + int((until - _now()) * SECOND) + _WATCHDOG_DELAY
+            self._watchdog.arm("thaw", hold.name, deadline, groups)
         self._holds.append(hold)
-        # By a timer of its own: what is cancelled below may take any time to clean up.
-        alarm = asyncio.get_running_loop().call_at(hold.until, _thaw_all, groups)
+        # By a timer of its own: what is cancelled in the block may take any time to clean up.
+        alarm = asyncio.get_running_loop().call_at(until, self._release, hold)
         try:
-            self._note(data)
-            async with asyncio.timeout_at(hold.until if groups else None):
-                for group in groups:
-                    await _freeze(group)
-                yield
+            yield
         finally:
             alarm.cancel()
-            self._holds.remove(hold)
-            for group in groups:
-                if not any(group in each.groups for each in self._holds):
-                    thaw(group)
-            with suppress(OSError):  # a full disk: the file names too many, which does no harm
-                self._note(data)
+            self._release(hold)
 
-    def _note(self, data: Path) -> None:
-        mark = data.with_name(_MARK)
-        if lines := [f"{group}\n" for each in self._holds if each.data == data for group in each.groups]:
-            new = data.with_name(f"{_MARK}.new")
-            new.write_text("".join(lines))
-            new.rename(mark)
-        else:
-            mark.unlink(missing_ok=True)
-
-
-def _thaw_all(groups: Sequence[Path]) -> None:
-    for group in groups:
-        thaw(group)
+    def _release(self, hold: _Hold) -> None:
+        if hold not in self._holds:
+            return
+        self._holds.remove(hold)
+        for group in hold.groups:
+            if not any(group in each.groups for each in self._holds):
+                thaw(group)
+        self._watchdog.disarm("thaw", hold.name)
 
 
 def let_go(data: Path) -> None:
-    """Let the containers go on that a killed daemon has left standing still for this volume."""
-    mark = data.with_name(_MARK)
+    """Thaw the containers that a killed daemon of an earlier release has left frozen for this volume."""
+    mark = data.with_name("still")
     with suppress(FileNotFoundError):
         for line in mark.read_text().splitlines():
             thaw(Path(line))
         mark.unlink()
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
 
 
 async def _freeze(group: Path) -> None:
@@ -91,14 +112,18 @@ async def _freeze(group: Path) -> None:
     with suppress(FileNotFoundError):  # it has ended
         file.write_text(word)
         try:
-            async with asyncio.timeout(_FREEZES_WITHIN_SECONDS):
+            async with asyncio.timeout(_FREEZE_TIMEOUT_SECONDS):
                 while not _frozen(group):  # noqa: ASYNC110 - the kernel tells nobody
                     await asyncio.sleep(_POLL_SECONDS)
         except TimeoutError as error:
-            raise Unavailable("a container that uses the volume can't be held still") from error
+            raise Unavailable("a container that uses the volume can't be frozen") from error
 
 
 def _frozen(group: Path) -> bool:
-    if (events := group / "cgroup.events").exists():
-        return "frozen 1" in events.read_text()
-    return (group / "freezer.state").read_text().strip() == "FROZEN"
+    """Tell whether nothing runs in a control group: it is frozen, or gone."""
+    try:
+        if (events := group / "cgroup.events").exists():
+            return "frozen 1" in events.read_text()
+        return (group / "freezer.state").read_text().strip() == "FROZEN"
+    except FileNotFoundError:
+        return True

@@ -1,107 +1,99 @@
-"""This node's part in volumes whose content follows their tasks: copies, and the hand-over to a new task."""
+"""This node's part in replicated volumes: its parts put together, and the hand-over to a new task."""
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
-from typing import Protocol, TypeVar
 
-import msgspec
-
-from cluster.cancellation import whole
-from cluster.errors import Conflict, ShoalError, Unavailable
-from cluster.following import (
-    DRIVER,
-    Answer,
-    Ask,
-    Copied,
-    Duties,
-    Duty,
-    Named,
-    Status,
-    Use,
-    Wanted,
-    volumes_of,
-)
+from cluster.errors import Conflict, Forbidden, ShoalError, Unavailable
+from cluster.following import DRIVER, Allowed, Answer, Named, Peer, Status, Use, Wanted, volumes_of
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
-from worker.following import snapshot
-from worker.following.contents import Contents
-from worker.following.rsync import CopyFailed, Stream, give, take
-from worker.following.still import LONGEST_SECONDS, Stillness, let_go
-from worker.following.writers import Checked, Writers
+from worker.following.duties import RETRY, VolumeDuties, next_copy
+from worker.following.giving import Giving
+from worker.following.leases import VolumeLeases
+from worker.following.link import HELLO, Done, Link, Order, linked
+from worker.following.local import LocalVolumes, blocking
+from worker.following.managers import Managers, Nothing
+from worker.following.moments import Moments
+from worker.following.orders import Orders
+from worker.following.ownership import Ownership
+from worker.following.pipes import CopyFailed, Stream
+from worker.following.state import State
+from worker.following.still import Stillness, let_go
+from worker.following.taking import Source, Taking
+from worker.following.watchdog import Watchdog
 from worker.runtime.oci import OCIRuntime
-from worker.runtime.syscalls import sync_file_system
 from worker.volumes.store import VolumeStore
+
+__all__ = ["FollowingVolumes", "Managers", "next_copy"]
 
 log = logging.getLogger("shoal.volumes")
 
-T = TypeVar("T")
 ASK_EVERY = 60 * SECOND
 """How often a node asks what it is to do, if nobody tells it sooner."""
-_PAUSE = SECOND // 2
-_TRIES, _TRIES_AGAIN = 6, 2 * SECOND
+_ATTEMPTS = 6
 """Of the last copy, while nobody has the volume."""
-
-
-def next_copy(every: int, took: int, failures: int) -> int:
-    """The pause (ns) after a copy that took so long. One that failed is tried again sooner, but not so that
-    the source's containers stand still for much of the time."""
-    left = every - took
-    if failures:
-        left = min(left, max(_TRIES_AGAIN << min(failures - 1, 20), 10 * took))
-    return max(left, _PAUSE)
-
-
-class Managers(Protocol):
-    """The cluster's managers, who know where contents are, and through whom nodes copy them."""
-
-    @property
-    def present(self) -> bool:
-        """Whether this node is in a cluster."""
-
-    async def ask(self, path: str, request: msgspec.Struct, kind: type[T], *, patient: bool = True) -> T:
-        """Raises ShoalError; later, where a new leader is worth waiting for."""
-
-    def copy(self, volume: str, source: str, *, still: bool) -> AbstractAsyncContextManager[Stream]:
-        """Connect to the node that has a volume. Raises ShoalError."""
-
-    def give(self, transfer: str) -> AbstractAsyncContextManager[Stream]:
-        """Connect to the node that waits for this. Raises ShoalError."""
 
 
 class FollowingVolumes:
     """Volumes of the driver `shoal` on this node."""
 
-    def __init__(self, store: VolumeStore, runtime: OCIRuntime, managers: Managers, clock: Clock) -> None:
-        self._store = store
-        self._runtime = runtime
-        self._managers = managers
-        self._clock = clock
-        self._still = Stillness()
-        self._changed = asyncio.Event()
-        self._locks: dict[str, asyncio.Lock] = {}
-        self._snapshots: dict[str, asyncio.Lock] = {}
-        """A volume has one place for them."""
-        self._giving: set[asyncio.Task[None]] = set()
-        self._failures: dict[str, str] = {}
+    def __init__(
+        self,
+        store: VolumeStore,
+        runtime: OCIRuntime,
+        managers: Managers,
+        clock: Clock,
+        watchdog: Watchdog,
+        names: Path | None = None,
+    ) -> None:
+        """`names`: the file that remembers the names of the cluster's replicated volumes."""
+        self._managers, self._clock = managers, clock
+        local = self._local = LocalVolumes(store, runtime)
+        self._leases = VolumeLeases(local, managers, watchdog, clock)
+        self.gate = Ownership(local, managers, self._leases, names)
+        self._moments = Moments(local, Stillness(watchdog, clock), clock)
+        self._giving = Giving(local, self.gate, self._leases, self._moments, clock)
+        self._taking = Taking(local, managers, clock, self.changed)
+        self._orders = Orders(local, managers, self.gate, self._moments, clock)
+        self._duties = VolumeDuties(local, managers, self._taking, clock)
+        self.promise = self._duties.promise
+        self._changed, self._owns = asyncio.Event(), asyncio.Event()
+        self._owned: dict[str, int] = {}
+        self._serving: set[asyncio.Task[None]] = set()
+
+    @property
+    def any(self) -> bool:
+        """Tell whether this node has a folder of such a volume."""
+        return bool(self._local.all())
 
     # --- tasks --------------------------------------------------------------------------------------------
 
     async def prepare(self, task: Task) -> None:
-        """Copy what is on another node, while the old task may still run there. Raises ShoalError."""
+        """Make a task's folders, and copy what is on another node while the old task may still run there.
+        Raises ShoalError, OSError."""
         for name, wanted in volumes_of(task).items():
             answer = await self._managers.ask("/find", Use(task.id, name), Answer)
-            if answer.source:
-                async with self._lock(name):
-                    await self._copy(name, wanted, answer, last=False)
+            if answer.wait:
+                raise CopyFailed(answer.wait)
+            async with self._local.lock(name):
+                contents = await self._local.create(name, dict(wanted.labels))
+                if answer.source:
+                    await self._taking.copy(name, wanted, _source(answer), "prepare")
+                if contents.is_empty() and not self._local.running(name):
+                    if contents.state == State():  # what the image puts into it is nobody's data
+                        await blocking(contents.note, State("blank"))
+                    if not wanted.plain:
+                        await self._local.try_image(name)
 
     async def take_over(self, task: Task) -> None:
-        """Get the present content, once nobody else uses it. Raises ShoalError when it can't be had."""
+        """Get the present data, once nobody else uses it. Raises ShoalError when it can't be had."""
         for name, wanted in volumes_of(task).items():
-            async with self._lock(name):
+            async with self._local.lock(name):
                 await self._take(task, name, wanted)
+            self.changed()
 
     async def _take(self, task: Task, name: str, wanted: Wanted) -> None:
         copied = failures = 0
@@ -110,220 +102,176 @@ class FollowingVolumes:
             if answer.wait:
                 raise CopyFailed(answer.wait)
             if not answer.source:
-                contents = self._contents(name, wanted.labels)
-                if answer.empty:
-                    await whole(asyncio.to_thread(contents.empty))
-                contents.own(answer.generation)
+                await self.gate.own(name, answer.generation, empty=answer.empty, has_copies=answer.has_copies)
                 return
             try:
-                await self._copy(name, wanted, answer, last=True)
+                await self._taking.copy(name, wanted, _source(answer), "last")
                 copied = answer.generation
             except (ShoalError, OSError):
                 failures += 1  # another leader, or the node is lost: the managers know what is left
-                if failures == _TRIES:
+                if failures == _ATTEMPTS:
                     raise
-                await self._clock.sleep(_TRIES_AGAIN)
+                await self._clock.sleep(RETRY)
 
-    # --- copies -------------------------------------------------------------------------------------------
+    def fenced(self, task: Task) -> str:
+        """Say why a task was killed, if a lease of its volumes has run out; else ""."""
+        expired = [name for name in volumes_of(task) if self._leases.expired(name)]
+        return f"killed, so that another node could take volume {expired[0]} over" if expired else ""
+
+    # --- life ---------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Keep the copies that the managers want here. Runs until cancelled."""
-        for volume in self._store.all():
-            if volume.driver == DRIVER:
-                let_go(volume.path)
-        keeping: dict[Duty, asyncio.Task[None]] = {}
+        """Keep this node's leases, and the copies that the managers want here. Runs until cancelled."""
         try:
-            while True:
-                self._changed.clear()
-                with suppress(ShoalError):
-                    duties = dict.fromkeys(await self._duties())
-                    for duty in [each for each in keeping if each not in duties]:
-                        keeping.pop(duty).cancel()
-                    for duty in [each for each in duties if each not in keeping]:
-                        keeping[duty] = asyncio.create_task(self._keep(duty), name=f"volume {duty.volume}")
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(ASK_EVERY / SECOND):
-                        await self._changed.wait()
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._leases.run(), name="volume leases")
+                for volume in self._local.all():
+                    let_go(volume.path)
+                    await self._tried(volume.name, self._local.open(volume.name))
+                group.create_task(self._mind_owned(), name="owned volumes")
+                await self._follow_duties()
         finally:
-            for task in (*keeping.values(), *self._giving):
+            for task in self._serving:
                 task.cancel()
-            await asyncio.gather(*keeping.values(), *self._giving, return_exceptions=True)
+            await asyncio.gather(self._duties.stop(), *self._serving, return_exceptions=True)
 
     def changed(self) -> None:
-        """The managers want other copies than before."""
+        """Ask the managers anew what this node is to do."""
         self._changed.set()
 
-    async def _duties(self) -> tuple[Duty, ...]:
-        if not self._managers.present:
-            return ()
-        return (await self._managers.ask("/duties", Ask(), Duties)).duties
+    def reconnected(self) -> None:
+        """Ask anew after a time without a session, if the cluster has such volumes."""
+        if self.any or self.gate.names:
+            self.changed()
 
-    async def _keep(self, duty: Duty) -> None:
-        """Copy a volume from time to time; or remove what is here."""
-        overtaken, failures = False, 0
+    async def _follow_duties(self) -> None:
         while True:
-            begun = self._clock.monotonic()
+            self._changed.clear()
+            pause = ASK_EVERY
             try:
-                async with self._lock(duty.volume):
-                    overtaken = not overtaken and self._newer(duty)
-                    if overtaken:  # a task here has just taken it over, most likely: ask the managers again
-                        self.changed()
-                    elif await self._fulfil(duty):
-                        return
-                self._failures.pop(duty.volume, None)
-                failures = 0
-            except (ShoalError, OSError) as error:
-                failures += 1
-                if failures > 1:  # a task that starts breaks one copy off
-                    self._tell(duty, str(error))
-            took = self._clock.monotonic() - begun
-            await self._clock.sleep(_TRIES_AGAIN if overtaken else next_copy(duty.every, took, failures))
+                await self._fetch()
+            except ShoalError as error:
+                log.debug("the managers name no duties", extra={"reason": str(error)})
+                pause = RETRY if self.any else ASK_EVERY
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause / SECOND):
+                    await self._changed.wait()
 
-    def _newer(self, duty: Duty) -> bool:
-        """Whether what is here was the present content later than the managers' word."""
-        here = any(volume.name == duty.volume for volume in self._store.all())
-        return here and duty.generation < self._contents(duty.volume, duty.labels).owned
+    async def _fetch(self) -> None:
+        answer = await self._duties.fetch()
+        self.gate.learn(answer.names)
+        self._owned = answer.owned
+        self._owns.set()
 
-    async def _fulfil(self, duty: Duty) -> bool:
-        """Do it once. True when that is all."""
-        if self._newer(duty):
-            raise CopyFailed("what is here is newer than all that the managers know of")
-        if duty.removed:
-            await self._remove(duty.volume)
-        else:
-            await self._renew(duty)
-        return duty.removed
+    async def _mind_owned(self) -> None:
+        """Take up the volumes that became this node's without a task, and look after their disks."""
+        while True:
+            await self._owns.wait()
+            self._owns.clear()
+            for name, generation in self._owned.items():
+                await self._tried(name, self._mind(name, generation))
 
-    def _tell(self, duty: Duty, reason: str) -> None:
-        """Log a failure, once."""
-        if self._failures.get(duty.volume) == reason:
+    async def _mind(self, name: str, generation: int) -> None:
+        if self._local.driver(name) != DRIVER or self._local.lock(name).locked():
             return
-        self._failures[duty.volume] = reason
-        if duty.removed:  # as long as there is an ended container that had it
-            log.info("a folder stays for now", extra={"volume": duty.volume, "reason": reason})
-        else:
-            log.warning("volume %s is not copied to this node: %s", duty.volume, reason)
+        contents = self._local.contents(name)
+        if contents.state != State("present", generation) or not self._leases.valid(name):
+            await self.gate.confirm(name)
+        await self._local.open(name)
+        self._leases.sizes[name] = await blocking(contents.size)
+        if (holders := self._leases.holders(name)) is not None:
+            await self._moments.prune(name, contents, holders)
 
-    async def _renew(self, duty: Duty) -> None:
-        if self._running(duty.volume):
-            raise CopyFailed("a container of this node uses the copy")
-        wanted, there = Wanted(labels=duty.labels), Answer(duty.source, duty.generation)
-        await self._copy(duty.volume, wanted, there, last=False)
-        begun = self._clock.monotonic()
-        await self._copy(duty.volume, wanted, there, last=False, still=True)
-        age = self._clock.monotonic() - begun
-        await self._managers.ask("/copied", Copied(duty.volume, duty.generation, age), dict[str, object])
-
-    async def _remove(self, name: str) -> None:
-        self._store.remove(name, force=True)
-        await self._managers.ask("/gone", Named(name), dict[str, object])
-
-    async def _copy(
-        self, name: str, wanted: Wanted, there: Answer, *, last: bool, still: bool = False
-    ) -> None:
-        """Copy a content once. It is whole, and seen by containers, if nobody writes to it meanwhile: after
-        the old task's end (`last`), or while its containers stand still."""
-        contents = self._contents(name, wanted.labels)
-        if there.generation < contents.owned:
-            raise CopyFailed(f"what is here of volume {name} is newer than all that the managers know of")
-        target, like = await whole(asyncio.to_thread(contents.begin))
-        async with self._managers.copy(name, there.source, still=still) as stream:
-            since = await anext(aiter(stream), b"")
-            if not since:
-                raise CopyFailed("the node that has the content does not give it: its log says why")
-            await take(stream, target, like, changing=not (last or still))
-        if last or still:
-            await whole(asyncio.to_thread(contents.finish, None if last else int(since)))
-        else:
-            await whole(asyncio.to_thread(contents.passed, int(since)))
-
-    def _contents(self, name: str, labels: tuple[tuple[str, str], ...]) -> Contents:
-        return Contents(self._store.create(name, driver=DRIVER, labels=dict(labels)).path)
-
-    def _lock(self, name: str) -> asyncio.Lock:
-        return self._locks.setdefault(name, asyncio.Lock())
+    async def _tried(self, name: str, work: Awaitable[object]) -> None:
+        try:
+            await work
+        except (ShoalError, OSError) as error:
+            log.warning("volume %s: %s", name, error)
 
     # --- for other nodes ----------------------------------------------------------------------------------
 
-    def wanted(self, transfer: str, name: str, *, still: bool) -> None:
-        """Another node copies a volume of this one's."""
-        giving = asyncio.create_task(self._give(transfer, name, still=still), name=f"give volume {name}")
-        self._giving.add(giving)
-        giving.add_done_callback(self._giving.discard)
+    def wanted(self, transfer: str, name: str, *, still: bool, peer: str = "") -> None:
+        """Serve a node that waits at the leader."""
+        task = asyncio.create_task(self._give(transfer, name, still, peer), name=f"give volume {name}")
+        self._serving.add(task)
+        task.add_done_callback(self._serving.discard)
 
-    async def _give(self, transfer: str, name: str, *, still: bool) -> None:
+    async def _give(self, transfer: str, name: str, still: bool, peer: str) -> None:
         try:
-            data = self._store.get(name).path
             async with self._managers.give(transfer) as stream:
-                since = self._clock.now()
-                await asyncio.to_thread(sync_file_system, str(data))
-                await stream.send(str(since).encode())
-                await (self._give_still(name, data, stream) if still else give(data, stream))
-        except TimeoutError:
-            log.warning(
-                "volume %s could not be copied as it is at one moment: its container would have stood still "
-                "for more than %d s",
-                name,
-                LONGEST_SECONDS,
-            )
+                if peer:
+                    await self.serve(stream, name, peer)
+                else:
+                    await self._giving.copy_for_older(stream, name, still=still)
         except (ShoalError, OSError) as error:
-            log.info("a volume is not given to another node", extra={"volume": name, "reason": str(error)})
+            log.warning("volume %s is not given to another node: %s", name, error)
 
-    async def _give_still(self, name: str, data: Path, stream: Stream) -> None:
-        """Give a volume as it is while its containers stand still: from a snapshot, if one can be made."""
-        if not self._running(name) or not await asyncio.to_thread(snapshot.possible, data.parent):
-            async with self._standing_still(name, data) as writers:
-                await give(data, Checked(stream, writers))
+    async def serve(self, stream: Stream, name: str, peer: str) -> None:
+        """Carry out the order of another node, and tell it how that went. Raises OSError when it is gone."""
+        await stream.send(HELLO)
+        async with linked(stream, aiter(stream)) as link:
+            try:
+                await self._obey(link, name, peer, await link.hear(Order))
+            except (ShoalError, OSError) as error:
+                log.info("an order for a volume failed", extra={"volume": name, "reason": str(error)})
+                await link.end(error)
+            else:
+                await link.end()
+            with suppress(ShoalError):
+                await link.ended()  # it hangs up when it has read all
+
+    async def _obey(self, link: Link, name: str, peer: str, order: Order) -> None:
+        allowed = await self._managers.ask("/allow", Peer(name, peer), Allowed)
+        if not (allowed.copy if order.action == "copy" else allowed.manage):
+            raise Forbidden(f"volume {name} has moved, or node {peer} has nothing to do with it")
+        if order.action == "copy":
+            await self._giving.copy(link, name, peer, order)
             return
-        async with self._snapshots.setdefault(name, asyncio.Lock()), snapshot.place_for(data) as place:
-            async with self._standing_still(name, data) as writers:
-                await snapshot.make(data, place)
-                await writers.check()
-            await give(place, stream)
-
-    @asynccontextmanager
-    async def _standing_still(self, name: str, data: Path) -> AsyncIterator[Writers]:
-        writers = Writers(self._store, self._runtime, name)
-        groups = [found.freezer(path) for found, path in map(self._runtime.cgroup, writers.running)]
-        async with self._still.holding(groups, data):
-            yield writers
-
-    def _running(self, name: str) -> list[str]:
-        return Writers(self._store, self._runtime, name).running
+        orders: dict[str, Callable[[Link, str, Order], Awaitable[Done]]] = {
+            "export": self._orders.export,
+            "import": self._orders.import_,
+            "restore": self._orders.restore,
+            "discard": self._orders.discard,
+            "convert": self._orders.convert,
+        }
+        try:
+            done = await orders[order.action](link, name, order)
+        finally:
+            self.changed()
+        if order.action != "export":
+            with suppress(ShoalError):
+                await self._fetch()  # the managers list what was set aside before the user looks
+            await link.say(done)
 
     # --- users --------------------------------------------------------------------------------------------
 
-    async def remove(self, name: str) -> bool:
-        """A user removes a volume: its copies go, too. False when the managers know none of this name that
-        follows its tasks. Raises ShoalError."""
-        here = name in (volume.name for volume in self._store.all())
-        if here and self._store.get(name).driver != DRIVER:
+    async def remove(self, name: str, *, force: bool = False) -> bool:
+        """Remove a volume for a user, with its copies; with `force`, also if it has data that was set aside.
+        False when it is no replicated volume. Raises ShoalError."""
+        driver = self._local.driver(name)
+        if driver not in ("", DRIVER):
             return False
-        if here and (users := self._kept_by(name)):
+        if driver and (users := {*self._local.standalone(name), *self._local.running(name)}):
             raise Conflict(f"remove {name}: volume is in use - [{', '.join(sorted(users))}]")
         try:
-            if not await self._status(name):
-                return False
-            await self._managers.ask("/remove", Named(name), dict[str, object], patient=False)
+            known = bool(await self._status(name))
+            if known:
+                await self._managers.ask("/remove", Named(name, force), Nothing, patient=False)
         except Unavailable:
-            if here:
+            if driver or name in self.gate.names:
                 raise
             return False
-        if here:
-            async with self._lock(name):
+        if driver:
+            async with self._local.lock(name):
+                if not known:
+                    await self._local.remove(name)
+                    return True
                 with suppress(Conflict):  # an ended task's container had it: the folder goes with that
-                    await self._remove(name)
-        return True
-
-    def _kept_by(self, name: str) -> list[str]:
-        """The containers that need a volume: those that run, and users' own."""
-        running, users = self._running(name), self._store.users(name)
-        return [
-            config.id for config, _ in self._runtime.list() if config.id in users and config.record
-        ] + running
+                    await self._duties.remove(name)
+        return known
 
     async def status(self, name: str) -> dict[str, str]:
-        """Where the content is, in words; nothing when the managers know no such volume, or don't answer."""
+        """Say where the data is; nothing when the managers know no such volume, or don't answer."""
         try:
             return await self._status(name)
         except ShoalError:
@@ -334,3 +282,7 @@ class FollowingVolumes:
         if not self._managers.present:
             return {}
         return (await self._managers.ask("/status", Named(name), Status, patient=False)).status
+
+
+def _source(answer: Answer) -> Source:
+    return Source(answer.source, answer.address, answer.generation)

@@ -151,19 +151,7 @@ class VolumeStore:
         else:
             name = f"{self._rng.getrandbits(256):064x}"
             kept[ANONYMOUS_LABEL] = ""
-        if len(name) > 255:
-            raise InvalidArgument(f"create {name[:32]}...: a volume name has 255 characters at most")
-        if len(name) == 1:
-            raise InvalidArgument(
-                f"create {name}: volume name is too short, "
-                "names should be at least two alphanumeric characters"
-            )
-        if not _NAME.fullmatch(name):
-            raise InvalidArgument(
-                f'create {name}: "{name}" includes invalid characters for a local volume name, only '
-                '"[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed. If you intended to pass a host directory, use '
-                "absolute path"
-            )
+        check_name(name)
         if known is not None:
             return known
         home = self._root / name
@@ -186,9 +174,12 @@ class VolumeStore:
         made = home if home.exists() else Path(tempfile.mkdtemp(prefix=".new-", dir=self._root))
         try:
             record = _Record(volume.created_at, volume.labels, volume.options, volume.owner, volume.driver)
-            temporary = made / f"{_RECORD}.new"
-            temporary.write_bytes(msgspec.json.encode(record))
-            temporary.rename(made / _RECORD)
+            if volume.driver == following.DRIVER:  # without its record it would count as a local one
+                write_durably(made / _RECORD, msgspec.json.encode(record))
+            else:
+                temporary = made / f"{_RECORD}.new"
+                temporary.write_bytes(msgspec.json.encode(record))
+                temporary.rename(made / _RECORD)
             if volume.owner:
                 (made / _TIE).touch()
             (made / volume.path.name).mkdir(mode=0o755, exist_ok=True)
@@ -197,6 +188,15 @@ class VolumeStore:
         except OSError:
             remove_tree(made)
             raise
+
+    def convert(self, name: str, options: Mapping[str, str]) -> None:
+        """Make a local volume a replicated one, at one moment. Raises NotFound, OSError."""
+        volume = msgspec.structs.replace(
+            self.get(name), driver=following.DRIVER, options=dict(options), owner=""
+        )
+        record = _Record(volume.created_at, volume.labels, volume.options, volume.owner, volume.driver)
+        write_durably(self._root / name / _RECORD, msgspec.json.encode(record))
+        self._volumes[name] = volume
 
     def get(self, name: str) -> Volume:
         """The volume, or NotFound."""
@@ -274,6 +274,37 @@ class VolumeStore:
             if must:
                 raise Conflict(f"remove {name}: its file system can't be unmounted: {error}") from error
             log.warning("can't unmount a volume", extra={"volume": name, "error": str(error)})
+
+
+def check_name(name: str) -> None:
+    """Raise InvalidArgument, in dockerd's words, unless a volume can have this name."""
+    if len(name) > 255:
+        raise InvalidArgument(f"create {name[:32]}...: a volume name has 255 characters at most")
+    if len(name) == 1:
+        raise InvalidArgument(
+            f"create {name}: volume name is too short, names should be at least two alphanumeric characters"
+        )
+    if not _NAME.fullmatch(name):
+        raise InvalidArgument(
+            f'create {name}: "{name}" includes invalid characters for a local volume name, only '
+            '"[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed. If you intended to pass a host directory, use '
+            "absolute path"
+        )
+
+
+def write_durably(path: Path, content: bytes) -> None:
+    """Replace a small file at one moment, and so that a power loss does not undo it."""
+    new = path.with_name(f"{path.name}.new")
+    with new.open("wb") as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+    new.rename(path)
+    folder = os.open(path.parent, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)
 
 
 def size_of(path: Path) -> int:

@@ -19,6 +19,7 @@ from worker.build.builder import Builder
 from worker.containers.containers import Containers
 from worker.engine import Engine
 from worker.following.volumes import FollowingVolumes
+from worker.following.watchdog import ProcessWatchdog
 from worker.images.errors import NoSuchImage
 from worker.images.model import Image, Users
 from worker.node import Machine
@@ -164,7 +165,8 @@ async def api(tmp_path: Path) -> AsyncIterator[Api]:
     system.routes(app, engine, swarm, lambda: "inactive")
     standalone = Containers(engine, clock, random.Random(2))
     containers.routes(app, engine, standalone)
-    following = FollowingVolumes(engine.volumes, engine.runtime, cast("Any", NoManagers()), clock)
+    watchdog = ProcessWatchdog(engine.data_root / "watchdog")
+    following = FollowingVolumes(engine.volumes, engine.runtime, cast("Any", NoManagers()), clock, watchdog)
     cluster = ClusterVolumes()
     volumes.routes(app, engine, cluster, following)
     builder = Builder(engine, standalone, clock)

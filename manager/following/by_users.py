@@ -1,0 +1,165 @@
+"""What users may do to a replicated volume beside its service: mount, fill, replace and remove it. Pure."""
+
+from msgspec.structs import replace
+
+from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound
+from cluster.following import Folder, Locate, Located, Mounted, Replace, Replaced, options
+from cluster.objects import FollowingVolume, Node
+from cluster.states import Role
+from manager.following import decide
+from manager.following.failover import blocked
+from manager.following.nodes import able, address, host, knows_leases, reached
+from manager.following.users import services_naming, using
+from manager.store import View
+
+MAX_SET_ASIDE = 100
+"""Of one volume on one node, the latest are listed."""
+
+
+def exists(volume: FollowingVolume | None) -> bool:
+    """Tell whether a record stands for a volume that has data."""
+    return volume is not None and not volume.removed and bool(volume.node_id)
+
+
+def created(volume: FollowingVolume | None, folder: Folder, node_id: str, now: int) -> FollowingVolume:
+    """Return the record of a new volume that begins with a node's folder. Raises InvalidArgument."""
+    asked = options(folder.options)._replace(labels=tuple(sorted(folder.labels.items())))
+    return decide.begun(decide.wanted(volume, folder.volume, asked, now), node_id)
+
+
+def reported(volume: FollowingVolume, folder: Folder, node_id: str) -> FollowingVolume:
+    """Note that a node has a folder of the volume, and what it has set aside."""
+    if volume.removed:
+        return volume
+    others = (each for each in volume.set_aside if each.node_id != node_id)
+    own = (replace(each, node_id=node_id) for each in folder.set_aside[-MAX_SET_ASIDE:])
+    listed = sorted((*others, *own), key=lambda each: (each.at, each.id))
+    return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed))
+
+
+def mounted(view: View, volume: FollowingVolume, node_id: str) -> Mounted:
+    """Say whether a container on a node may have the volume: only beside the present data, while that
+    stays."""
+    nodes, name, task = view.by_id(Node), volume.id, using(view, volume)
+    if volume.node_id != node_id:
+        why = (
+            f"the data of replicated volume {name} is on {host(nodes, volume.node_id)}, not on this node: "
+            f"run the container there, or use `shoal volume export {name}` and `shoal volume import {name}`"
+        )
+        return Mounted(exists=True, refusal=why)
+    if task is not None and task.node_id != node_id:
+        return Mounted(exists=True, refusal=f"volume {name} is moving to {host(nodes, task.node_id)}")
+    return Mounted(True, generation=volume.generation, has_copies=bool(volume.copies), plain=volume.plain)
+
+
+def removed(view: View, volume: FollowingVolume, node_id: str, *, force: bool) -> FollowingVolume:
+    """Return the record after a user of a node has removed the volume. Raises Forbidden, Conflict."""
+    if node_id not in volume.folders and not is_manager(view, node_id):
+        raise Forbidden(f"remove {volume.id}: it is on other nodes. Remove it there, or on a manager")
+    if (user := using(view, volume)) is not None:
+        raise Conflict(f"remove {volume.id}: volume is in use by task {user.name}")
+    if services := services_naming(view, volume.id):
+        names = ", ".join(service.spec.name for service in services)
+        raise Conflict(f"remove {volume.id}: volume is in use by service {names}")
+    if volume.set_aside and not force:
+        raise Conflict(
+            f"remove {volume.id}: it has data that was set aside (`shoal volume inspect {volume.id}`). "
+            "--force removes that, too"
+        )
+    return decide.removed(volume)
+
+
+def replaced(
+    view: View, volume: FollowingVolume | None, asked: Replace, node_id: str, now: int
+) -> tuple[FollowingVolume | None, Replaced]:
+    """Let a node put a user's data in the volume's place. Raises Conflict, InvalidArgument."""
+    nodes = view.by_id(Node)
+    if volume is None or not exists(volume):
+        new = created(volume, Folder(asked.volume, options=asked.options, labels=asked.labels), node_id, now)
+        if volume is not None and volume.folders:
+            raise Conflict(f"volume {asked.volume} is being removed: try again when that is done")
+        return (new if asked.commit else volume), Replaced(new.generation, plain=new.plain)
+    if asked.new and volume.node_id != node_id:
+        raise Conflict(f"a replicated volume {volume.id} exists, on {host(nodes, volume.node_id)}")
+    if (task := using(view, volume)) is not None and not (asked.commit and volume.node_id == node_id):
+        raise Conflict(
+            f"volume {volume.id} is in use by task {task.name}: first `docker service scale "
+            f"{task.service_name}=0`"
+        )
+    up = reached(nodes, volume.node_id)
+    if not up and not asked.force:
+        raise Conflict(
+            f"{host(nodes, volume.node_id)} may only be cut off, and still write to volume {volume.id}. Make "
+            "sure that its machine is off, then add --force"
+        )
+    said = Replaced(volume.generation, spare=up and volume.node_id != node_id, plain=volume.plain)
+    if not asked.commit:
+        return volume.without(node_id), said
+    after = decide.with_folder(volume, node_id).owned_by(node_id)
+    unique = {*after.overtaken, volume.node_id} if up else set(after.folders)
+    after = replace(after, task_id="", copies=(), left_behind=(), overtaken=tuple(sorted(unique - {node_id})))
+    return after, replace(said, generation=after.generation)
+
+
+def located(view: View, asked: Locate) -> Located:
+    """Say which node does what a user asks. Raises NotFound, Conflict, InvalidArgument."""
+    nodes, node_id = view.by_id(Node), _node_for(view, asked)
+    if not reached(nodes, node_id):
+        raise Conflict(f"that data of volume {asked.volume} is on {host(nodes, node_id)}, which is away")
+    if not knows_leases(nodes, node_id):
+        raise Conflict(f"volume {asked.volume} is on {host(nodes, node_id)}: upgrade Shoal there first")
+    return Located(node_id, host(nodes, node_id), address(nodes, node_id))
+
+
+def is_manager(view: View, node_id: str) -> bool:
+    """Tell whether a node is a manager."""
+    node = view.get(Node, node_id)
+    return node is not None and node.role is Role.MANAGER
+
+
+def _node_for(view: View, asked: Locate) -> str:
+    nodes, name, volume = view.by_id(Node), asked.volume, view.get(FollowingVolume, asked.volume)
+    volume = volume if exists(volume) else None
+    local = [node for node in view.all(Node) if name in node.description.local_volumes]
+    hosts = ", ".join(sorted(host(nodes, node.id) for node in local))
+    if asked.action == "convert":
+        if asked.node:
+            return _named(view, asked.node)
+        if volume is None and len(local) > 1:
+            raise InvalidArgument(f"{hosts} each have a local volume {name}: choose one with --node")
+        if volume is None and not local:
+            raise NotFound(f"no node has a local volume {name} with content: name its node with --node")
+        return volume.node_id if volume is not None else local[0].id
+    if volume is None and local:
+        raise Conflict(f"{name} is a local volume of {hosts}: `shoal volume convert {name}` replicates it")
+    if asked.action == "import" and (volume is None or not reached(nodes, volume.node_id)):
+        return _free_node(view, volume, local)
+    if volume is None:
+        raise NotFound(f"no replicated volume {name}")
+    if not asked.set_aside:
+        if why := blocked(nodes, volume):
+            raise Conflict(why)
+        return volume.node_id
+    for each in volume.set_aside:
+        if each.id == asked.set_aside:
+            return each.node_id
+    raise NotFound(
+        f"volume {name} has no set-aside data {asked.set_aside}: see `shoal volume inspect {name}`"
+    )
+
+
+def _free_node(view: View, volume: FollowingVolume | None, taken: list[Node]) -> str:
+    nodes, near = view.by_id(Node), volume.receivers if volume is not None else ()
+    free = [node.id for node in view.all(Node) if able(node) and node not in taken]
+    if not free:
+        raise Conflict("no active node can keep a replicated volume: that takes rsync")
+    return min(free, key=lambda id: (not knows_leases(nodes, id), id not in near, id))
+
+
+def _named(view: View, what: str) -> str:
+    found = [node.id for node in view.all(Node) if what in (node.id, node.description.hostname)]
+    if len(found) > 1:
+        raise InvalidArgument(f"several nodes are named {what}: give the id")
+    if not found:
+        raise NotFound(f"node {what} not found")
+    return found[0]

@@ -1,0 +1,46 @@
+"""What decisions about replicated volumes ask of nodes. Pure."""
+
+from typing import Protocol
+
+from cluster.following import DRIVER
+from cluster.objects import VOLUME_LEASES, Node
+from cluster.states import Availability, NodeState
+
+
+class Nodes(Protocol):
+    """The nodes by id: a view's, or the scheduler's."""
+
+    def get(self, id: str, /) -> Node | None:
+        """Return the node with this id, if there is one."""
+
+
+def reached(nodes: Nodes, node_id: str) -> bool:
+    """Tell whether a node is up."""
+    node = nodes.get(node_id)
+    return node is not None and node.status.state is NodeState.READY
+
+
+def able(node: Node) -> bool:
+    """Tell whether a node takes new tasks and copies of replicated volumes."""
+    takes = node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
+    return takes and ("Volume", DRIVER) in node.description.engine.plugins
+
+
+def knows_leases(nodes: Nodes, node_id: str) -> bool:
+    """Tell whether a node's version of Shoal fences writers and sets data aside."""
+    node = nodes.get(node_id)
+    return node is not None and VOLUME_LEASES in node.description.engine.knows
+
+
+def host(nodes: Nodes, node_id: str) -> str:
+    """Return a node's hostname, or else its id."""
+    node = nodes.get(node_id)
+    return (node.description.hostname if node is not None else "") or node_id
+
+
+def address(nodes: Nodes, node_id: str) -> str:
+    """Return the "ip:port" at which other nodes reach a node's volumes; "" if there is none."""
+    node = nodes.get(node_id)
+    if node is None or not node.description.volume_port or not (ip := node.status.address):
+        return ""
+    return f"{f'[{ip}]' if ':' in ip else ip}:{node.description.volume_port}"

@@ -1,0 +1,122 @@
+"""Child processes that copy volumes: rsync, btrfs and tar, joined to a stream to another node."""
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from typing import Protocol
+
+from cluster.errors import ShoalError
+from worker.runtime.spawn import ENVIRONMENT
+
+PIECE = 256 << 10
+_EXIT_TIMEOUT_SECONDS = 5.0
+"""After the end of the connection."""
+
+
+class CopyFailed(ShoalError):
+    """The data could not be copied; the message says why."""
+
+
+class Stream(Protocol):
+    """A connection to the other node."""
+
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        """Yield what it says, until it is through."""
+
+    async def send(self, data: bytes) -> None:
+        """Tell it something. Raises OSError when it is gone."""
+
+
+async def speak(
+    command: Sequence[str], stream: Stream, environment: Mapping[str, str] | None = None
+) -> tuple[int, str]:
+    """Run a command with the stream as its input and output; return its exit code and its complaints."""
+    process = await asyncio.create_subprocess_exec(
+        *command,
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+        env={**ENVIRONMENT, **(environment or {})},
+        start_new_session=True,
+        limit=PIECE,
+    )
+    entry, output, errors = process.stdin, process.stdout, process.stderr
+    assert entry is not None, "all three are pipes"
+    assert output is not None, "all three are pipes"
+    assert errors is not None, "all three are pipes"
+    hearing = asyncio.create_task(_hear(stream, entry))
+    complaints = asyncio.create_task(_complaints(errors))
+    try:
+        with contextlib.suppress(OSError):  # the other node is gone: what is told here says more
+            while piece := await output.read(PIECE):
+                await stream.send(piece)
+        async with asyncio.timeout(_EXIT_TIMEOUT_SECONDS):
+            return await process.wait(), (await complaints).decode(errors="replace")
+    except TimeoutError:
+        return -1, "the connection to the other node broke off"
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            if process.returncode is None:
+                os.killpg(process.pid, signal.SIGKILL)  # what it has started, too
+        for task in (hearing, complaints):
+            task.cancel()
+        await asyncio.gather(hearing, complaints, return_exceptions=True)
+        if not entry.is_closing():
+            entry.transport.abort()
+        for pipe in (output, errors):  # asyncio tells of the exit only when these are read to their end
+            while await pipe.read(PIECE):
+                pass
+        await process.wait()
+
+
+async def pipe(command: Sequence[str], stream: Stream) -> None:
+    """As `speak`, for a command that must succeed. Raises CopyFailed."""
+    _check(command, *await speak(command, stream), (0,))
+
+
+async def run(command: Sequence[str], well: Collection[int] = (0,)) -> None:
+    """Run a command by itself; `well` are its exit codes of success. Raises CopyFailed."""
+    _check(command, *await speak(command, _Nobody()), well)
+
+
+def _check(command: Sequence[str], code: int, said: str, well: Collection[int]) -> None:
+    if code not in well:
+        lines = [line for line in said.splitlines() if line.strip() and not line.startswith(_CHATTER)]
+        name = os.path.basename(command[0])
+        raise CopyFailed(lines[0].removeprefix("ERROR: ") if lines else f"{name} ended with exit code {code}")
+
+
+_CHATTER = ("At subvol", "At snapshot", "Chroot to")
+
+
+class _Nobody:
+    """A stream that says nothing and listens to nothing."""
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        nothing: tuple[bytes, ...] = ()
+        for piece in nothing:
+            yield piece
+
+    async def send(self, data: bytes) -> None:
+        pass
+
+
+async def _complaints(errors: asyncio.StreamReader) -> bytes:
+    """Return the first of them; all are read, so that nobody waits for that."""
+    said = b""
+    while piece := await errors.read(PIECE):
+        said = (said + piece)[:PIECE]
+    return said
+
+
+async def _hear(stream: Stream, process: asyncio.StreamWriter) -> None:
+    try:
+        with contextlib.suppress(OSError):
+            async for piece in stream:
+                process.write(piece)
+                await process.drain()
+    finally:
+        if not (task := asyncio.current_task()) or not task.cancelling():
+            process.close()

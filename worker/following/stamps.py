@@ -1,0 +1,57 @@
+"""Stamps of a folder's files, which make rsync exact: by itself it takes a file of the same size and time for
+the same. A stamp is the inode and its ctime, which no program can keep while it changes the file."""
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+COARSE = 20_000_000
+"""The kernel's times of changes may be so much (ns) behind the clock."""
+
+Stamps = dict[bytes, int]
+"""By path below the folder; 0: the file may change again and keep its stamp."""
+
+
+def of(folder: Path, since: int, salt: int) -> Stamps:
+    """Return the stamps of a folder whose changes before `since` (ns) have reached the disk. Until then,
+    writes through a mapping change no time. `salt` tells the folder from those of other nodes."""
+    return {
+        path: 0 if found.st_ctime_ns >= since - COARSE else hash((salt, found.st_ino, found.st_ctime_ns))
+        for path, _, found in _files(folder)
+    }
+
+
+def outdate(folder: Path, before: Mapping[bytes, int], now: Mapping[bytes, int]) -> None:
+    """Have rsync compare the files of a copy whose stamps are others now: their times go a nanosecond
+    back."""
+    for path, whole, found in _files(folder):
+        if not before.get(path) or before[path] != now.get(path):
+            _back(whole, found)
+
+
+def touch_changed(folder: Path, since: int) -> None:
+    """As `outdate`, for a copy from a node that sends no stamps: the files changed at `since` (ns) or
+    later."""
+    for _, whole, found in _files(folder):
+        if found.st_mtime_ns >= since - COARSE:
+            _back(whole, found)
+
+
+def _back(path: bytes, found: os.stat_result) -> None:
+    with suppress(FileNotFoundError):
+        os.utime(path, ns=(found.st_atime_ns, found.st_mtime_ns - 1), follow_symlinks=False)
+
+
+def _files(folder: Path) -> Iterator[tuple[bytes, bytes, os.stat_result]]:
+    """Yield each regular file's path below the folder, its whole path, and its status."""
+    top = os.fsencode(folder)
+    below = [top]
+    while below:
+        with suppress(FileNotFoundError, NotADirectoryError), os.scandir(below.pop()) as entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    below.append(entry.path)
+                elif entry.is_file(follow_symlinks=False):
+                    with suppress(FileNotFoundError):  # the folder is in use
+                        yield entry.path[len(top) + 1 :], entry.path, entry.stat(follow_symlinks=False)

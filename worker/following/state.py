@@ -1,0 +1,38 @@
+"""What a node remembers of the content of its folder of a replicated volume, and what follows from it."""
+
+from typing import Literal
+
+import msgspec
+
+from cluster.following import Verdict
+
+
+class State(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the content is.
+
+    `present`: it is or was the present data, of `generation`. `copy`: another node's, of `generation` and the
+    volume `lineage`. `blank`: a task's container was made with it, and has not run. "": an earlier release
+    made it, or a user outside of any cluster. `released`: the node makes its owner no promises.
+    """
+
+    role: Literal["", "present", "copy", "blank"] = ""
+    generation: int = 0
+    lineage: int = 0
+    released: bool = False
+
+
+def replaceable(state: State, verdict: Verdict | None) -> bool:
+    """Tell whether all of a folder's content lives on elsewhere, so that it need not be set aside. `verdict`
+    is None where the managers are too old to give one."""
+    if state.role == "blank":
+        return True
+    if verdict is None:
+        return state.role != "present"
+    if state.generation > verdict.generation:  # the managers were restored from a backup
+        return False
+    if state.role == "copy":
+        fresh = state.generation == verdict.generation
+        return state.lineage in (0, verdict.lineage) and (fresh or not verdict.overtaken)
+    if verdict.overtaken:
+        return False
+    return verdict.handed_over == state.generation if state.role == "present" else verdict.listed
