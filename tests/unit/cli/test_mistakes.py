@@ -86,7 +86,7 @@ def test_no_command_ends_with_a_traceback(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    monkeypatch.setattr("sys.stdin", io.StringIO())
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO()))
     address = host.format(folder=tmp_path, stranger=stranger)
     monkeypatch.setenv("SHOAL_MIGRATE_FROM", address)
     said = 0
