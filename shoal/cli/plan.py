@@ -6,7 +6,7 @@ import click
 
 from shoal.cli.planning import show_stack
 from shoal.cli.service import service
-from shoal.cli.session import Session, format_option, pass_session
+from shoal.cli.session import Session, empty_volumes_option, format_option, pass_session
 from shoal.cli.stack import files_option, read_stack
 
 _PLANNED = ("create", "update", "rollback", "scale", "rm")
@@ -32,6 +32,7 @@ for _name in _PLANNED:
 @click.argument("arguments", metavar="[FILE…] NAME", nargs=-1, required=True)
 @files_option
 @click.option("--prune", is_flag=True, help="Count services that the files no longer have as removed.")
+@empty_volumes_option
 @format_option
 @pass_session
 def plan_stack(

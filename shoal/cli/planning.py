@@ -2,6 +2,8 @@
 
 import click
 
+from cluster.empty_volumes import FLAG
+from cluster.errors import Conflict
 from shoal.cli.client import Json
 from shoal.cli.output import print_json
 from shoal.cli.session import Session
@@ -22,10 +24,13 @@ def show_stack(session: Session, found: Stack, prune: bool, form: str) -> None:
 
 
 def show(session: Session, proposal: Json, form: str = "table") -> None:
-    """Print what a proposal would do, in sentences or as JSON."""
+    """Print what a proposal would do, in sentences or as JSON. Raises Conflict if it would be refused."""
     answer = session.engine.post("/shoal/plan", proposal)
     if form == "json":
         print_json(answer)
     else:
         for sentence in answer["Sentences"]:
             click.echo(sentence)
+    if answer.get("EmptyVolumes") and not session.allow_empty_volumes:
+        names = ", ".join(dict.fromkeys(each["Name"] for each in answer["EmptyVolumes"]))
+        raise Conflict(f"this is refused without {FLAG}: {names} would start without the data of a volume")

@@ -11,7 +11,7 @@ from shoal.cli.client import Json
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
 from shoal.cli.service import post, roll_back
-from shoal.cli.session import Session, pass_session
+from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.typed import typed
 
 _COLUMNS = Columns(
@@ -64,6 +64,7 @@ def promote(session: Session, name: str, to: str) -> None:
 
 @release.command()
 @click.argument("name", metavar="SERVICE")
+@empty_volumes_option
 @pass_session
 def abort(session: Session, name: str) -> None:
     """Return all tasks of SERVICE to the version before the update."""

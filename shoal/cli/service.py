@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from cluster import env_file
+from cluster import empty_volumes, env_file
 from cluster.errors import InvalidArgument
 from cluster.quantities import whole
 from cluster.spec import ContainerSpec, ServiceSpec
@@ -28,7 +28,7 @@ from shoal.cli.removing import remove_each
 from shoal.cli.rows import SERVICES, natural, service_row
 from shoal.cli.service_changes import updated
 from shoal.cli.service_options import create_options, update_options, wait_options
-from shoal.cli.session import Session, pass_session
+from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.stats import service_stats
 from shoal.cli.tasks import ps_options, show_tasks
 from shoal.cli.typed import changed, typed
@@ -49,6 +49,7 @@ service.add_command(service_stats)
 @click.argument("image")
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 @create_options
+@empty_volumes_option
 @pass_session
 def create(session: Session, /, image: str, arguments: tuple[str, ...], **flags: Any) -> None:
     """Create a service that runs IMAGE [ARGUMENTS…]."""
@@ -66,7 +67,8 @@ def create(session: Session, /, image: str, arguments: tuple[str, ...], **flags:
     if session.planning:
         show(session, {"Services": [spec_json(spec)]})
         return
-    answer = session.engine.request("POST", "/services/create", body=spec_json(spec), headers=_headers(auth))
+    headers = _headers(session, auth)
+    answer = session.engine.request("POST", "/services/create", body=spec_json(spec), headers=headers)
     _warn(answer)
     click.echo(answer["ID"])
     _wait(session, answer["ID"], flags["detach"], flags["quiet"])
@@ -77,8 +79,9 @@ def _credential(wanted: bool, image: str) -> str:
     return Credentials.usual().header(image) if wanted else ""
 
 
-def _headers(auth: str) -> dict[str, str]:
-    return {"X-Registry-Auth": auth} if auth else {}
+def _headers(session: Session, auth: str) -> dict[str, str]:
+    guard = {} if session.allow_empty_volumes else {empty_volumes.HEADER: empty_volumes.REFUSE}
+    return guard | ({"X-Registry-Auth": auth} if auth else {})
 
 
 def _warn(answer: Json | None) -> None:
@@ -94,6 +97,7 @@ def _wait(session: Session, service_id: str, detach: bool, quiet: bool, *, rollb
 @service.command()
 @click.argument("name", metavar="SERVICE")
 @update_options
+@empty_volumes_option
 @pass_session
 def update(session: Session, /, name: str, **flags: Any) -> None:
     """Update SERVICE."""
@@ -134,7 +138,7 @@ def post(session: Session, found: Json, spec: Json, auth: str = "", **query: obj
     """Change a service that was read before."""
     path = f"/services/{found['ID']}/update"
     query |= {"version": found["Version"]["Index"]}
-    _warn(session.engine.request("POST", path, query=query, body=spec, headers=_headers(auth)))
+    _warn(session.engine.request("POST", path, query=query, body=spec, headers=_headers(session, auth)))
 
 
 def roll_back(session: Session, name: str, detach: bool, quiet: bool) -> None:
@@ -152,6 +156,7 @@ def roll_back(session: Session, name: str, detach: bool, quiet: bool) -> None:
 @service.command()
 @click.argument("name", metavar="SERVICE")
 @wait_options
+@empty_volumes_option
 @pass_session
 def rollback(session: Session, name: str, detach: bool, quiet: bool) -> None:
     """Return SERVICE to its specification before the last update."""
@@ -173,13 +178,14 @@ def refresh_auth(session: Session, names: tuple[str, ...]) -> None:
         if not auth:
             raise InvalidArgument(f"no credential for the registry of {image}: log in with `docker login`")
         path, query = f"/services/{found['ID']}/update", {"version": found["Version"]["Index"]}
-        session.engine.request("POST", path, query=query, body=found["Spec"], headers=_headers(auth))
+        session.engine.request("POST", path, query=query, body=found["Spec"], headers=_headers(session, auth))
         click.echo(name)
 
 
 @service.command()
 @click.argument("targets", metavar="SERVICE=REPLICAS…", nargs=-1, required=True)
 @wait_options
+@empty_volumes_option
 @pass_session
 def scale(session: Session, targets: tuple[str, ...], detach: bool, quiet: bool) -> None:
     """Change the number of tasks of services."""

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from cluster.consistency import CONFIRMED, parse
+from cluster.empty_volumes import FLAG
 from cluster.errors import InvalidArgument, NotFound
 from shoal.cli.client import Engine, Json, TLSFiles, default_host
 from shoal.cli.credentials import Credentials
@@ -32,6 +33,8 @@ class Session:
     stale: bool = False
     planning: bool = False
     """Commands that change services only say what that would do (`shoal plan service`)."""
+    allow_empty_volumes: bool = False
+    """A change goes on although a service would start on an empty volume in place of its data."""
     _names: dict[str, str] = field(default_factory=dict)
 
     @cached_property
@@ -116,6 +119,19 @@ def _token() -> str:
 
 
 pass_session = click.make_pass_decorator(Session, ensure=True)
+
+
+def _allow_empty_volumes(context: click.Context, _: click.Parameter, given: bool) -> None:
+    context.ensure_object(Session).allow_empty_volumes = given
+
+
+empty_volumes_option = click.option(
+    FLAG,
+    is_flag=True,
+    expose_value=False,
+    callback=_allow_empty_volumes,
+    help="Go on although a service would start on an empty volume in place of its data.",
+)
 
 
 def format_option(command: "Callable[..., Any]") -> "Callable[..., Any]":

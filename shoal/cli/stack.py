@@ -7,7 +7,8 @@ from typing import Any, ClassVar
 
 import click
 
-from cluster.errors import InvalidArgument, NotFound
+from cluster.errors import InvalidArgument, NotFound, ShoalError
+from cluster.following import follows
 from shoal.cli.client import Json
 from shoal.cli.credentials import Credentials
 from shoal.cli.filters import filter_option, filters_of
@@ -18,8 +19,9 @@ from shoal.cli.planning import show_stack
 from shoal.cli.progress import wait_for_services
 from shoal.cli.rows import STACKS, stack_rows
 from shoal.cli.service import show_services
-from shoal.cli.session import Session, pass_session
+from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.tasks import ps_options, show_tasks
+from shoal.cli.volume import problem_text
 from shoal.stack.compose_file import read, read_files, without_collector
 from shoal.stack.deploy import RESOLVE, Deployment, Options
 from shoal.stack.namespace import NAMESPACE, Namespace
@@ -87,6 +89,7 @@ def read_stack(files: tuple[str, ...], arguments: tuple[str, ...]) -> Stack:
 @click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
 @click.option("--timeout", type=click.FloatRange(min=0), default=600.0, show_default=True,
               help="Seconds to wait for each dependency.")  # fmt: skip
+@empty_volumes_option
 @click.option("--dry-run", is_flag=True, help="Only say what would happen, as `shoal plan stack` does.")
 @click.option("-q", "--quiet", is_flag=True, help="Print only warnings and errors.")
 @pass_session
@@ -117,12 +120,36 @@ def deploy(
         resolve=resolve,
         auth=credentials.header if with_registry_auth else lambda image: "",
         timeout=timeout,
+        allow_empty_volumes=session.allow_empty_volumes,
         tell=(lambda words: None) if quiet else click.echo,
+        warn=lambda words: say(f"warning: {words}"),
     )
     deployment = Deployment(session.engine, found, options)
-    deployment.run()
-    if wait or not detach:
-        wait_for_services(session.engine, deployment.services, quiet=quiet)
+    try:
+        deployment.run()
+        if wait or not detach:
+            wait_for_services(session.engine, deployment.services, quiet=quiet)
+    finally:
+        _warn_of_failovers(session, found)  # last, where it is read; it may be why the deployment failed
+
+
+def _warn_of_failovers(session: Session, found: Stack) -> None:
+    """Name the failovers of the stack's volumes that are not acknowledged."""
+    names = {service.spec.name for service in found.services if follows(service.spec)}
+    try:
+        volumes = session.engine.get("/shoal/volumes") if names else ()
+    except ShoalError as error:
+        if error.status != NotFound.status:  # an older manager keeps no failovers
+            say(f"warning: whether the stack's volumes have failed over is not known: {error}")
+        return
+    ours = (volume for volume in volumes if names.intersection(volume["Services"]))
+    failovers = [
+        problem for volume in ours for problem in volume["Problems"] if problem["Kind"] == "failover"
+    ]
+    for problem in failovers:
+        say(f"warning: {problem_text(problem)}")
+    if failovers:
+        say("warning: jobs that completed in that span, such as migrations, do not run again by themselves")
 
 
 @stack.command(name="ls")

@@ -9,7 +9,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from cluster.depends_on import Dependency
-from cluster.errors import NotFound, ShoalError
+from cluster.empty_volumes import GO_ON
+from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.spec_json import spec_json
 from shoal.cli.client import Engine, EngineError, Json
 from shoal.cli.pinning import pin
@@ -38,7 +39,9 @@ class Options:
     resolve: str = ALWAYS
     auth: Callable[[str], str] = lambda image: ""
     timeout: float = 600.0
+    allow_empty_volumes: bool = False
     tell: Callable[[str], None] = print
+    warn: Callable[[str], None] = print
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
 
@@ -78,6 +81,7 @@ class Deployment:
             proposal["Remove"] = [found["ID"] for found in self._left_out(present)]
         services = proposal["Services"]
         refused: list[Json] = []
+        empty: list[Json] = []
         for first in range(0, max(len(services), 1), CHECKED_AT_ONCE):
             part = {**proposal, "Services": services[first : first + CHECKED_AT_ONCE]}
             try:
@@ -87,6 +91,7 @@ class Deployment:
                     raise
                 return
             refused += (answer or {}).get("Refusals") or ()
+            empty += (answer or {}).get("EmptyVolumes") or ()
         places = {
             **{("network", name): node for name, node in self.stack.places.items()},
             **{("secret", payload.name): payload.node for payload in self.stack.secrets},
@@ -100,6 +105,10 @@ class Deployment:
         ]
         if wrong:
             raise ComposeError.of(wrong)
+        if empty and not self.options.allow_empty_volumes:
+            raise Conflict("\n".join([*(each["Message"] for each in empty), GO_ON]))
+        for each in empty:
+            self.options.warn(each["Message"])
 
     def proposal(self) -> Json:
         """What `run` would ask for, for POST /shoal/plan. Images stay as the services have them pinned."""

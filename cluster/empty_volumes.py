@@ -1,0 +1,7 @@
+"""How a client has the managers refuse a change that would start a service on an empty volume."""
+
+HEADER = "X-Shoal-Empty-Volumes"
+REFUSE = "refuse"
+"""Without this value in the header, such a change is made with a warning, as Docker's clients expect."""
+FLAG = "--allow-empty-volumes"
+GO_ON = f"Nothing was changed. To go on all the same, say {FLAG}"
