@@ -40,13 +40,15 @@ def volume() -> None:
 
 
 @contextmanager
-def _served() -> Iterator[None]:
-    """Explain the refusal of an engine that lacks the route."""
+def _served(name: str = "") -> Iterator[None]:
+    """Explain why the engine has no route for a request about the volume `name`."""
     try:
         yield
     except EngineError as error:
         if error.status != 404 or str(error) != _NO_ROUTE:
             raise
+        if set(name) & set("/{}"):
+            raise NotFound(f"no volume can have the name {name!r}") from error
         raise ShoalError(
             "this engine, or the manager that leads, does not have `shoal volume`: it is an older Shoal, or "
             "Docker. Upgrade the managers (`shoal upgrade`); until then, use `docker volume` on each node"
@@ -55,7 +57,7 @@ def _served() -> Iterator[None]:
 
 def _segment(name: str, what: str = "volume") -> str:
     """Return a name as a part of a path. Raises NotFound for one that would lead to another route."""
-    if name in ("", ".", "..") or set(name) & set("/{}"):
+    if name.endswith("/export") or not name or {".", ".."} & set(name.split("/")):
         raise NotFound(f"no {what} can have the name {name!r}")
     return name
 
@@ -68,7 +70,10 @@ def _post(session: Session, name: str, action: str, body: object, **query: objec
     """POST without a timeout: the answer comes when all data is copied."""
     headers = {} if isinstance(body, dict) else {"Content-Type": "application/x-tar"}
     path = _path(name, action)
-    with _served(), session.engine.stream("POST", path, query=query, body=body, headers=headers) as response:
+    with (
+        _served(name),
+        session.engine.stream("POST", path, query=query, body=body, headers=headers) as response,
+    ):
         return dict(json.loads(response.read()))
 
 
@@ -132,8 +137,10 @@ def _copy(copy: Json) -> str:
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
     """Show volumes in full: copies, failovers, data that is set aside, problems."""
-    with _served():
-        found = [session.engine.get(_path(name)) for name in names]
+    found = []
+    for name in names:
+        with _served(name):
+            found.append(session.engine.get(_path(name)))
     show_objects(form, [_readable(each) for each in found] if pretty else found, pretty=pretty)
 
 
@@ -165,7 +172,7 @@ def export(session: Session, name: str, file: str, set_aside: str | None) -> Non
     path, query = _path(name, "export"), {"set-aside": set_aside}
     with (
         archive_target(file) as target,
-        _served(),
+        _served(name),
         session.engine.stream("GET", path, query=query) as response,
     ):
         download(response, target)
@@ -215,7 +222,7 @@ def failover(session: Session, name: str, node: str, force: bool) -> None:
 
     The data that it overtakes is set aside when its node is back.
     """
-    with _served():
+    with _served(name):
         done = session.engine.post(_path(name, "failover"), {"Node": _node(session, node), "Force": force})
     click.echo(f"Volume {name} {done['Message']}.")
     say(f"it counts as a problem until `shoal volume acknowledge {name}`")
@@ -228,7 +235,7 @@ def acknowledge(session: Session, names: tuple[str, ...]) -> None:
     """Accept what failovers have lost: they are no longer problems. Set-aside data stays."""
 
     def one(name: str) -> None:
-        with _served():
+        with _served(name):
             failovers = session.engine.post(_path(name, "acknowledge"))["Failovers"]
         for each in failovers:
             say(f"acknowledged: volume {name} {each['Message']}")
@@ -265,7 +272,7 @@ def remove(session: Session, names: tuple[str, ...], set_aside: tuple[str, ...],
         raise InvalidArgument("--set-aside goes with one volume")
 
     def one(id: str) -> None:
-        with _served():
+        with _served(names[0]):
             engine.delete(_path(names[0], f"set-aside/{_segment(id, 'set-aside data')}"))
 
     remove_each(set_aside, one)
