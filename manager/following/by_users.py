@@ -7,8 +7,8 @@ from cluster.following import Folder, Locate, Located, Mounted, Replace, Replace
 from cluster.objects import FollowingVolume, Node
 from cluster.states import Role
 from manager.following import decide
-from manager.following.failover import blocked
 from manager.following.nodes import able, address, host, knows_leases, reached
+from manager.following.outage import blocked
 from manager.following.users import services_naming, using
 from manager.store import View
 

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from cluster.following import Answer, Duty, Verdict, Wanted, volumes_of
 from cluster.objects import FollowingVolume, LeftBehind, Node, Task, VolumeCopy
 from cluster.seams import SECOND
-from manager.following.failover import blocked
 from manager.following.nodes import address, host, knows_leases, reached
+from manager.following.outage import blocked
 from manager.following.users import using
 from manager.store import View
 

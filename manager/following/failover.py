@@ -8,62 +8,17 @@ that can then run.
 from msgspec.structs import replace
 
 from cluster.errors import FailedPrecondition
-from cluster.failover import NEVER
-from cluster.following import max_age, volumes_of
+from cluster.following import volumes_of
 from cluster.objects import Failover, FollowingVolume, LeftBehind, Node, VolumeCopy
-from cluster.quantities import duration_text
-from cluster.seams import SECOND
 from cluster.states import TaskState
-from manager.following.nodes import Nodes, able, host, knows_leases, reached
+from manager.following.nodes import Nodes, able, host, reached
+from manager.following.outage import blocked, fenced, left_behind, newest_copy, too_old
 from manager.following.users import service_of, using
 from manager.orchestrator.constraint_enforcer import unfit
 from manager.store import View
 
 MAX_FAILOVERS = 100
 """The latest are kept in a volume's record; the audit log has the others."""
-
-
-def wait(volume: FollowingVolume) -> int:
-    """Return for how long (ns) the owner must be down before a copy takes over."""
-    return max(volume.delay, volume.leased) if volume.delay else 0
-
-
-def newest_copy(nodes: Nodes, volume: FollowingVolume) -> VolumeCopy | None:
-    """Return the newest of the copies that can be reached."""
-    there = [copy for copy in volume.copies if volume.most_copies and reached(nodes, copy.node_id)]
-    return max(there, key=lambda copy: (copy.at, copy.node_id), default=None)
-
-
-def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
-    """Say why nobody can have the data now, and what to do; "" if its owner is up."""
-    if volume.removed or not volume.node_id or reached(nodes, volume.node_id):
-        return ""
-    name, copy = volume.id, newest_copy(nodes, volume)
-    away = f"the content of volume {name} is on {host(nodes, volume.node_id)}, which is away"
-    if copy is None:
-        hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
-        copies = f", and so are its copies on {hosts}" if hosts else " without a copy"
-        if left := _left_behind(nodes, volume):
-            there = host(nodes, left[-1].node_id)
-            return (
-                f"{away}{copies}: bring it back, or go on with the older data that a move left on {there}: "
-                f"`shoal volume failover --force --node {there} {name}`"
-            )
-        return (
-            f"{away}{copies}: bring it back, restore a backup with `shoal volume import --force {name}`, or "
-            f"give the content up: remove its service, then `docker volume rm {name}`"
-        )
-    there = host(nodes, copy.node_id)
-    by_hand = f"`shoal volume failover {'' if _fenced(nodes, volume, copy) else '--force '}{name}`"
-    if wait(volume) >= NEVER:
-        return f"{away}, and no copy takes over unasked: bring it back, or take that on {there}: {by_hand}"
-    if _too_old(volume, copy):
-        age = duration_text((volume.lost_at - copy.at) // SECOND * SECOND)
-        return f"{away}; the copy on {there} was {age} old by then: bring it back, or take that: {by_hand}"
-    return (
-        f"{away}; the copy on {there} takes over once it has been down for {duration_text(wait(volume))}. "
-        f"If its machine is off for good, {by_hand} does that now"
-    )
 
 
 def due(view: View, volume: FollowingVolume, now: int) -> list[FollowingVolume]:
@@ -102,7 +57,7 @@ def by_hand(
                 "without loss. To go back to a copy all the same, scale its service to 0 and add --force"
             )
     copy = _chosen(nodes, volume, node_id)
-    if not force and not (isinstance(copy, VolumeCopy) and _fenced(nodes, volume, copy)):
+    if not force and not (isinstance(copy, VolumeCopy) and fenced(nodes, volume, copy)):
         raise FailedPrecondition(
             f"{owner} may only be cut off, and still write to volume {volume.id}. Make sure that its machine "
             "is off, then add --force"
@@ -121,7 +76,7 @@ def released(volume: FollowingVolume, node_id: str, lost_at: int) -> FollowingVo
 def _chosen(nodes: Nodes, volume: FollowingVolume, node_id: str) -> VolumeCopy | LeftBehind:
     if not node_id and (newest := newest_copy(nodes, volume)) is not None:
         return newest
-    usable: list[VolumeCopy | LeftBehind] = [*volume.copies, *_left_behind(nodes, volume)]
+    usable: list[VolumeCopy | LeftBehind] = [*volume.copies, *left_behind(nodes, volume)]
     for each in usable:
         if each.node_id == node_id and reached(nodes, node_id):
             return each
@@ -130,29 +85,11 @@ def _chosen(nodes: Nodes, volume: FollowingVolume, node_id: str) -> VolumeCopy |
     raise FailedPrecondition(f"volume {volume.id} has no copy {where}that can be reached{advice}")
 
 
-def _left_behind(nodes: Nodes, volume: FollowingVolume) -> list[LeftBehind]:
-    """Return the folders that moves left and that nobody is about to remove, the newest last."""
-    there = (each for each in volume.left_behind if volume.most_copies and reached(nodes, each.node_id))
-    return sorted(there, key=lambda each: each.at)
-
-
 def _successor(nodes: Nodes, volume: FollowingVolume) -> VolumeCopy | None:
     """Return the copy that may take over unasked at present."""
     copy = newest_copy(nodes, volume)
-    usable = copy is not None and _fenced(nodes, volume, copy) and not _too_old(volume, copy)
+    usable = copy is not None and fenced(nodes, volume, copy) and not too_old(volume, copy)
     return copy if usable else None
-
-
-def _fenced(nodes: Nodes, volume: FollowingVolume, copy: VolumeCopy) -> bool:
-    """Tell whether the owner is down and has stopped its writers, as far as its service asks for that."""
-    if reached(nodes, volume.node_id) or not volume.lost_at or volume.waited != volume.lost_at:
-        return False
-    promises = bool(volume.delay and volume.leased) and knows_leases(nodes, copy.node_id)
-    return not promises or copy.released == volume.lost_at
-
-
-def _too_old(volume: FollowingVolume, copy: VolumeCopy) -> bool:
-    return volume.lost_at - copy.at > max_age(volume)
 
 
 def _failed_over(

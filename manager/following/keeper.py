@@ -16,6 +16,7 @@ from manager.failover.downtime import Downtime
 from manager.following import failover
 from manager.following.decide import duty, has_its_copies
 from manager.following.leases import delay_of
+from manager.following.outage import wait
 from manager.following.receivers import receivers
 from manager.orchestrator.controller import Controller
 from manager.orchestrator.orchestrator import node_matters
@@ -167,12 +168,12 @@ class CopyKeeper(Controller):
 
     def _watch_owner(self, plan: Plan, view: View, volume: FollowingVolume) -> None:
         down = self._downtime.of(volume.node_id, view.get(Node, volume.node_id), self.clock.monotonic())
-        if down is None or not volume.lost_at or failover.wait(volume) >= NEVER:
+        if down is None or not volume.lost_at or wait(volume) >= NEVER:
             return
         if volume.waited == volume.lost_at:
             if _due(view, volume, now := self.clock.now()):
                 plan.do(FailOver(volume.id, now))
-        elif (left := failover.wait(volume) - down) > 0:
+        elif (left := wait(volume) - down) > 0:
             plan.wake(self.now(volume.id) + left, left)
         else:
             plan.do(Waited(volume))

@@ -6,8 +6,8 @@ from cluster.following import volumes_of
 from cluster.objects import FollowingVolume, Node, Task
 from cluster.quantities import duration_text
 from cluster.seams import SECOND
-from manager.following.failover import blocked
 from manager.following.nodes import host
+from manager.following.outage import blocked
 from manager.store import View
 
 

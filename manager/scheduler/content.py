@@ -3,7 +3,7 @@
 from cluster.following import follows_task, volumes_of
 from cluster.local_data import has_local_volumes
 from cluster.objects import Node, Task
-from manager.following.failover import blocked
+from manager.following.outage import blocked
 from manager.scheduler.table import NodeTable
 
 Alike = tuple[str, int, int]

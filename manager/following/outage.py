@@ -1,0 +1,70 @@
+"""How a replicated volume stands while its owner is down: which copy could take over, and when. Pure."""
+
+from cluster.failover import NEVER
+from cluster.following import max_age
+from cluster.objects import FollowingVolume, LeftBehind, VolumeCopy
+from cluster.quantities import duration_text
+from cluster.seams import SECOND
+from manager.following.nodes import Nodes, host, knows_leases, reached
+
+
+def wait(volume: FollowingVolume) -> int:
+    """Return for how long (ns) the owner must be down before a copy takes over."""
+    return max(volume.delay, volume.leased) if volume.delay else 0
+
+
+def newest_copy(nodes: Nodes, volume: FollowingVolume) -> VolumeCopy | None:
+    """Return the newest of the copies that can be reached."""
+    there = [copy for copy in volume.copies if volume.most_copies and reached(nodes, copy.node_id)]
+    return max(there, key=lambda copy: (copy.at, copy.node_id), default=None)
+
+
+def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
+    """Say why nobody can have the data now, and what to do; "" if its owner is up."""
+    if volume.removed or not volume.node_id or reached(nodes, volume.node_id):
+        return ""
+    name, copy = volume.id, newest_copy(nodes, volume)
+    away = f"the content of volume {name} is on {host(nodes, volume.node_id)}, which is away"
+    if copy is None:
+        hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
+        copies = f", and so are its copies on {hosts}" if hosts else " without a copy"
+        if left := left_behind(nodes, volume):
+            there = host(nodes, left[-1].node_id)
+            return (
+                f"{away}{copies}: bring it back, or go on with the older data that a move left on {there}: "
+                f"`shoal volume failover --force --node {there} {name}`"
+            )
+        return (
+            f"{away}{copies}: bring it back, restore a backup with `shoal volume import --force {name}`, or "
+            f"give the content up: remove its service, then `docker volume rm {name}`"
+        )
+    there = host(nodes, copy.node_id)
+    by_hand = f"`shoal volume failover {'' if fenced(nodes, volume, copy) else '--force '}{name}`"
+    if wait(volume) >= NEVER:
+        return f"{away}, and no copy takes over unasked: bring it back, or take that on {there}: {by_hand}"
+    if too_old(volume, copy):
+        age = duration_text((volume.lost_at - copy.at) // SECOND * SECOND)
+        return f"{away}; the copy on {there} was {age} old by then: bring it back, or take that: {by_hand}"
+    return (
+        f"{away}; the copy on {there} takes over once it has been down for {duration_text(wait(volume))}. "
+        f"If its machine is off for good, {by_hand} does that now"
+    )
+
+
+def left_behind(nodes: Nodes, volume: FollowingVolume) -> list[LeftBehind]:
+    """Return the folders that moves left and that nobody is about to remove, the newest last."""
+    there = (each for each in volume.left_behind if volume.most_copies and reached(nodes, each.node_id))
+    return sorted(there, key=lambda each: each.at)
+
+
+def fenced(nodes: Nodes, volume: FollowingVolume, copy: VolumeCopy) -> bool:
+    """Tell whether the owner is down and has stopped its writers, as far as its service asks for that."""
+    if reached(nodes, volume.node_id) or not volume.lost_at or volume.waited != volume.lost_at:
+        return False
+    promises = bool(volume.delay and volume.leased) and knows_leases(nodes, copy.node_id)
+    return not promises or copy.released == volume.lost_at
+
+
+def too_old(volume: FollowingVolume, copy: VolumeCopy) -> bool:
+    """Tell whether a copy lacks too much to take over unasked."""
+    return volume.lost_at - copy.at > max_age(volume)
