@@ -110,6 +110,12 @@ def judge(own: str, members: Mapping[str, str], found: Iterable[ManagerHealth], 
     )
 
 
+def with_problems(health: ClusterHealth, problems: Sequence[str]) -> ClusterHealth:
+    """Add problems that are not the managers': they make a healthy cluster a degraded one."""
+    status = "degraded" if problems and health.status == "healthy" else health.status
+    return msgspec.structs.replace(health, status=status, problems=[*health.problems, *problems])
+
+
 def named(manager: ManagerHealth) -> str:
     """Its name for people."""
     return manager.hostname or manager.id

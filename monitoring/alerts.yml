@@ -94,6 +94,41 @@ groups:
           summary: The certificate of the cluster's CA ends in {{ $value | humanizeDuration }}
           description: "Type `docker swarm ca --rotate` on a manager."
 
+  - name: shoal-volumes
+    rules:
+      - alert: ShoalVolumeFailover
+        expr: shoal_volume_failover_missing_seconds and shoal_volume_failovers_unacknowledged > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Volume {{ $labels.volume }} went back to a copy, and lacks the writes of {{ $value | humanizeDuration }}
+          description: >-
+            Type `shoal volume inspect --pretty {{ $labels.volume }}`: it says which span is missing, and how to get it back.
+            `shoal volume acknowledge {{ $labels.volume }}` ends this alert.
+
+      - alert: ShoalVolumeUnavailable
+        expr: shoal_volume_problems{kind=~"unavailable|owner"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The node with the data of volume {{ $labels.volume }} is down, or has an error
+          description: "Type `shoal volume ls`: it says why, and whether a copy will take over."
+
+      - alert: ShoalVolumeCopyBehind
+        expr: sum by (volume, stack) (shoal_volume_problems{kind=~"copy-.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A copy of volume {{ $labels.volume }} fails, is old or is missing
+          description: "A failover would lose more than it should. Type `shoal volume ls`: it names the node and the error."
+
+      - alert: ShoalVolumeDataSetAside
+        expr: shoal_volume_problems{kind="set-aside"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Volume {{ $labels.volume }} has set-aside data that waits for a decision
+          description: "Type `shoal volume ls`: it says how to export, restore or delete it."
+
   - name: shoal-services
     rules:
       - alert: ShoalServiceBelowReplicas

@@ -13,6 +13,7 @@ from manager.api.lookup import find_service, find_task
 from manager.api.reads import read, seen
 from manager.explain import ServiceExplanation, TaskExplanation, explain_service, explain_task
 from manager.explain.changed import last_change
+from manager.explain.volumes import with_volume_problems
 from manager.explain.words import place, sentence
 from manager.orchestrator.situation import age
 from manager.store import View
@@ -40,7 +41,8 @@ async def task_explanation(request: web.Request) -> web.Response:
     """GET /shoal/tasks/{id}/explain."""
     view = (await read(request)).view
     task = named_task(seen(request, view), request.match_info["id"])
-    return answer(task_json(explain_task(view, task, request.app[ACCESS].clock.now())))
+    now = request.app[ACCESS].clock.now()
+    return answer(task_json(with_volume_problems(explain_task(view, task, now), view, now)))
 
 
 def named_task(view: View, what: str) -> Task:

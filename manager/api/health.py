@@ -1,4 +1,4 @@
-"""GET /shoal/cluster/health: how the managers are. Answers without a leader, too."""
+"""GET /shoal/cluster/health: how the managers and replicated volumes are. Answers without a leader, too."""
 
 import os
 from pathlib import Path
@@ -9,7 +9,10 @@ from aiohttp import web
 from cluster.objects import Node
 from manager.api.access import ACCESS, Access
 from manager.api.answer import answer
-from manager.health import ClusterHealth, ManagerHealth, Role
+from manager.api.reads import seen
+from manager.following.problems import problems
+from manager.following.visible import visible_volumes
+from manager.health import ClusterHealth, ManagerHealth, Role, with_problems
 from manager.raft import Raft
 
 
@@ -23,7 +26,9 @@ class Diagnosed(Access, Protocol):
 async def cluster_health(request: web.Request) -> web.Response:
     """Every manager is asked for itself; one that is silent for two seconds is named."""
     manager: Diagnosed = request.app[ACCESS]  # type: ignore[assignment]
-    return answer(await manager.cluster_health())
+    health, view = await manager.cluster_health(), manager.store.view()
+    found = problems(view, visible_volumes(view, seen(request, view)), manager.clock.now())
+    return answer(with_problems(health, [str(problem) for problem in found]))
 
 
 def own_health(access: Access, raft: Raft, advertised: str, state_dir: Path, expires: int) -> ManagerHealth:

@@ -17,6 +17,7 @@ from manager.explain.ports import closed_ports, taken_ports
 from manager.explain.runs import ended_before
 from manager.explain.situation import NoChance, situation_of
 from manager.explain.task import TaskExplanation, explain_task
+from manager.explain.volumes import add_problems, service_volume_problems
 from manager.explain.words import host, many, span
 from manager.failover.awaited import on_down_node
 from manager.following.told import sentences
@@ -92,6 +93,8 @@ def explain_service(
     if (more := len(tasks) - _MOST) > 0:
         told.why.append(f"{many(more, 'more task')} besides those shown are not as they should be")
     told.advice += dict.fromkeys(words for task in told.tasks for words in task.advice)
+    of_volumes = service_volume_problems(view, service, now)
+    add_problems(of_volumes[:_MOST], told.why, told.advice)
     told.next_at = plan.wake_at or 0
     updating = service.update_status is not None and service.update_status.state in UNDER_WAY
     if plan.wake_at is not None and updating:
@@ -105,7 +108,8 @@ def explain_service(
     if is_job(service) and _goes_on(present(situation)):
         told.next.append("when a task completes it counts, and the next one starts if any is left")
     elif not told.tasks and not left and not plan.steps and not updating and times is None and load is None:
-        told.next.append("nothing: it is as its spec asks, until something changes")
+        well = "nothing: it is as its spec asks, until something changes"
+        told.next.append("its tasks go on; its volumes need attention" if of_volumes else well)
     return told
 
 

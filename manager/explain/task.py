@@ -18,7 +18,7 @@ from manager.orchestrator.start_order import waits_for
 from manager.scheduler.why import Nodes, NodeVerdict, advice
 from manager.store import View
 
-_AS_IT_SHOULD = "it runs as it should"
+AS_IT_SHOULD = "it runs as it should"
 
 
 @dataclass
@@ -97,7 +97,7 @@ def _wanted(told: TaskExplanation, view: View, situation: Situation | None, now:
     elif status.state == TaskState.RUNNING:
         _running(told, situation, now)
         if situation is not None and (left := left_data_of(view, situation.data, task)) is not None:
-            told.why = [left.why, *(words for words in told.why if words != _AS_IT_SHOULD)]
+            told.why = [left.why, *(words for words in told.why if words != AS_IT_SHOULD)]
             told.advice.append(left.advice)
     elif task.desired_state < TaskState.RUNNING:
         _waiting(told, view, situation, now)
@@ -194,7 +194,7 @@ def _running(told: TaskExplanation, situation: Situation | None, now: int) -> No
         told.next.append("it gets connections again as soon as the check succeeds")
     elif task.status.healthy:
         again = f"it runs again for {span(now - task.running_at)}"
-        told.why.append(_AS_IT_SHOULD if told.ended is None else again)
+        told.why.append(AS_IT_SHOULD if told.ended is None else again)
         if task.status.message not in ("", "started"):
             told.why.append(f"it {task.status.message}")
     else:

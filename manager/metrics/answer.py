@@ -11,6 +11,7 @@ from cluster.metrics import CONTENT_TYPE, alone, gauge, text
 from manager.core import Core
 from manager.metrics.cluster_state import cluster_state
 from manager.metrics.raft_state import RaftState, raft_state
+from manager.metrics.volumes import volume_metrics
 
 
 class MetricsAnswer:
@@ -43,6 +44,7 @@ class MetricsAnswer:
         if leads:
             yield gauge("shoal_dispatcher_sessions", "Agents that are connected", alone(sessions))
             yield from cluster_state(core.store.view())
+            yield from volume_metrics(core.store.view(), core.clock.now())
 
 
 def _written(path: Path) -> int | None:

@@ -20,6 +20,8 @@ from manager.explain.ports import TakenPorts, closed_ports, taken_ports
 from manager.explain.runs import ended_before
 from manager.explain.words import host, many, place, sentence
 from manager.failover.awaited import on_down_node
+from manager.following.problems import problems as volume_problems
+from manager.following.visible import visible_volumes
 from manager.orchestrator.job import is_job, never_ran, of_iteration
 from manager.orchestrator.replicated import replicas
 from manager.overview.last_lines import LastLines, Logs
@@ -30,6 +32,7 @@ from manager.store import View
 MOST_EXPLAINED = 20
 """Services whose reasons are told; with more in trouble, the cause is the same for most."""
 _MOST_REASONS = 4
+_MAX_VOLUME_PROBLEMS = 20
 _TELL_AGAIN = 5 * SECOND
 """Reasons say for how long something lasts."""
 
@@ -348,6 +351,10 @@ def _problems(
     services: Iterable[ServiceRow],
 ) -> Iterable[str]:
     yield from node_problems(view, seen, observed, now)
+    of_volumes = volume_problems(view, visible_volumes(view, seen), now)
+    yield from (sentence(str(problem)) for problem in of_volumes[:_MAX_VOLUME_PROBLEMS])
+    if (more := len(of_volumes) - _MAX_VOLUME_PROBLEMS) > 0:
+        yield f"Volumes have {many(more, 'more problem')}: `shoal volume ls` shows all."
     for service in services:
         if service.why:
             cause = " ".join((service.why[0], *service.advice[:1]))

@@ -38,6 +38,7 @@ _ROUTES = {
         GET /services, GET /services/{}, GET /services/{}/logs, GET /tasks, GET /tasks/{}, GET /tasks/{}/logs,
         GET /secrets, GET /secrets/{}, GET /configs, GET /configs/{},
         GET /shoal/services/{}/explain, GET /shoal/tasks/{}/explain, GET /shoal/cluster/health,
+        GET /shoal/volumes, GET /shoal/volumes/{},
         GET /shoal/overview, GET /shoal/history, GET /shoal/history/state, GET /shoal/history/changes
     """,
     _SEES_NODE: """
@@ -58,6 +59,7 @@ _ROUTES = {
     """,
     _OPERATES: """
         GET /shoal/audit, POST /nodes/{}/update, DELETE /nodes/{}, POST /shoal/networks/rotate-keys,
+        POST /shoal/volumes/{}/failover, POST /shoal/volumes/{}/acknowledge,
         POST /shoal/tasks/{}/move,
         POST /containers/{}/start, POST /containers/{}/stop, POST /containers/{}/restart,
         POST /containers/{}/kill, POST /containers/{}/pause, POST /containers/{}/unpause,

@@ -128,3 +128,29 @@ tests:
       - expr: count by (instance, node, service, container) (ALERTS{alertname="ShoalOutOfMemory", alertstate="firing"})
         eval_time: 8m
         exp_samples: [{labels: '{service="web", instance="host1"}', value: 1}]
+
+  - name: replicated volumes in trouble
+    interval: 1m
+    input_series:
+      - {series: 'shoal_volume_failovers_unacknowledged{volume="db"}', values: '0 1x5 0x70'}
+      - {series: 'shoal_volume_failover_missing_seconds{volume="db"}', values: '0x77'}
+      - {series: 'shoal_volume_problems{volume="db",kind="set-aside"}', values: '1x77'}
+      - {series: 'shoal_volume_problems{volume="away",kind="unavailable"}', values: '1x77'}
+      - {series: 'shoal_volume_problems{volume="slow",kind="copy-old"}', values: '1x77'}
+    promql_expr_test:
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeFailover", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{volume="db"}', value: 1}]
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeFailover", alertstate="firing"})
+        eval_time: 9m
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeUnavailable", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{volume="away"}', value: 1}]
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeCopyBehind", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{volume="slow"}', value: 1}]
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeDataSetAside", alertstate="firing"})
+        eval_time: 9m
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeDataSetAside", alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{volume="db"}', value: 1}]

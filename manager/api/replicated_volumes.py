@@ -1,0 +1,170 @@
+"""/shoal/volumes: where the data of replicated volumes is, failovers by hand, and their acknowledgement."""
+
+from collections.abc import Sequence
+
+import msgspec
+from aiohttp import web
+from msgspec.structs import replace
+
+from cluster.engine_json import Json
+from cluster.errors import NotFound
+from cluster.following import max_age
+from cluster.objects import Service, Task
+from cluster.objects.following import Failover, FollowingVolume
+from cluster.request import body
+from cluster.rights import Rights
+from cluster.timestamps import rfc3339
+from manager.api.access import ACCESS
+from manager.api.answer import answer
+from manager.api.asking import caller, writes
+from manager.api.lookup import find_node
+from manager.api.reads import confirm, read, seen
+from manager.following.changes import failover_text, missing
+from manager.following.failover import by_hand
+from manager.following.problems import hostname, printable, problems
+from manager.following.users import services_naming
+from manager.following.visible import names_of, visible_volumes
+from manager.store import Transaction, View
+
+MAX_ACKNOWLEDGED = 10
+"""A volume keeps so many acknowledged failovers; the audit log has the earlier ones."""
+
+
+class _FailoverRequest(msgspec.Struct, frozen=True, rename="pascal"):
+    """The body names the copy's node by name or id; empty: the newest copy."""
+
+    node: str = ""
+    force: bool = False
+
+
+async def list_volumes(request: web.Request) -> web.Response:
+    """GET /shoal/volumes lists them by name."""
+    view, now = (await read(request)).view, request.app[ACCESS].clock.now()
+    visible = seen(request, view)
+    volumes = visible_volumes(view, visible)
+    services: dict[str, list[Service]] = {}
+    for service in visible.all(Service) if volumes else ():
+        for name in names_of(view, service):
+            services.setdefault(name, []).append(service)
+    return answer([_volume_json(view, each, services.get(each.id, ()), now) for each in volumes])
+
+
+async def inspect_volume(request: web.Request) -> web.Response:
+    """GET /shoal/volumes/{name} shows one."""
+    view, name = (await read(request)).view, request.match_info["name"]
+    visible = seen(request, view)
+    volume = _found(next((each for each in visible_volumes(view, visible) if each.id == name), None), name)
+    return answer(_volume_json(view, volume, services_naming(visible, name), request.app[ACCESS].clock.now()))
+
+
+async def fail_over(request: web.Request) -> web.Response:
+    """POST /shoal/volumes/{name}/failover makes a copy the present data, and answers with the failover."""
+    who, name, clock = caller(request), request.match_info["name"], request.app[ACCESS].clock
+    who.require(Rights.OPERATOR)
+    wanted = await body(request, _FailoverRequest)
+
+    def write(tx: Transaction) -> Failover:
+        volume = _found(tx.get(FollowingVolume, name), name)
+        node_id = find_node(tx, wanted.node).id if wanted.node else ""
+        changed = by_hand(tx, volume, node_id, who.name or "a user", clock.now(), force=wanted.force)
+        tx.update(changed)
+        return changed.failovers[-1]
+
+    return answer(_failover_json(await writes(request).update_retrying(write)))
+
+
+async def acknowledge(request: web.Request) -> web.Response:
+    """POST /shoal/volumes/{name}/acknowledge marks its failovers, and answers with those it marked."""
+    who, name, clock = caller(request), request.match_info["name"], request.app[ACCESS].clock
+    who.require(Rights.OPERATOR)
+    await confirm(request)  # with nothing to acknowledge there is no write that would confirm the state
+
+    def write(tx: Transaction) -> list[Failover]:
+        volume = _found(tx.get(FollowingVolume, name), name)
+        marked = {
+            each.generation: replace(each, acknowledged_at=clock.now(), acknowledged_by=who.name)
+            for each in volume.failovers
+            if not each.acknowledged_at
+        }
+        if marked:
+            failovers = tuple(marked.get(each.generation, each) for each in volume.failovers)
+            # Events and the audit log are told from this write, so it keeps all that it marks.
+            tx.update(replace(volume, failovers=failovers[-max(MAX_ACKNOWLEDGED, len(marked)) :]))
+        return list(marked.values())
+
+    return answer({"Failovers": list(map(_failover_json, await writes(request).update_retrying(write)))})
+
+
+def _found(volume: FollowingVolume | None, name: str) -> FollowingVolume:
+    if volume is None or volume.removed:
+        raise NotFound(f"replicated volume {name} not found: `shoal volume ls` shows them")
+    return volume
+
+
+def _volume_json(view: View, volume: FollowingVolume, services: Sequence[Service], now: int) -> Json:
+    """Return the volume's JSON. Durations are in ns, sizes in bytes."""
+    task = view.get(Task, volume.task_id)
+    uses = task is not None and not task.status.state.terminal
+    return {
+        "Name": volume.id,
+        "CreatedAt": rfc3339(volume.created_at),
+        "Labels": dict(volume.labels),
+        "Node": hostname(view, volume.node_id),
+        "NodeID": volume.node_id,
+        "Size": volume.size,
+        "Storage": volume.storage,
+        "Error": printable(volume.errors.get(volume.node_id, "")),
+        "Services": sorted(service.spec.name for service in services),
+        "TaskID": volume.task_id if uses else "",
+        "WantedCopies": volume.most_copies,
+        "Every": volume.every,
+        "MaxAge": max_age(volume),
+        "Copies": _copies_json(view, volume, now),
+        "Failovers": [_failover_json(each) for each in volume.failovers],
+        "SetAside": [
+            {
+                "ID": each.id,
+                "Node": hostname(view, each.node_id),
+                "NodeID": each.node_id,
+                "Time": rfc3339(each.at),
+                "Size": each.size,
+                "Reason": each.reason,
+            }
+            for each in volume.set_aside
+        ],
+        "Problems": [
+            {"Kind": each.kind, "Message": each.text, "Advice": each.advice}
+            for each in problems(view, [volume], now)
+        ],
+    }
+
+
+def _copies_json(view: View, volume: FollowingVolume, now: int) -> list[Json]:
+    """Return the copies, the newest first; one that is wanted and not whole yet has no time and no age."""
+    times = {copy.node_id: copy.at for copy in volume.copies}
+    nodes = {*times, *volume.receivers, *volume.errors} - {volume.node_id}
+    return [
+        {
+            "Node": hostname(view, node_id),
+            "NodeID": node_id,
+            "Time": rfc3339(times[node_id]) if node_id in times else None,
+            "Age": max(0, now - times[node_id]) if node_id in times else None,
+            "Error": printable(volume.errors.get(node_id, "")),
+        }
+        for node_id in sorted(nodes, key=lambda node_id: (-times.get(node_id, 0), node_id))
+    ]
+
+
+def _failover_json(failover: Failover) -> Json:
+    return {
+        "Time": rfc3339(failover.at),
+        "From": failover.from_host,
+        "To": failover.to_host,
+        "By": failover.by,
+        "MissingFrom": rfc3339(failover.copy_at),
+        "MissingUntil": rfc3339(failover.lost_at),
+        "Missing": missing(failover),
+        "AcknowledgedAt": rfc3339(failover.acknowledged_at) if failover.acknowledged_at else None,
+        "AcknowledgedBy": failover.acknowledged_by,
+        "Message": printable(failover_text(failover)),
+    }

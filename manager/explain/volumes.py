@@ -1,0 +1,33 @@
+"""The problems of replicated volumes, as a part of the explanation of their services and tasks."""
+
+from collections.abc import Iterable
+
+from cluster.following import volumes_of
+from cluster.objects import FollowingVolume, Service
+from manager.explain.task import AS_IT_SHOULD, TaskExplanation
+from manager.following.problems import Problem, problems
+from manager.following.visible import volumes_of_services
+from manager.store import View
+
+
+def service_volume_problems(view: View, service: Service, now: int) -> list[Problem]:
+    """Return the problems of the volumes that a service names. `now`: Unix time in ns."""
+    return problems(view, volumes_of_services(view, [service]), now)
+
+
+def with_volume_problems(told: TaskExplanation, view: View, now: int) -> TaskExplanation:
+    """Add the problems of a task's volumes to its explanation. That of a service tells them once for all."""
+    volumes = (view.get(FollowingVolume, name) for name in volumes_of(told.task))
+    if found := problems(view, filter(None, volumes), now):
+        told.why = ["it runs" if words == AS_IT_SHOULD else words for words in told.why]
+        add_problems(found, told.why, told.advice)
+    return told
+
+
+def add_problems(found: Iterable[Problem], why: list[str], advice: list[str]) -> None:
+    """Append what the lists do not say yet."""
+    for problem in found:
+        if problem.text not in why:
+            why.append(problem.text)
+        if problem.advice and problem.advice not in advice:
+            advice.append(problem.advice)

@@ -1,0 +1,72 @@
+"""Replicated volumes in numbers. Only the leader tells them. Pure."""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from prometheus_client.metrics_core import Metric
+
+from cluster.metrics import gauge
+from cluster.objects import FollowingVolume
+from cluster.seams import SECOND
+from manager.following.changes import missing
+from manager.following.problems import hostname, problems
+from manager.metrics.cluster_state import stack_of
+from manager.store import View
+
+_OF_VOLUME = ("volume", "stack")
+
+
+def volume_metrics(view: View, now: int) -> Iterator[Metric]:
+    """Yield sizes, copies, failovers and problems. `now`: Unix time in ns."""
+    volumes = [each for each in view.all(FollowingVolume) if not each.removed]
+    labels = {each.id: (each.id, stack_of(dict(each.labels))) for each in volumes}
+    found = Counter((problem.volume, problem.kind) for problem in problems(view, volumes, now))
+    yield gauge(
+        "shoal_volume_size_bytes",
+        "The data of a replicated volume",
+        [(labels[each.id], each.size) for each in volumes],
+        _OF_VOLUME,
+    )
+    yield gauge(
+        "shoal_volume_copy_age_seconds",
+        "The age of a volume's copy on a node",
+        [
+            ((*labels[each.id], hostname(view, copy.node_id), copy.node_id), max(0, now - copy.at) / SECOND)
+            for each in volumes
+            for copy in each.copies
+        ],
+        (*_OF_VOLUME, "node", "node_id"),
+    )
+    yield gauge(
+        "shoal_volume_copies_failing",
+        "Nodes to which a volume can't be copied",
+        [(labels[each.id], found[each.id, "copy-failing"]) for each in volumes],
+        _OF_VOLUME,
+    )
+    yield gauge(
+        "shoal_volume_failovers_unacknowledged",
+        "Failovers of a volume that no operator has acknowledged",
+        [(labels[each.id], found[each.id, "failover"]) for each in volumes],
+        _OF_VOLUME,
+    )
+    yield gauge(
+        "shoal_volume_failover_missing_seconds",
+        "The time whose writes are missing after the failovers that are not acknowledged",
+        [
+            (labels[each.id], sum(missing(one) for one in each.failovers if not one.acknowledged_at) / SECOND)
+            for each in volumes
+        ],
+        _OF_VOLUME,
+    )
+    yield gauge(
+        "shoal_volume_set_aside_bytes",
+        "Data of a volume that is set aside",
+        [(labels[each.id], sum(data.size for data in each.set_aside)) for each in volumes],
+        _OF_VOLUME,
+    )
+    yield gauge(
+        "shoal_volume_problems",
+        "Problems of a volume by kind; only of volumes that have such",
+        [((*labels[name], kind), count) for (name, kind), count in found.items()],
+        (*_OF_VOLUME, "kind"),
+    )
