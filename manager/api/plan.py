@@ -4,6 +4,7 @@ written."""
 from aiohttp import web
 
 from cluster.errors import InvalidArgument
+from cluster.objects import Service
 from cluster.request import body, strict_flag
 from cluster.rights import Rights
 from cluster.seams import SECOND
@@ -14,6 +15,7 @@ from manager.api.reads import read
 from manager.planning import Outcome, Proposal, Simulation, outcome, propose, refusals
 from manager.planning.proposal import Applied, Refused
 from manager.planning.sentences import sentences
+from manager.planning.volumes import emptied
 from manager.store import View
 
 PATIENCE = 10 * SECOND
@@ -33,7 +35,10 @@ async def make_plan(request: web.Request) -> web.Response:
     if strict_flag(request, "check"):
         refused: list[Refused] = []
         simulation.write([lambda tx: refused.extend(refusals(tx, proposal, simulation.now, access.rng, who))])
-        return answer({"Refusals": refused})
+        made = (simulation.view.by_name(Service, spec.name) for spec in proposal.services)
+        ids = [service.id for service in made if service is not None and not refused]
+        empty = emptied(before, simulation.view, ids)
+        return answer({"Refusals": refused, **({"EmptyVolumes": empty} if empty else {})})
     who.require(Rights.DEPLOYER, everywhere=True)  # a plan tells of others' tasks
     applied: list[Applied] = []
     simulation.write([lambda tx: applied.append(propose(tx, proposal, simulation.now, access.rng))])

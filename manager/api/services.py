@@ -12,8 +12,9 @@ from msgspec.structs import replace
 
 from cluster.codec import carried
 from cluster.container_options import said
+from cluster.empty_volumes import GO_ON, HEADER, REFUSE
 from cluster.engine_json import service_json
-from cluster.errors import FailedPrecondition, InvalidArgument, OutOfSequence
+from cluster.errors import Conflict, FailedPrecondition, InvalidArgument, OutOfSequence
 from cluster.filters import Filters
 from cluster.http_routes import is_routed
 from cluster.ids import new_id
@@ -29,19 +30,21 @@ from cluster.validate import check_service, check_service_update, mode_word
 from manager.allocator import check_conflicts, check_routes
 from manager.api.access import ACCESS
 from manager.api.answer import answer, encoded_answer
-from manager.api.asking import writes
+from manager.api.asking import caller, writes
 from manager.api.encoded import ENCODED, OF_SERVICES
 from manager.api.lookup import find_service
 from manager.api.reads import state
 from manager.api.references import named, resolve
 from manager.api.versions import STATUS, understood
 from manager.failover.awaited import on_down_node
+from manager.following.empty_volumes import empty_volumes
 from manager.orchestrator.job import executed, is_job, of_iteration
 from manager.orchestrator.replicated_job import is_replicated_job, max_concurrent
 from manager.orchestrator.situation import dirty, update_paused
 from manager.orchestrator.start_first import check_room, replaces_tasks
 from manager.orchestrator.start_order import check_circle
 from manager.orchestrator.update import UNDER_WAY
+from manager.rights import check_changes
 from manager.store import Transaction, View
 
 log = logging.getLogger("shoal.api")
@@ -116,7 +119,7 @@ async def create_service(request: web.Request) -> web.Response:
     auth = registry_auth(request)
     id = new_id(access.rng)
 
-    def create(tx: Transaction) -> None:
+    def create(tx: Transaction) -> list[str]:
         complete = named(tx, spec, access.rng)
         check_service(complete)
         resolved = with_scaled_replicas(resolve(tx, stored_service(complete)))
@@ -125,9 +128,19 @@ async def create_service(request: web.Request) -> web.Response:
         check_circle(tx, resolved)
         service = Service(id=id, spec=resolved, endpoint=_ready_endpoint(resolved), registry_auth=auth)
         tx.create(executed(service, access.clock.now()))
+        return _volume_warnings(request, tx, None, service)
 
-    await writes(request).update_retrying(create)
-    return answer({"ID": id, "Warnings": None}, status=201)
+    warnings = await writes(request).update_retrying(create)
+    return answer({"ID": id, "Warnings": warnings or None}, status=201)
+
+
+def _volume_warnings(request: web.Request, tx: Transaction, old: Service | None, new: Service) -> list[str]:
+    """Return where the service would go without its data. Raises Conflict if the client asks for that."""
+    found = empty_volumes(tx, old, new)
+    if found and request.headers.get(HEADER) == REFUSE:
+        check_changes(tx, caller(request))  # who may not make the change learns nothing of the volumes
+        raise Conflict("\n".join([*found, GO_ON]))
+    return found
 
 
 def _ready_endpoint(spec: ServiceSpec) -> Endpoint | None:
@@ -176,7 +189,7 @@ async def update_service(request: web.Request) -> web.Response:
         check_conflicts(tx, changed.spec.endpoint_spec, service.id)
         check_routes(tx, changed.spec, service.id)
         tx.update(replace(changed, registry_auth=auth or service.registry_auth))
-        return warnings
+        return [*(warnings or ()), *_volume_warnings(request, tx, service, changed)] or None
 
     return answer({"Warnings": await writes(request).update(update)})
 

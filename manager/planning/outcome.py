@@ -12,8 +12,9 @@ from cluster.states import TaskState
 from cluster.stored_form import with_defaults
 from manager.orchestrator.job import is_job
 from manager.orchestrator.situation import dirty
-from manager.planning.proposal import Applied
+from manager.planning.proposal import Applied, Refused
 from manager.planning.simulation import Simulation
+from manager.planning.volumes import emptied, not_shared
 from manager.store import View
 
 
@@ -84,6 +85,9 @@ class Outcome(_Answer):
     services: list[ServiceOutcome]
     objects: list[ObjectOutcome]
     complete: bool
+    empty_volumes: list[Refused] = []
+    """Services that would start on an empty volume in place of their data."""
+    warnings: list[str] = []
     sentences: list[str] = []
 
 
@@ -97,7 +101,13 @@ def outcome(before: View, simulation: Simulation, applied: Applied) -> Outcome:
     ]
     objects = [ObjectOutcome(kind=kind, name=name, action=action) for kind, name, action in applied.objects]
     services = sorted(found, key=lambda service: service.name) + others
-    return Outcome(services=services, objects=objects, complete=simulation.settled)
+    return Outcome(
+        services=services,
+        objects=objects,
+        complete=simulation.settled,
+        empty_volumes=emptied(before, simulation.view, applied.services),
+        warnings=list(not_shared(simulation.view, applied.services)),
+    )
 
 
 def _was_placed(before: View, after: View, service: Service) -> bool:

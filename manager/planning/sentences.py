@@ -16,7 +16,8 @@ def sentences(outcome: Outcome) -> list[str]:
         found = ["Nothing would change."]
     if not outcome.complete:
         found.append("It would not come to an end within what was looked ahead: the above is the way so far.")
-    return found
+    warnings = [*(each.message for each in outcome.empty_volumes), *outcome.warnings]
+    return found + [f"Warning: {words}." for words in warnings]
 
 
 def _object(kind: str, name: str, action: str) -> str:

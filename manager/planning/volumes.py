@@ -1,0 +1,48 @@
+"""What a plan says of volumes: data that a service would lack, and local volumes that are not shared."""
+
+from collections.abc import Collection, Iterator
+
+from cluster.failover import local_volumes
+from cluster.objects import Service
+from manager.following.empty_volumes import empty_volumes
+from manager.following.problems import hostname
+from manager.planning.proposal import Refused
+from manager.store import View
+
+_SHOWN = 5
+
+
+def emptied(before: View, after: View, ids: Collection[str]) -> list[Refused]:
+    """Return where these services would start on an empty volume in place of their data."""
+    return [
+        Refused("service", new.spec.name, words)
+        for id in ids
+        if (new := after.get(Service, id)) is not None
+        for words in empty_volumes(before, before.get(Service, id), new)
+    ]
+
+
+def not_shared(after: View, ids: Collection[str]) -> Iterator[str]:
+    """Yield a warning for each local volume of these services that another one has on another node."""
+    users: dict[str, list[Service]] = {}
+    for service in after.all(Service):
+        for name in {mount.source for mount in local_volumes(service.spec.task_template.container_spec)}:
+            users.setdefault(name, []).append(service)
+    for name, services in sorted(users.items()):
+        if "{{" in name or len(services) < 2 or all(service.id not in ids for service in services):
+            continue
+        places = {each.spec.name: nodes for each in services if (nodes := _nodes(after, each))}
+        if len(set(places.values())) > 1:
+            where = "; ".join(
+                f"{service} on {', '.join(nodes[:_SHOWN])}"
+                for service, nodes in sorted(places.items())[:_SHOWN]
+            )
+            yield (
+                f"volume {name} is local, so each node has its own, and its services would not see the same "
+                f"files ({where}): keep them on one node with a constraint"
+            )
+
+
+def _nodes(view: View, service: Service) -> tuple[str, ...]:
+    tasks = (task for task in view.tasks_of_service(service.id) if not task.desired_state.stops)
+    return tuple(sorted({hostname(view, task.node_id) for task in tasks if task.node_id}))

@@ -1,0 +1,120 @@
+"""A change that would start a service on an empty volume is refused, or made with a warning."""
+
+from typing import Any
+
+import pytest
+
+from cluster.empty_volumes import FLAG, HEADER, REFUSE
+from cluster.objects import FollowingVolume, Task
+from cluster.rights import CALLER, Caller, Rights
+from tests.unit.api.manager import Api
+from tests.unit.api.replicated import host, mount, with_mounts
+
+Json = dict[str, Any]
+GUARD = {HEADER: REFUSE}
+LOCAL, REPLICATED = mount("s_old", ""), mount("s_copied")
+NFS = mount("s_new", "local", type="nfs", device=":/x", o="addr=192.0.2.1")
+
+
+def db(*mounts: Json, **changes: Any) -> Json:
+    return with_mounts("s_db", *mounts, **changes)
+
+
+async def cluster(api: Api) -> None:
+    """host1 has local volumes with content; s_copied and s_converted are replicated ones on host2."""
+    await host(api, 1, "s_old", "s_filled", "s_converted", "s_slot-1")
+    await host(api, 2)
+    await api.put(*(FollowingVolume(id=name, node_id="n2") for name in ("s_copied", "s_converted")))
+
+
+async def update(api: Api, spec: Json, query: str = "", **headers: str) -> tuple[int, Any]:
+    version = (await api.ok("GET", "/services/s_db"))["Version"]["Index"]
+    return await api("POST", f"/services/s_db/update?version={version}{query}", spec, **headers)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "words"),
+    [
+        (db(LOCAL), db(mount("s_old")), "`shoal volume convert s_old`"),
+        (db(REPLICATED), db(mount("s_copied", "")), "a replicated volume on host2"),
+        (db(LOCAL), db(mount("s_new", "")), "its data is in volume s_old on host1"),
+        (db(REPLICATED), db(mount("s_new", target="/d/")), "its data is in volume s_copied on host2"),
+        (db(mount("s_slot-{{.Task.Slot}}", "")), db(mount("s_slot-{{.Task.Slot}}")), "convert s_slot-1"),
+        (db(LOCAL), db(LOCAL, constraint="node.hostname==host2"), "that is on host1"),
+        (
+            db(mount("s_converted", ""), Mode={"Replicated": {"Replicas": 0}}),
+            db(mount("s_converted", "")),
+            "driver",
+        ),
+    ],
+)
+async def test_such_a_change_is_refused_on_request(api: Api, old: Json, new: Json, words: str) -> None:
+    await cluster(api)
+    await api.ok("POST", "/services/create", old)
+    for path in ("/shoal/plan", "/shoal/plan?check=true"):
+        (planned,) = (await api.ok("POST", path, {"Services": [new]}))["EmptyVolumes"]
+        assert words in planned["Message"]
+    index = api.index
+    status, said = await update(api, new, **GUARD)
+    assert (status, api.index) == (409, index)
+    assert words in said["message"]
+    assert FLAG in said["message"]
+    assert await update(api, new) == (200, {"Warnings": [planned["Message"]]})
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (db(mount("s_converted", "")), db(mount("s_converted"))),
+        (db(mount("s_unused", "")), db(mount("s_unused"))),
+        (db(mount("s_unused", "")), db(mount("s_new", ""))),
+        (db(LOCAL), db(mount("s_filled", ""))),
+        (db(LOCAL), db(REPLICATED)),
+        (db(LOCAL), db(NFS)),
+        (db(LOCAL), db(LOCAL, mount("s_new", "", "/other"))),
+        (db(LOCAL), db(LOCAL, constraint="node.hostname==host1")),
+        (db(REPLICATED), db(REPLICATED, constraint="node.hostname==host1")),
+        (db(LOCAL, Mode={"Global": {}}), db(LOCAL, constraint="node.hostname==host2", Mode={"Global": {}})),
+        (
+            db(mount("s_slot-{{.Task.Slot}}", "")),
+            db(mount("s_slot-{{.Task.Slot}}", ""), Mode={"Replicated": {"Replicas": 3}}),
+        ),
+    ],
+)
+async def test_other_changes_pass(api: Api, old: Json, new: Json) -> None:
+    await cluster(api)
+    await api.ok("POST", "/services/create", old)
+    assert await update(api, new, **GUARD) == (200, {"Warnings": None})
+
+
+async def test_a_new_service_and_a_rollback_are_looked_at_too(api: Api) -> None:
+    await cluster(api)
+    assert (await api("POST", "/services/create", db(mount("s_old")), **GUARD))[0] == 409
+    await api.ok("POST", "/services/create", db(mount("s_converted", "")))
+    await update(api, db(mount("s_converted")))
+    assert (await update(api, db(), "&rollback=previous", **GUARD))[0] == 409
+
+
+async def test_a_node_of_an_earlier_release_has_the_volumes_of_its_tasks(api: Api) -> None:
+    await api.node("n1", "host1")
+    id = (await api.ok("POST", "/services/create", db(LOCAL)))["ID"]
+    await api.put(Task(id="t", service_id=id, node_id="n1", running_at=1))
+    assert (await update(api, db(mount("s_old")), **GUARD))[0] == 409
+
+
+async def test_a_refusal_tells_nothing_of_another_stack_s_volume(api: Api) -> None:
+    await cluster(api)
+    bob, spec = {CALLER: Caller("bob", Rights.DEPLOYER, ("b",)).header()}, with_mounts("b_db", mount("s_old"))
+    assert (await api("POST", "/services/create", spec, **GUARD, **bob))[0] == 403
+    assert "host1" not in str(await api.ok("POST", "/shoal/plan?check=true", {"Services": [spec]}, **bob))
+
+
+@pytest.mark.parametrize(("second", "warnings"), [("host1", 0), ("host2", 1)])
+async def test_a_plan_warns_of_a_local_volume_on_two_nodes(api: Api, second: str, warnings: int) -> None:
+    await cluster(api)
+    services = [
+        with_mounts(name, mount("s_files", ""), constraint=f"node.hostname=={where}")
+        for name, where in (("s_web", "host1"), ("s_worker", second))
+    ]
+    sentences = (await api.ok("POST", "/shoal/plan", {"Services": services}))["Sentences"]
+    assert sum("s_web on host1; s_worker on" in each for each in sentences) == warnings
