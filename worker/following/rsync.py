@@ -4,9 +4,9 @@ The node with the content runs rsync's server, which can read this one folder an
 can't name a path or a command.
 """
 
-import os
 from collections.abc import Sequence
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 
 from worker.following.pipes import CopyFailed, Stream, run, speak
 from worker.runtime.spawn import find_program
@@ -27,16 +27,14 @@ _OPTIONS = (
 
 async def give(folder: Path, stream: Stream) -> None:
     """Let the other node read a folder. Raises CopyFailed, OSError."""
-    with os.fdopen(
-        os.memfd_create("rsyncd.conf"), "w"
-    ) as config:  # so a full disk does not keep the data here
+    # On a tmpfs, so that a full disk does not keep the data here.
+    with NamedTemporaryFile("w", prefix="shoal-rsyncd-", dir="/run") as config:
         config.write(
             "use chroot = yes\nnumeric ids = yes\nuid = 0\ngid = 0\nread only = yes\nlist = no\n"
             f"log file = /dev/null\n[volume]\npath = {folder}\n"
         )
         config.flush()
-        path = f"/proc/{os.getpid()}/fd/{config.fileno()}"
-        await speak((find_program("rsync"), f"--config={path}", "--server", "--daemon", "."), stream)
+        await speak((find_program("rsync"), f"--config={config.name}", "--server", "--daemon", "."), stream)
 
 
 async def take(stream: Stream, target: Path, like: Sequence[Path], *, changing: bool) -> None:
