@@ -132,11 +132,11 @@ class Contents:
             return "its file system is read-only after a write error, as on a full disk: restart its task"
         return ""
 
-    def check_room(self, more: int) -> None:
-        """Raise CopyFailed unless the node's disk takes what was written, and so many bytes more."""
+    def check_room(self, more: int) -> int:
+        """Return the spare bytes of the node's disk. Raises CopyFailed unless it takes so many more."""
         if self.storage == IMAGE:
             sync_file_system(str(self._disk))  # only then does the image take its room
-        disk.check_room(self._home, more)
+        return disk.check_room(self._home, more)
 
     def pack(self) -> None:
         """Move the content from the folder into a disk image, while nobody writes to it. Until one moment the
@@ -305,6 +305,8 @@ class Contents:
         """Give the room of an unfinished copy or import back."""
         self._stamps.unlink(missing_ok=True)
         self._clear()
+        if self.storage == IMAGE:
+            disk.reclaim(self._disk)
 
     def swap(self, source: Path, old: SetAside, state: State, *, keep: bool = True) -> str:
         """Put a staged or set-aside folder in the content's place. The content becomes `old`, unless it is

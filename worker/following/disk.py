@@ -7,6 +7,7 @@ import os
 import struct
 import subprocess
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from worker.following.pipes import CopyFailed
@@ -23,6 +24,7 @@ _OPTIONS = "nodatacow,discard=async"
 _CONTROL = "/dev/loop-control"
 _LOOP_CTL_GET_FREE, _LOOP_CONFIGURE = 0x4C82, 0x4C0A  # loop(4)
 _LO_FLAGS_AUTOCLEAR, _LO_FLAGS_DIRECT_IO = 4, 16
+_FITRIM = 0xC0185879
 _MS_NOATIME = 0x400
 _LOCK_TIMEOUT_SECONDS = 20.0
 _ATTEMPTS = 50
@@ -71,16 +73,30 @@ def failed(target: Path) -> bool:
     return bool(os.statvfs(target).f_flag & os.ST_RDONLY)
 
 
+def reclaim(target: Path) -> None:
+    """Give the room of what was removed back to the node now; by itself Btrfs takes minutes."""
+    btrfs("filesystem", "sync", target)
+    btrfs("subvolume", "sync", target)
+    btrfs("filesystem", "sync", target)
+    descriptor = os.open(target, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        with suppress(OSError):  # the node's file system has no holes
+            fcntl.ioctl(descriptor, _FITRIM, struct.pack("QQQ", 0, (1 << 64) - 1, 0))
+    finally:
+        os.close(descriptor)
+
+
 def spare(folder: Path) -> int:
     """Return the bytes that a folder's disk has free beyond the reserve."""
     disk = os.statvfs(folder)
     return disk.f_bavail * disk.f_frsize - min(RESERVE, disk.f_blocks * disk.f_frsize // 20)
 
 
-def check_room(folder: Path, needed: int = 0) -> None:
-    """Raise CopyFailed unless a folder's disk has room for so many bytes."""
-    if spare(folder) < needed:
+def check_room(folder: Path, needed: int = 0) -> int:
+    """Return the spare bytes of a folder's disk. Raises CopyFailed unless there are more than are needed."""
+    if (left := spare(folder)) <= needed:
         raise CopyFailed(f"No space left on device: the disk of {folder.parent} is full, or would be")
+    return left
 
 
 def btrfs(*arguments: str | Path) -> str:

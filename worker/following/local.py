@@ -20,7 +20,8 @@ log = logging.getLogger("shoal.volumes")
 
 P = ParamSpec("P")
 T = TypeVar("T")
-ROOM_STEP = 32 << 20
+MIN_ROOM = 1 << 20
+ROOM_STEP = 64 << 20
 """After so many bytes, the free room is looked at again."""
 
 
@@ -36,8 +37,8 @@ def minding_room(contents: Contents) -> Callable[[bytes], Awaitable[None]]:
     async def watch(piece: bytes) -> None:
         nonlocal left
         if (left := left - len(piece)) < 0:
-            await blocking(contents.check_room, 0)
-            left = ROOM_STEP
+            spare = await blocking(contents.check_room, len(piece) + MIN_ROOM)
+            left = min(ROOM_STEP, spare // 4)
 
     return watch
 

@@ -69,7 +69,9 @@ class Orders:
     async def discard(self, link: Link, name: str, order: Order) -> Done:
         """Remove data that was set aside."""
         async with self._local.lock(name):
-            await blocking((await self._local.open(name)).discard, order.set_aside)
+            contents = await self._local.open(name)
+            await blocking(contents.discard, order.set_aside)
+            await blocking(contents.unstage)
         return Done()
 
     async def convert(self, link: Link, name: str, order: Order) -> Done:

@@ -11,8 +11,8 @@ from cluster.errors import ShoalError
 from worker.runtime.spawn import ENVIRONMENT
 
 PIECE = 256 << 10
-_EXIT_TIMEOUT_SECONDS = 5.0
-"""After the end of the connection."""
+_EXIT_TIMEOUT_SECONDS, _BROKEN_TIMEOUT_SECONDS = 60.0, 0.5
+"""For a process to exit after its output has ended, and after the connection has."""
 
 
 class CopyFailed(ShoalError):
@@ -49,10 +49,12 @@ async def speak(
     hearing = asyncio.create_task(_hear(stream, entry))
     complaints = asyncio.create_task(_complaints(errors))
     try:
+        timeout = _BROKEN_TIMEOUT_SECONDS
         with contextlib.suppress(OSError):  # the other node is gone: what is told here says more
             while piece := await output.read(PIECE):
                 await stream.send(piece)
-        async with asyncio.timeout(_EXIT_TIMEOUT_SECONDS):
+            timeout = _EXIT_TIMEOUT_SECONDS
+        async with asyncio.timeout(timeout):
             return await process.wait(), (await complaints).decode(errors="replace")
     except TimeoutError:
         return -1, "the connection to the other node broke off"
