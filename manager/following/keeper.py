@@ -95,7 +95,7 @@ def settled(view: View, volume: FollowingVolume, now: int = 1) -> FollowingVolum
         left = (LeftBehind(node_id=copy.node_id, at=copy.at, newer=copy.newer) for copy in surplus)
         copies = tuple(copy for copy in volume.copies if copy not in surplus)
         volume = replace(volume, copies=copies, left_behind=(*volume.left_behind, *left))
-    delay, lost_at = delay_of(view, volume), _lost_at(view, volume, now)
+    delay, lost_at = delay_of(view, volume) if volume.node_id else 0, _lost_at(view, volume, now)
     return replace(
         volume,
         delay=delay,

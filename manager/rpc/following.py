@@ -4,7 +4,6 @@ from collections.abc import Callable
 from functools import partial
 
 from aiohttp import web
-from msgspec.structs import replace
 
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound, Unavailable
 from cluster.following import (
@@ -15,14 +14,8 @@ from cluster.following import (
     CopyError,
     Duties,
     Folder,
-    Locate,
-    Mounted,
-    Mounting,
     Named,
     Peer,
-    Replace,
-    Replaced,
-    Status,
     Use,
     Verdict,
     volumes_of,
@@ -31,15 +24,14 @@ from cluster.messages import VolumeWanted
 from cluster.objects import FollowingVolume, Node, Task
 from cluster.request import body, flag
 from cluster.volume_leases import LeaseRequest, Leases, Release
-from manager.api.access import ACCESS, Access
+from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.app import Handler, not_done, on_the_leader
 from manager.following import by_users, decide, failover, leases
 from manager.following.nodes import knows_leases, reached
-from manager.following.tickets import check_ticket, ticket
-from manager.following.told import status
 from manager.following.transfers import Transfers, notice_loss
-from manager.rights import record_own
+from manager.rpc import volume_records as records
+from manager.rpc import volume_users
 from manager.rpc.session import MAX_FRAME, Sessions
 from manager.store import Transaction, View
 
@@ -61,18 +53,18 @@ def routes(
         "/take": take,
         "/duties": duties,
         "/copied": copied,
-        "/remove": remove,
+        "/remove": volume_users.remove,
         "/gone": gone,
-        "/status": told,
+        "/status": volume_users.told,
         "/failed": failed,
         "/verdict": verdict,
         "/lease": lease,
         "/release": release,
         "/allow": allow,
         "/vacate": vacate,
-        "/mount": mount,
-        "/locate": locate,
-        "/replace": replace_data,
+        "/mount": volume_users.mount,
+        "/locate": volume_users.locate,
+        "/replace": volume_users.replace_data,
     }
     for path, handler in handlers.items():
         there = on_the_leader(handler)
@@ -103,10 +95,10 @@ async def take(request: web.Request) -> web.Response:
             raise Conflict(f"task {asked.task_id} is not to use volume {asked.volume} on this node")
         before = tx.get(FollowingVolume, asked.volume)
         if before is None:
-            _check_managers(tx)
+            records.check_managers(tx)
         known = decide.wanted(before, asked.volume, wants, access.clock.now())
         after, said = decide.take(tx, known, task, access.clock.now(), asked.copied)
-        _put(tx, before, after)
+        records.put(tx, before, after)
         return said
 
     return answer(await access.store.update_retrying(write))
@@ -119,7 +111,7 @@ async def duties(request: web.Request) -> web.Response:
 
     def note(tx: Transaction, folder: Folder) -> None:
         if (after := _with_report(tx, folder, node_id, now)) is not None:
-            _put(tx, tx.get(FollowingVolume, folder.volume), after, audited=True)
+            records.put(tx, tx.get(FollowingVolume, folder.volume), after, audited=True)
 
     news = [each for each in asked.folders if _with_report(view, each, node_id, now) is not None]
     if news:
@@ -141,7 +133,7 @@ def _with_report(view: View, folder: Folder, node_id: str, now: int) -> Followin
     """Return the record with what a node says of its folder; None if that is nothing new."""
     known = before = view.get(FollowingVolume, folder.volume)
     if known is None:
-        if not folder.present or _older_managers(view):
+        if not folder.present or records.older_managers(view):
             return None
         try:
             known = by_users.created(None, folder, node_id, now)
@@ -170,7 +162,7 @@ async def lease(request: web.Request) -> web.Response:
 
     def renew(tx: Transaction, name: str) -> None:
         if (known := tx.get(FollowingVolume, name)) is not None and known.node_id == node_id:
-            _put(tx, known, leases.renewed(known, leases.offered(tx, known), held.get(name)))
+            records.put(tx, known, leases.renewed(known, leases.offered(tx, known), held.get(name)))
 
     news = [
         each.id
@@ -188,7 +180,9 @@ async def release(request: web.Request) -> web.Response:
     """POST …/release."""
     said, node_id = await body(request, Release), request.match_info["node_id"]
     access = request.app[ACCESS]
-    await _change(access, said.volume, lambda _, known: failover.released(known, node_id, said.lost_at))
+    await records.change(
+        access, said.volume, lambda _, known: failover.released(known, node_id, said.lost_at)
+    )
     return answer({})
 
 
@@ -208,58 +202,6 @@ async def allow(request: web.Request) -> web.Response:
     return answer(Allowed(copy=copies, manage=by_users.is_manager(view, peer.node_id)))
 
 
-async def mount(request: web.Request) -> web.Response:
-    """POST …/mount."""
-    asked, node_id, access = await body(request, Mounting), request.match_info["node_id"], request.app[ACCESS]
-    view = await access.confirmed()
-    volume = view.get(FollowingVolume, asked.volume)
-    if volume is not None and by_users.exists(volume):
-        return answer(by_users.mounted(view, volume, node_id))
-    if not asked.create or _older_managers(view):
-        return answer(Mounted())
-
-    def create(tx: Transaction) -> Mounted:
-        before = tx.get(FollowingVolume, asked.volume)
-        if before is not None and by_users.exists(before):
-            return by_users.mounted(tx, before, node_id)
-        folder = Folder(asked.volume, options=asked.options, labels=asked.labels)
-        _put(tx, before, after := by_users.created(before, folder, node_id, access.clock.now()))
-        emptied = before is not None and node_id in before.folders
-        return replace(by_users.mounted(tx, after, node_id), empty=emptied)
-
-    return answer(await access.store.update_retrying(create))
-
-
-async def locate(request: web.Request) -> web.Response:
-    """POST …/locate, for managers only."""
-    asked, view = await body(request, Locate), await request.app[ACCESS].confirmed()
-    if not by_users.is_manager(view, request.match_info["node_id"]):
-        raise Forbidden("this node is not a manager: type the command on one")
-    found = by_users.located(view, asked)
-    if asked.action != "export":
-        found = replace(
-            found, ticket=ticket(view, asked.volume, found.node_id, request.app[ACCESS].clock.now())
-        )
-    return answer(found)
-
-
-async def replace_data(request: web.Request) -> web.Response:
-    """POST …/replace, for the node that a manager has sent a user's order to."""
-    asked, node_id, access = await body(request, Replace), request.match_info["node_id"], request.app[ACCESS]
-    check_ticket(await access.confirmed(), asked.ticket, asked.volume, node_id, access.clock.now())
-
-    def write(tx: Transaction) -> Replaced:
-        before = tx.get(FollowingVolume, asked.volume)
-        if before is None:
-            _check_managers(tx)
-        after, said = by_users.replaced(tx, before, asked, node_id, access.clock.now())
-        if after is not None:
-            _put(tx, before, after, audited=asked.commit)
-        return said
-
-    return answer(await access.store.update_retrying(write))
-
-
 async def vacate(request: web.Request) -> web.Response:
     """POST …/vacate: a node is about to empty its folder, which it may if nobody needs that."""
     said, node_id = await body(request, Named), request.match_info["node_id"]
@@ -271,7 +213,7 @@ async def vacate(request: web.Request) -> web.Response:
         return known.without(node_id)
 
     await request.app[ACCESS].confirmed()
-    await _change(request.app[ACCESS], said.volume, change)
+    await records.change(request.app[ACCESS], said.volume, change)
     return answer({})
 
 
@@ -279,7 +221,7 @@ async def failed(request: web.Request) -> web.Response:
     """POST …/failed."""
     said, node_id = await body(request, CopyError), request.match_info["node_id"]
     access = request.app[ACCESS]
-    await _change(access, said.volume, lambda _, known: decide.with_error(known, node_id, said.error))
+    await records.change(access, said.volume, lambda _, known: decide.with_error(known, node_id, said.error))
     return answer({})
 
 
@@ -288,35 +230,17 @@ async def copied(request: web.Request) -> web.Response:
     said, node_id = await body(request, Copied), request.match_info["node_id"]
     access = request.app[ACCESS]
     at = access.clock.now() - said.age
-    await _change(access, said.volume, lambda tx, known: decide.copied(known, node_id, said.generation, at))
-    return answer({})
-
-
-async def remove(request: web.Request) -> web.Response:
-    """POST …/remove. That nothing is known of the volume is no error: it was never used by a service."""
-    said, node_id = await body(request, Named), request.match_info["node_id"]
-
-    def write(tx: Transaction) -> None:
-        if (known := tx.get(FollowingVolume, said.volume)) is not None:
-            _put(tx, known, by_users.removed(tx, known, node_id, force=said.force), audited=True)
-
-    await request.app[ACCESS].store.update_retrying(write)
+    await records.change(
+        access, said.volume, lambda tx, known: decide.copied(known, node_id, said.generation, at)
+    )
     return answer({})
 
 
 async def gone(request: web.Request) -> web.Response:
     """POST …/gone."""
     said, node_id = await body(request, Named), request.match_info["node_id"]
-    await _change(request.app[ACCESS], said.volume, lambda _, known: decide.gone(known, node_id))
+    await records.change(request.app[ACCESS], said.volume, lambda _, known: decide.gone(known, node_id))
     return answer({})
-
-
-async def told(request: web.Request) -> web.Response:
-    """POST …/status."""
-    said, access = await body(request, Named), request.app[ACCESS]
-    view = access.store.view()
-    volume = view.get(FollowingVolume, said.volume)
-    return answer(Status(status(view, volume, access.clock.now()) if volume is not None else {}))
 
 
 async def copy(request: web.Request) -> web.StreamResponse:
@@ -335,7 +259,7 @@ async def copy(request: web.Request) -> web.StreamResponse:
         if not decide.may_copy(view, volume, node_id):
             raise Forbidden(f"node {node_id} has nothing to do with volume {name}")
         if node_id not in volume.folders:  # first: its copy may break off, or come when it is wanted no more
-            await _change(access, name, lambda _, known: decide.with_folder(known, node_id))
+            await records.change(access, name, lambda _, known: decide.with_folder(known, node_id))
     with request.app[TRANSFERS].opened(source) as transfer:
         still, peer = flag(request, "still"), node_id if orders else ""
         wanted = VolumeWanted(transfer=transfer, volume=name, still=still, peer=peer)
@@ -363,35 +287,3 @@ async def connected(request: web.Request) -> web.WebSocketResponse:
     await socket.prepare(request)
     notice_loss(socket.get_extra_info("socket"))
     return socket
-
-
-async def _change(
-    access: Access, name: str, change: Callable[[Transaction, FollowingVolume], FollowingVolume]
-) -> None:
-    def write(tx: Transaction) -> None:
-        if (known := tx.get(FollowingVolume, name)) is not None:
-            _put(tx, known, change(tx, known))
-
-    await access.store.update_retrying(write)
-
-
-def _put(
-    tx: Transaction, before: FollowingVolume | None, after: FollowingVolume, *, audited: bool = False
-) -> None:
-    if before is None:
-        tx.create(after)
-    elif after != before:
-        tx.update(after)
-        if audited:
-            record_own(tx, before, after)
-
-
-def _older_managers(view: View) -> list[str]:
-    """Return the managers of a release that does not know such volumes, and would stop at the first one."""
-    older = (node for node in view.all(Node) if node.stops_at(FollowingVolume.kind))
-    return [node.description.hostname or node.id for node in older]
-
-
-def _check_managers(view: View) -> None:
-    if older := _older_managers(view):
-        raise Unavailable(f"volumes that follow their tasks need newer managers: upgrade {', '.join(older)}")

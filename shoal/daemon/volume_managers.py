@@ -15,6 +15,7 @@ from cluster.errors import Conflict, Unavailable
 from cluster.following import OlderManagers
 from cluster.seams import SECOND, Clock
 from cluster.volume_leases import Holder, Promise
+from manager.api.app import NOT_DONE
 from manager.following.transfers import notice_loss
 from manager.rpc.tls import MANAGER_NAME, client_context
 from shoal.daemon.managers import UNKNOWN_ROUTE, Managers
@@ -28,6 +29,12 @@ _PATIENCE = 20 * SECOND
 """How long a leader is waited for."""
 _FOR_USERS = ("/locate", "/replace")
 """Requests whose refusals users get with their own status."""
+_REFUSALS = {
+    403: "the managers don't want this node to have the data",
+    404: "the data is not on that node any more",
+    503: "the node that has the data is not connected to the managers at present",
+}
+"""A refused WebSocket has no message."""
 _PAUSE = SECOND // 4
 _TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=3)
 _CLOSE = aiohttp.ClientWSTimeout(ws_close=1.0)
@@ -139,7 +146,7 @@ class VolumeManagers:
     @asynccontextmanager
     async def _connected(self, path: str, query: dict[str, str]) -> AsyncGenerator["Frames"]:
         """To the leader: others say that they don't lead."""
-        reason, membership = "no manager is known", self._membership()
+        reason, membership = "no manager leads", self._membership()
         if membership is None:
             raise Unavailable("this node is in no cluster")
         async with self._http() as http:
@@ -151,8 +158,12 @@ class VolumeManagers:
                         server_hostname=MANAGER_NAME,
                         timeout=_CLOSE,
                     )
+                except aiohttp.WSServerHandshakeError as error:
+                    if NOT_DONE not in (error.headers or {}):  # the leader's own answer
+                        raise Unavailable(_REFUSALS.get(error.status, error.message)) from error
+                    continue
                 except (aiohttp.ClientError, OSError, TimeoutError) as error:
-                    reason = f"{manager.address}: {getattr(error, 'message', '') or error}"
+                    reason = f"{manager.address}: {error}"
                     continue
                 try:
                     notice_loss(socket.get_extra_info("socket"))

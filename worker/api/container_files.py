@@ -128,7 +128,9 @@ class _Handlers:
                 owner = self._owner(root, config) if own and config.user else None
                 archive.extract(root, path, _reader(file.read), archive.Extraction(keep, owner))
 
-        async with self._containers.still(config.id):
+        stopped = not self._runtime.get(config.id)[1].running  # its replicated volumes may have moved on
+        names = [point.volume_name for point in config.mounts if stopped]
+        async with self._containers.still(config.id), self._engine.volume_gate.starting(names):
             thread = ThreadPoolExecutor(1, "archive")
             read_end, write_end = pipe.open_pipe()
             os.set_blocking(write_end, False)

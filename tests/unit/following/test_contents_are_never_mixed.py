@@ -7,10 +7,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.following import Answer, options
-from cluster.objects import FollowingVolume, Task
+from cluster.objects import FollowingVolume, Node, Task
 from cluster.states import NodeState
 from manager.following import decide
+from manager.following.failover import by_hand
 from manager.following.keeper import settled
+from manager.following.outage import newest_copy
 from tests.fakes.world import World
 from tests.unit.following.volumes import ended, node, task
 
@@ -98,6 +100,15 @@ class Cluster:
             self.held.add(asking.id)
             self.seen["takes"] += 1
 
+    def fails_over(self, where: str) -> None:
+        volume = self.volume
+        if volume is not None and where not in self.up and newest_copy(self.world.view.by_id(Node), volume):
+            self.put(by_hand(self.world.view, volume, "", "ann", self.world.now, force=True))
+            after = self.volume
+            for name in after.folders:
+                beyond = self.truth[: len(self.on[name])] != self.on[name]
+                assert name in after.overtaken or not beyond, "later writes would be overwritten"
+
     def task_writes(self, where: str) -> None:
         for each in self.alive():
             if each.id in self.held and each.node_id == where:
@@ -152,6 +163,7 @@ class Cluster:
                 (self.task_ends, with_task),
                 (self.copy_begins, with_copy),
                 (self.copy_is_whole, with_copy),
+                (self.fails_over, [self.volume.node_id] if self.volume is not None else ()),
                 (self.node_is_lost, NODES),
                 (self.node_returns, NODES),
             )

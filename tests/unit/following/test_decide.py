@@ -12,7 +12,7 @@ from manager.following import decide
 from manager.following.keeper import settled
 from manager.following.told import status
 from tests.fakes.world import World
-from tests.unit.following.volumes import ended, node, task
+from tests.unit.following.volumes import ended, node, service, task
 
 
 @pytest.fixture
@@ -51,7 +51,8 @@ def test_a_task_elsewhere_copies_until_nobody_writes(world: World) -> None:
     assert volume.node_id == "a", "until all is copied"
     volume, answer = decide.take(world.view, volume, new, 7, copied=3)
     assert (volume.node_id, volume.generation, answer) == ("b", 4, Answer(generation=4))
-    assert volume.copies == (VolumeCopy(node_id="a", at=7),)
+    assert volume.copies == (), "what a move leaves behind is no copy"
+    assert decide.verdict(volume, "a").handed_over == 3
 
 
 def test_a_copy_made_before_another_task_had_the_volume_is_not_the_last(world: World) -> None:
@@ -59,31 +60,13 @@ def test_a_copy_made_before_another_task_had_the_volume_is_not_the_last(world: W
     assert decide.take(world.view, volume, task("new", "b"), 0, copied=3)[1].source == "a"
 
 
-def test_the_newest_copy_that_is_there_takes_the_place_of_a_lost_content(world: World) -> None:
+@pytest.mark.parametrize("copies", [{}, {"b": 5}])
+def test_a_task_never_takes_a_copy_by_itself_and_says_for_whom_it_waits(world: World, copies: dict) -> None:
     world.set_node("a", state=NodeState.DOWN)
-    world.put(node("d", NodeState.DOWN))
-    volume, answer = decide.take(world.view, on("a", b=5, c=6, d=9), task("t", "b"), 10)
-    assert (volume.node_id, answer) == ("c", Answer(source="c", generation=4, last=True))
-    assert [copy.node_id for copy in volume.copies] == ["b"], "d's is of a past that is not gone on with"
-
-
-def test_without_a_copy_the_task_waits_and_says_for_whom(world: World) -> None:
-    world.set_node("a", state=NodeState.DOWN)
-    volume = replace(on("a"), task_id="old")
+    volume = replace(on("a", **copies), task_id="old")
     after, answer = decide.take(world.view, volume, task("t", "b"), 0)
     assert after == volume
-    assert answer.wait == (
-        "the content of volume data is on a, which is away without a copy: bring it back, or give the "
-        "content up with `docker volume rm data`"
-    )
-
-
-def test_what_a_move_left_behind_is_no_copy_where_none_is_wanted(world: World) -> None:
-    world.set_node("a", state=NodeState.DOWN)
-    assert (
-        decide.newest_copy(world.view.by_id(node("a").__class__), replace(on("a", b=5), most_copies=0))
-        is None
-    )
+    assert answer.wait.startswith("the content of volume data is on a, which is away")
 
 
 def test_a_copy_of_an_earlier_generation_does_not_count() -> None:
@@ -93,15 +76,15 @@ def test_a_copy_of_an_earlier_generation_does_not_count() -> None:
     assert decide.copied(volume, "b", 3, 9).copies == (VolumeCopy(node_id="b", at=9),)
 
 
-def test_an_unused_volume_is_copied_once_more_and_then_seldom(world: World) -> None:
-    volume = replace(on("a"), receivers=("b",), task_id="t", every=SECOND)
-    world.put(task("t", "a"))
-    used = decide.duty(world.view, volume, "b")
-    world.put(ended(task("t", "a")))
-    unused = decide.duty(world.view, volume, "b")
-    assert used is not None
-    assert unused is not None
-    assert (used.every, unused.every) == (SECOND, decide.UNUSED)
+def test_a_volume_without_a_task_is_copied_as_often_since_other_containers_may_write(world: World) -> None:
+    duty = decide.duty(world.view, replace(on("a"), receivers=("b",), every=SECOND), "b")
+    assert duty is not None
+    assert (duty.source, duty.every) == ("a", SECOND)
+
+
+def removes(world: World, volume: FollowingVolume, node_id: str) -> bool:
+    duty = decide.duty(world.view, volume, node_id)
+    return duty is not None and duty.removed
 
 
 def test_copies_stay_where_they_are_and_leave_nodes_that_are_drained(world: World) -> None:
@@ -112,20 +95,30 @@ def test_copies_stay_where_they_are_and_leave_nodes_that_are_drained(world: Worl
     volume = settled(world.view, volume)
     assert volume is not None
     assert volume.receivers == ("b",)
-    assert decide.duty(world.view, volume, "c") is None, "until the other copy is whole"
+    assert not removes(world, volume, "c"), "until the other copy is whole"
     volume = decide.copied(volume, "b", 3, 6)
     needless = decide.duty(world.view, volume, "c")
     assert needless is not None
     assert needless.removed
 
 
-def test_copies_are_where_the_task_may_go(world: World) -> None:
-    bound = Placement(constraints=["node.hostname!=b"])
-    made = task("t", "a")
-    world.put(replace(made, spec=replace(made.spec, placement=bound)))
-    volume = settled(world.view, replace(on("a"), task_id="t", receivers=("b",)))
+def test_copies_go_where_the_service_may_run_also_by_a_constraint_added_later(world: World) -> None:
+    spec = service()
+    bound = replace(spec.task_template, placement=Placement(constraints=["node.hostname!=b"]))
+    world.service(replace(spec, task_template=bound))
+    volume = settled(world.view, replace(on("a", b=5), receivers=("b",)))
     assert volume is not None
     assert volume.receivers == ("c",)
+
+
+def test_an_older_node_is_not_asked_to_overwrite_what_a_failover_overtook(world: World) -> None:
+    older = node("b")
+    engine = replace(older.description.engine, knows=())
+    world.put(replace(older, description=replace(older.description, engine=engine)))
+    volume = settled(world.view, replace(on("a"), folders=("a", "b"), overtaken=("b",), receivers=("b",)))
+    assert volume is not None
+    assert volume.receivers == ("c",)
+    assert decide.duty(world.view, decide.copied(volume, "c", 3, 9), "b") is None
 
 
 def test_the_only_copy_stays_on_a_node_that_is_to_have_none(world: World) -> None:
@@ -134,7 +127,7 @@ def test_the_only_copy_stays_on_a_node_that_is_to_have_none(world: World) -> Non
     volume = settled(world.view, on("a", c=5))
     assert volume is not None
     assert volume.receivers == ()
-    assert decide.duty(world.view, volume, "c") is None
+    assert not removes(world, volume, "c")
     needless = decide.duty(world.view, replace(volume, most_copies=0), "c")
     assert needless is not None
     assert needless.removed

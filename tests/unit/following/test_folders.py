@@ -5,7 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from worker.following.contents import Contents, touch_changed
+from cluster.following import Verdict
+from worker.following.contents import Contents
+from worker.following.stamps import touch_changed
+from worker.following.state import State, replaceable
 
 
 @pytest.fixture
@@ -37,3 +40,26 @@ def test_a_file_that_changed_while_it_was_copied_is_compared_again(tmp_path: Pat
     touch_changed(tmp_path, since=2_000_000_000)
     assert (tmp_path / "before").stat().st_mtime_ns == 1_000_000_000
     assert (tmp_path / "after").stat().st_mtime_ns == 2_999_999_999
+
+
+@pytest.mark.parametrize(
+    ("state", "verdict", "safe"),
+    [
+        (State("present", 4), Verdict(generation=5, listed=True, handed_over=4), True),
+        (State("present", 4), Verdict(generation=5, overtaken=True), False),
+        (State("present", 4), Verdict(generation=5), False),
+        (State("present", 6), Verdict(generation=5, listed=True), False),  # managers from a backup
+        (State("present", 6), Verdict(generation=7, listed=True, handed_over=4), False),
+        (State("present", 4), None, False),
+        (State("copy", 4, 7), Verdict(generation=5, lineage=7), True),
+        (State("copy", 4, 7), Verdict(generation=5, lineage=7, overtaken=True), False),
+        (State("copy", 5, 7), Verdict(generation=5, lineage=7, overtaken=True), True),  # renewed since
+        (State("copy", 4, 1), Verdict(generation=5, lineage=7), False),  # of another cluster's volume
+        (State(), Verdict(generation=5), False),  # filled by a user
+        (State(), Verdict(generation=5, listed=True), True),  # an earlier release's copy
+        (State(generation=4), Verdict(generation=5, overtaken=True), False),
+        (State("blank"), Verdict(generation=5, overtaken=True), True),
+    ],
+)
+def test_only_content_that_lives_on_elsewhere_is_overwritten(state, verdict, safe) -> None:
+    assert replaceable(state, verdict) is safe

@@ -24,6 +24,8 @@ from tests.unit.following.volumes import node, service, task
         (service("{{.Task.ID}}"), "the same name on every node"),
         (service(copies="many"), "option copies: write a number from 0 to 10"),
         (service(every="1s"), "option every: write a time from 5s to 168h"),
+        (service(**{"max-age": "30s"}), "option max-age: write a time that is longer"),
+        (service(storage="zfs"), "option storage: write image or folder"),
         (service(size="1g"), 'invalid option: "size"'),
         (replace(service(), mode=ServiceMode(global_=GlobalMode())), "replicated services only"),
         (replace(service(), update_config=UpdateConfig(order="start-first")), "use stop-first"),
@@ -98,6 +100,6 @@ def test_a_task_goes_where_its_content_is_then_where_a_copy_is() -> None:
     drained = replace(nodes[2], spec=replace(nodes[2].spec, availability=Availability.DRAIN))
     assert placed(NodeTable([*nodes[:2], drained], (), following=[volume]), waiting) == "b"
     lost = node("c", NodeState.DOWN)
-    assert placed(NodeTable([*nodes[:2], lost], (), following=[volume]), waiting) == "b"
-    why = placed(NodeTable([*nodes[:2], lost], following=[replace(volume, copies=())]), waiting)
-    assert why.startswith("no suitable node (the content of volume data is on c, which is away")
+    for copies in (volume.copies, ()):  # only a failover makes a copy the data
+        why = placed(NodeTable([*nodes[:2], lost], following=[replace(volume, copies=copies)]), waiting)
+        assert why.startswith("no suitable node (the content of volume data is on c, which is away")

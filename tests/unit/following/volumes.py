@@ -3,7 +3,16 @@
 from msgspec.structs import replace
 
 from cluster.following import DRIVER
-from cluster.objects import EngineDescription, Node, NodeDescription, NodeStatus, Task, TaskStatus
+from cluster.objects import (
+    LATER_KINDS,
+    VOLUME_LEASES,
+    EngineDescription,
+    Node,
+    NodeDescription,
+    NodeStatus,
+    Task,
+    TaskStatus,
+)
 from cluster.spec import (
     ContainerSpec,
     DriverConfig,
@@ -16,6 +25,8 @@ from cluster.spec import (
     VolumeOptions,
 )
 from cluster.states import NodeState, TaskState
+
+KNOWS = (*LATER_KINDS, VOLUME_LEASES)
 
 
 def mount(source: str = "data", **options: str) -> Mount:
@@ -35,7 +46,7 @@ def service(source: str = "data", replicas: int = 1, image: str = "v1", **option
 
 
 def node(name: str, state: NodeState = NodeState.READY) -> Node:
-    engine = EngineDescription(plugins=(("Volume", "local"), ("Volume", DRIVER)))
+    engine = EngineDescription(plugins=(("Volume", "local"), ("Volume", DRIVER)), knows=KNOWS)
     description = NodeDescription(hostname=name, engine=engine)
     return Node(id=name, description=description, status=NodeStatus(state=state))
 

@@ -1,0 +1,45 @@
+"""Writes of replicated volumes' records, for the handlers that nodes ask."""
+
+from collections.abc import Callable
+
+from cluster.errors import Unavailable
+from cluster.objects import FollowingVolume, Node
+from manager.api.access import Access
+from manager.rights import record_own
+from manager.store import Transaction, View
+
+
+async def change(
+    access: Access, name: str, changed: Callable[[Transaction, FollowingVolume], FollowingVolume]
+) -> None:
+    """Write a change of a volume's record, if there is one."""
+
+    def write(tx: Transaction) -> None:
+        if (known := tx.get(FollowingVolume, name)) is not None:
+            put(tx, known, changed(tx, known))
+
+    await access.store.update_retrying(write)
+
+
+def put(
+    tx: Transaction, before: FollowingVolume | None, after: FollowingVolume, *, audited: bool = False
+) -> None:
+    """Write a record if it has changed; if `audited`, with a record of what a user would notice."""
+    if before is None:
+        tx.create(after)
+    elif after != before:
+        tx.update(after)
+        if audited:
+            record_own(tx, before, after)
+
+
+def older_managers(view: View) -> list[str]:
+    """Return the managers of a release that does not know such volumes, and would stop at the first one."""
+    older = (node for node in view.all(Node) if node.stops_at(FollowingVolume.kind))
+    return [node.description.hostname or node.id for node in older]
+
+
+def check_managers(view: View) -> None:
+    """Raise Unavailable while a manager would stop at a volume's record."""
+    if older := older_managers(view):
+        raise Unavailable(f"volumes that follow their tasks need newer managers: upgrade {', '.join(older)}")

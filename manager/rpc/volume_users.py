@@ -1,0 +1,97 @@
+"""Nodes that ask for a user about a replicated volume: to mount, replace, remove or inspect it."""
+
+from aiohttp import web
+from msgspec.structs import replace
+
+from cluster.errors import Forbidden
+from cluster.following import (
+    Folder,
+    Locate,
+    Mounted,
+    Mounting,
+    Named,
+    Replace,
+    Replaced,
+    Status,
+)
+from cluster.objects import FollowingVolume
+from cluster.request import body
+from manager.api.access import ACCESS
+from manager.api.answer import answer
+from manager.following import by_users
+from manager.following.tickets import check_ticket, ticket
+from manager.following.told import status
+from manager.rpc import volume_records as records
+from manager.store import Transaction
+
+
+async def mount(request: web.Request) -> web.Response:
+    """POST …/mount."""
+    asked, node_id, access = await body(request, Mounting), request.match_info["node_id"], request.app[ACCESS]
+    view = await access.confirmed()
+    volume = view.get(FollowingVolume, asked.volume)
+    if volume is not None and by_users.exists(volume):
+        return answer(by_users.mounted(view, volume, node_id))
+    if not asked.create or records.older_managers(view):
+        return answer(Mounted())
+
+    def create(tx: Transaction) -> Mounted:
+        before = tx.get(FollowingVolume, asked.volume)
+        if before is not None and by_users.exists(before):
+            return by_users.mounted(tx, before, node_id)
+        folder = Folder(asked.volume, options=asked.options, labels=asked.labels)
+        records.put(tx, before, after := by_users.created(before, folder, node_id, access.clock.now()))
+        emptied = before is not None and node_id in before.folders
+        return replace(by_users.mounted(tx, after, node_id), empty=emptied)
+
+    return answer(await access.store.update_retrying(create))
+
+
+async def locate(request: web.Request) -> web.Response:
+    """POST …/locate, for managers only."""
+    asked, view = await body(request, Locate), await request.app[ACCESS].confirmed()
+    if not by_users.is_manager(view, request.match_info["node_id"]):
+        raise Forbidden("this node is not a manager: type the command on one")
+    found = by_users.located(view, asked)
+    if asked.action != "export":
+        found = replace(
+            found, ticket=ticket(view, asked.volume, found.node_id, request.app[ACCESS].clock.now())
+        )
+    return answer(found)
+
+
+async def replace_data(request: web.Request) -> web.Response:
+    """POST …/replace, for the node that a manager has sent a user's order to."""
+    asked, node_id, access = await body(request, Replace), request.match_info["node_id"], request.app[ACCESS]
+    check_ticket(await access.confirmed(), asked.ticket, asked.volume, node_id, access.clock.now())
+
+    def write(tx: Transaction) -> Replaced:
+        before = tx.get(FollowingVolume, asked.volume)
+        if before is None:
+            records.check_managers(tx)
+        after, said = by_users.replaced(tx, before, asked, node_id, access.clock.now())
+        if after is not None:
+            records.put(tx, before, after, audited=asked.commit)
+        return said
+
+    return answer(await access.store.update_retrying(write))
+
+
+async def remove(request: web.Request) -> web.Response:
+    """POST …/remove. That nothing is known of the volume is no error: it was never used by a service."""
+    said, node_id = await body(request, Named), request.match_info["node_id"]
+
+    def write(tx: Transaction) -> None:
+        if (known := tx.get(FollowingVolume, said.volume)) is not None:
+            records.put(tx, known, by_users.removed(tx, known, node_id, force=said.force), audited=True)
+
+    await request.app[ACCESS].store.update_retrying(write)
+    return answer({})
+
+
+async def told(request: web.Request) -> web.Response:
+    """POST …/status."""
+    said, access = await body(request, Named), request.app[ACCESS]
+    view = access.store.view()
+    volume = view.get(FollowingVolume, said.volume)
+    return answer(Status(status(view, volume, access.clock.now()) if volume is not None else {}))
