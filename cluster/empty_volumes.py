@@ -3,5 +3,7 @@
 HEADER = "X-Shoal-Empty-Volumes"
 REFUSE = "refuse"
 """Without this value in the header, such a change is made with a warning, as Docker's clients expect."""
+ALLOW = "allow"
+"""With this one, a replicated volume may also begin empty beside a local volume of its name."""
 FLAG = "--allow-empty-volumes"
 GO_ON = f"Nothing was changed. To go on all the same, say {FLAG}"

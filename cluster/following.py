@@ -13,6 +13,7 @@ from cluster.errors import InvalidArgument, NotFound
 from cluster.min_running import LABEL as MIN_RUNNING
 from cluster.objects import FollowingVolume, SetAside, Task
 from cluster.quantities import duration, whole
+from cluster.rights import SHOAL, Caller
 from cluster.scaling import scaling
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
@@ -276,6 +277,7 @@ class Named(msgspec.Struct, frozen=True):
 
     volume: str
     force: bool = False
+    user: Caller = SHOAL
 
 
 class Mounting(msgspec.Struct, frozen=True):
@@ -340,6 +342,7 @@ class Replace(msgspec.Struct, frozen=True):
     commit: bool = False
     force: bool = False
     new: bool = False
+    user: Caller = SHOAL
     options: dict[str, str] = {}
     labels: dict[str, str] = {}
 

@@ -51,6 +51,7 @@ class Service(StoreObject, frozen=True):
     endpoint: Endpoint | None = None  # None until allocated
     update_status: UpdateStatus | None = None
     job_status: JobStatus | None = None
+    allows_empty_volumes: bool = False  # its last write said so: cluster.empty_volumes.ALLOW
     registry_auth: str = ""  # X-Registry-Auth given with the spec, base64url JSON; never shown
     may_start: int | None = None
     """The job's execution (0 for other services) for which all that it depends on was far enough."""

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from cluster.codec import carried
 from cluster.container_options import said
-from cluster.empty_volumes import GO_ON, HEADER, REFUSE
+from cluster.empty_volumes import ALLOW, GO_ON, HEADER, REFUSE
 from cluster.engine_json import service_json
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument, OutOfSequence
 from cluster.filters import Filters
@@ -127,6 +127,7 @@ async def create_service(request: web.Request) -> web.Response:
         check_routes(tx, resolved)
         check_circle(tx, resolved)
         service = Service(id=id, spec=resolved, endpoint=_ready_endpoint(resolved), registry_auth=auth)
+        service = replace(service, allows_empty_volumes=request.headers.get(HEADER) == ALLOW)
         tx.create(executed(service, access.clock.now()))
         return _volume_warnings(request, tx, None, service)
 
@@ -170,6 +171,7 @@ async def update_service(request: web.Request) -> web.Response:
         service = find_service(tx, what)
         if service.version != index:
             raise OutOfSequence()
+        service = replace(service, allows_empty_volumes=request.headers.get(HEADER) == ALLOW)
         warnings = None
         changed = rolled_back(service, tx.index, access.clock.now()) if rollback == "previous" else None
         if changed is None:

@@ -20,7 +20,8 @@ def failover_text(failover: Failover) -> str:
     return (
         f"failed over from {failover.from_host} to the copy on {failover.to_host}{by} at {utc(failover.at)}: "
         f"what was written from {utc(failover.copy_at)} to {utc(end)} "
-        f"({duration_text(_rounded_up(missing(failover)))}) is missing"
+        f"({duration_text(_rounded_up(missing(failover)))}) is missing, and all that {failover.from_host} "
+        "accepted until the failover, if it was only cut off"
     )
 
 

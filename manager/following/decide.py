@@ -6,8 +6,9 @@ only from the one that had it, whole. `failover.py` makes the one exception.
 
 from msgspec.structs import replace
 
+from cluster.empty_volumes import FLAG
 from cluster.following import Answer, Duty, Verdict, Wanted, volumes_of
-from cluster.objects import FollowingVolume, LeftBehind, Node, Task, VolumeCopy
+from cluster.objects import FollowingVolume, LeftBehind, Node, Service, Task, VolumeCopy
 from cluster.seams import SECOND
 from manager.following.nodes import address, host, knows_leases, reached
 from manager.following.outage import blocked
@@ -51,6 +52,21 @@ def find(view: View, volume: FollowingVolume, node_id: str) -> Answer:
     if volume.node_id in ("", node_id) or volume.removed or not reached(nodes, volume.node_id):
         return Answer(generation=volume.generation)
     return Answer(volume.node_id, volume.generation, address=address(nodes, volume.node_id))
+
+
+def hides_data(view: View, name: str, task: Task | None) -> str:
+    """Say why a task may not begin a new volume: a local one of that name has data; "" if it may."""
+    service = view.get(Service, task.service_id) if task is not None else None
+    if service is None or service.allows_empty_volumes:
+        return ""
+    nodes = view.by_id(Node)
+    hosts = sorted(host(nodes, node.id) for node in view.all(Node) if name in node.description.local_volumes)
+    if not hosts:
+        return ""
+    return (
+        f"volume {name} would begin empty, and a local volume of that name on {', '.join(hosts)} has data: "
+        f"`shoal volume convert {name}` replicates that; else remove it, or deploy with {FLAG}"
+    )
 
 
 def begun(volume: FollowingVolume, node_id: str) -> FollowingVolume:

@@ -23,6 +23,7 @@ from cluster.following import (
 from cluster.messages import VolumeWanted
 from cluster.objects import FollowingVolume, Node, Task
 from cluster.request import body, flag
+from cluster.rights import Caller
 from cluster.volume_leases import LeaseRequest, Leases, Release
 from manager.api.access import ACCESS
 from manager.api.answer import answer
@@ -80,7 +81,9 @@ async def find(request: web.Request) -> web.Response:
     asked, node_id = await body(request, Use), request.match_info["node_id"]
     view = request.app[ACCESS].store.view()
     volume = view.get(FollowingVolume, asked.volume)
-    return answer(decide.find(view, volume, node_id) if volume is not None else Answer())
+    if volume is None or not by_users.exists(volume):
+        return answer(Answer(wait=decide.hides_data(view, asked.volume, view.get(Task, asked.task_id))))
+    return answer(decide.find(view, volume, node_id))
 
 
 async def take(request: web.Request) -> web.Response:
@@ -111,7 +114,7 @@ async def duties(request: web.Request) -> web.Response:
 
     def note(tx: Transaction, folder: Folder) -> None:
         if (after := _with_report(tx, folder, node_id, now)) is not None:
-            records.put(tx, tx.get(FollowingVolume, folder.volume), after, audited=True)
+            records.put(tx, tx.get(FollowingVolume, folder.volume), after, by=Caller("shoal"))
 
     news = [each for each in asked.folders if _with_report(view, each, node_id, now) is not None]
     if news:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from cluster.errors import Unavailable
 from cluster.objects import FollowingVolume, Node
+from cluster.rights import Caller
 from manager.api.access import Access
 from manager.rights import record_own
 from manager.store import Transaction, View
@@ -22,15 +23,15 @@ async def change(
 
 
 def put(
-    tx: Transaction, before: FollowingVolume | None, after: FollowingVolume, *, audited: bool = False
+    tx: Transaction, before: FollowingVolume | None, after: FollowingVolume, *, by: Caller | None = None
 ) -> None:
-    """Write a record if it has changed; if `audited`, with a record of what a user would notice."""
+    """Write a record if it has changed; `by`: the user under whose name the audit log tells of it."""
     if before is None:
         tx.create(after)
     elif after != before:
         tx.update(after)
-        if audited:
-            record_own(tx, before, after)
+        if by is not None:
+            record_own(tx, before, after, by)
 
 
 def older_managers(view: View) -> list[str]:

@@ -71,7 +71,7 @@ async def replace_data(request: web.Request) -> web.Response:
             records.check_managers(tx)
         after, said = by_users.replaced(tx, before, asked, node_id, access.clock.now())
         if after is not None:
-            records.put(tx, before, after, audited=asked.commit)
+            records.put(tx, before, after, by=asked.user if asked.commit else None)
         return said
 
     return answer(await access.store.update_retrying(write))
@@ -83,7 +83,7 @@ async def remove(request: web.Request) -> web.Response:
 
     def write(tx: Transaction) -> None:
         if (known := tx.get(FollowingVolume, said.volume)) is not None:
-            records.put(tx, known, by_users.removed(tx, known, node_id, force=said.force), audited=True)
+            records.put(tx, known, by_users.removed(tx, known, node_id, force=said.force), by=said.user)
 
     await request.app[ACCESS].store.update_retrying(write)
     return answer({})

@@ -80,7 +80,9 @@ def _credential(wanted: bool, image: str) -> str:
 
 
 def _headers(session: Session, auth: str) -> dict[str, str]:
-    guard = {} if session.allow_empty_volumes else {empty_volumes.HEADER: empty_volumes.REFUSE}
+    guard = {
+        empty_volumes.HEADER: empty_volumes.ALLOW if session.allow_empty_volumes else empty_volumes.REFUSE
+    }
     return guard | ({"X-Registry-Auth": auth} if auth else {})
 
 

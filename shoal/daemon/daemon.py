@@ -195,7 +195,6 @@ class Daemon:
             )
             own = OwnOverview(engine, agents, self._clock)
             app = self._app(following, engine, standalone, builder, node, proxy, guard, callers, own)
-            volume_api.routes(app, managers)
             diagnosis.routes(app, engine.network, proxy, store, lambda: node.membership)
             if self._config.metrics_addr:
                 metrics = Metrics(
@@ -354,6 +353,7 @@ class Daemon:
         container_commit.routes(app, engine, standalone)
         images.routes(app, engine)
         volumes.routes(app, engine, proxy, following)
+        volume_api.routes(app, following.managers)
         build.routes(app, engine, builder, buildkit.routes(app, builder, self._clock))
         disk_usage.routes(app, engine, builder, self._clock)
         auth.routes(app, engine)

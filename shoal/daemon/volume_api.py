@@ -11,6 +11,7 @@ from aiohttp import web
 from cluster.errors import ShoalError, Unavailable
 from cluster.following import Locate, Located, options
 from cluster.request import body, flag
+from shoal.daemon.rights import ASKS
 from worker.api.http import add_route, answer
 from worker.following.link import HELLO, Done, Link, Order, linked
 from worker.following.managers import Managers
@@ -100,7 +101,7 @@ class _Handlers:
             if await anext(frames, b"") != HELLO:
                 raise Unavailable(f"{there.hostname}, which has volume {name}, does not answer")
             async with linked(stream, frames) as link:
-                await link.say(msgspec.structs.replace(order, ticket=there.ticket))
+                await link.say(msgspec.structs.replace(order, ticket=there.ticket, user=ASKS.get()))
                 yield link, there
 
 

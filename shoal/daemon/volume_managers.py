@@ -12,7 +12,7 @@ from aiohttp import web
 from yarl import URL
 
 from cluster.errors import Conflict, Unavailable
-from cluster.following import OlderManagers
+from cluster.following import Named, OlderManagers
 from cluster.seams import SECOND, Clock
 from cluster.volume_leases import Holder, Promise
 from manager.api.app import NOT_DONE
@@ -21,6 +21,7 @@ from manager.rpc.tls import MANAGER_NAME, client_context
 from shoal.daemon.managers import UNKNOWN_ROUTE, Managers
 from shoal.daemon.membership import Membership, MembershipStore
 from shoal.daemon.proxy import RemoteError
+from shoal.daemon.rights import ASKS
 
 log = logging.getLogger("shoal.volumes")
 
@@ -63,6 +64,8 @@ class VolumeManagers:
 
     async def ask(self, path: str, request: msgspec.Struct, kind: type[T], *, patient: bool = True) -> T:
         """POST /following/{this node}PATH; waits for a new leader. Raises Conflict, Unavailable."""
+        if isinstance(request, Named) and path == "/remove":
+            request = msgspec.structs.replace(request, user=ASKS.get())
         until = self._clock.monotonic() + (_PATIENCE if patient and self.present else 0)
         while True:
             try:

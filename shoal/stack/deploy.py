@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from cluster.depends_on import Dependency
-from cluster.empty_volumes import GO_ON
+from cluster.empty_volumes import ALLOW, GO_ON, HEADER
 from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.spec_json import spec_json
 from shoal.cli.client import Engine, EngineError, Json
@@ -197,6 +197,7 @@ class Deployment:
     def _service(self, service: Service, spec: Json, found: Json | None) -> str:
         auth = self.options.auth(service.image)
         headers = {"X-Registry-Auth": auth} if auth else {}
+        headers |= {HEADER: ALLOW} if self.options.allow_empty_volumes else {}
         if found is None:
             if self.options.resolve != NEVER:
                 pin(self.engine, spec, auth)

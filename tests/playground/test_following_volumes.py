@@ -27,7 +27,9 @@ def counter(fragile: Cluster) -> Iterator[Json]:
     for host in fragile.hosts:
         fragile.docker("node", "update", "--availability", "active", host)
     fragile.docker("service", "rm", "counter")
-    eventually("the volume is removed", lambda: not fragile.attempt("volume", "rm", "numbers").returncode)
+    eventually(
+        "the volume is removed", lambda: not fragile.attempt("volume", "rm", "-f", "numbers").returncode
+    )
     eventually("no host has it", lambda: not any(folders(fragile)))
 
 
@@ -79,7 +81,7 @@ def test_a_drained_nodes_task_goes_on_elsewhere_with_every_number(fragile: Clust
         fragile.docker("node", "update", "--availability", "active", old)
 
 
-def test_the_newest_copy_takes_the_place_of_a_lost_node(fragile: Cluster, counter: Json) -> None:
+def test_a_user_has_the_newest_copy_take_the_place_of_a_lost_node(fragile: Cluster, counter: Json) -> None:
     lost = fragile.host_of(counter)
     eventually("there is a copy", lambda: copied(fragile))
     before = len(numbers(fragile, counter))
@@ -87,6 +89,9 @@ def test_the_newest_copy_takes_the_place_of_a_lost_node(fragile: Cluster, counte
     other = next(host for host in fragile.hosts if host != lost)
     fragile.playground.kill(lost)
     try:
+        failover = ("POST", "/shoal/volumes/numbers/failover")
+        eventually("it may still write", lambda: "cut off" in str(fragile.curl(other, *failover, {})))
+        assert fragile.curl(other, *failover, {"Force": True})[0] == 200
         task = successor(fragile, counter, other)
         found = numbers(fragile, task, other)
         assert found == list(range(1, len(found) + 1))
@@ -95,6 +100,7 @@ def test_the_newest_copy_takes_the_place_of_a_lost_node(fragile: Cluster, counte
         fragile.playground.start(lost)
     fragile.wait_ready(3, other)
     assert status(fragile)["content"] == f"on {fragile.host_of(task)}", "the lost node's is of the past"
+    eventually("and is set aside", lambda: any(key.startswith("set aside") for key in status(fragile)))
     found = numbers(fragile, task)
     assert found == list(range(1, len(found) + 1))
 
@@ -137,3 +143,47 @@ def test_two_services_never_have_one_volume(fragile: Cluster, counter: Json) -> 
         assert "is in use by task counter.1" in fragile.complaint("rival")
     finally:
         fragile.docker("service", "rm", "rival")
+
+
+def test_no_other_node_makes_a_second_volume_of_the_name_or_removes_it(
+    fragile: Cluster, counter: Json
+) -> None:
+    owner = fragile.host_of(counter)
+    eventually("there is a copy", lambda: copied(fragile))
+    read = (
+        "run",
+        "--rm",
+        "--pull",
+        "never",
+        "--volume",
+        "numbers:/d",
+        "busybox",
+        "head",
+        "-n",
+        "1",
+        "/d/log",
+    )
+    for host in fragile.hosts:
+        if host == owner:
+            assert fragile.docker(*read, host=host) == "1"
+        else:
+            assert f"is on {owner}, not on this node" in fragile.refused(*read, host=host)
+            assert fragile.docker("volume", "create", "numbers", host=host) == "numbers"
+        assert not fragile.docker("volume", "ls", "--quiet", "--filter", "dangling=true", host=host)
+    assert sorted(folders(fragile)) == sorted([owner, *copied(fragile)])
+    fragile.docker("service", "scale", "counter=0")
+    for host in fragile.hosts:
+        assert "volume is in use" in fragile.refused("volume", "rm", "--force", "numbers", host=host)
+
+
+def test_a_volume_that_was_filled_before_its_service_starts_with_that_content(fragile: Cluster) -> None:
+    fragile.wait_ready(3)
+    fragile.docker("volume", "create", "--driver", "shoal", "seed", host="host2")
+    fill = ("--volume", "seed:/d", "busybox", "sh", "-c", "echo seeded >/d/file")
+    fragile.docker("run", "--rm", "--pull", "never", *fill, host="host2")
+    elsewhere = ("--constraint", "node.hostname==host3")
+    (task,) = fragile.run("seeded", *elsewhere, *mount("seed"), "--", "sleep", "infinity")
+    try:
+        assert fragile.enter(task, "cat /data/file").strip() == "seeded"
+    finally:
+        fragile.docker("service", "rm", "seeded")

@@ -12,6 +12,7 @@ from typing import Literal, TypeVar
 import msgspec
 
 from cluster.errors import ShoalError
+from cluster.rights import SHOAL, Caller
 from worker.following.pipes import CopyFailed, Stream
 
 T = TypeVar("T")
@@ -39,6 +40,7 @@ class Order(msgspec.Struct, frozen=True):
     set_aside: str = ""
     force: bool = False
     ticket: str = ""
+    user: Caller = SHOAL
     options: dict[str, str] = {}
 
 

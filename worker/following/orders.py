@@ -82,7 +82,9 @@ class Orders:
                 raise Conflict(
                     f"volume {name} mounts {volume.options['device']}: export and import its files"
                 )
-            asked = Replace(name, order.ticket, new=True, options=order.options, labels=volume.labels)
+            asked = Replace(
+                name, order.ticket, new=True, user=order.user, options=order.options, labels=volume.labels
+            )
             self._check_idle(name)
             await self._managers.ask("/replace", asked, Replaced)
             self._check_idle(name)
@@ -110,7 +112,7 @@ class Orders:
     async def _ask(self, name: str, order: Order, *, commit: bool = False) -> Replaced:
         self._check_idle(name)
         return await self._managers.ask(
-            "/replace", Replace(name, order.ticket, commit, order.force), Replaced
+            "/replace", Replace(name, order.ticket, commit, order.force, user=order.user), Replaced
         )
 
     async def _replace(self, name: str, contents: Contents, source: Path, order: Order) -> Done:

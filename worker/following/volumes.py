@@ -50,7 +50,7 @@ class FollowingVolumes:
         names: Path | None = None,
     ) -> None:
         """`names`: the file that remembers the names of the cluster's replicated volumes."""
-        self._managers, self._clock = managers, clock
+        self.managers, self._clock = managers, clock
         local = self._local = LocalVolumes(store, runtime)
         self._leases = VolumeLeases(local, managers, watchdog, clock)
         self.gate = Ownership(local, managers, self._leases, names)
@@ -75,7 +75,7 @@ class FollowingVolumes:
         """Make a task's folders, and copy what is on another node while the old task may still run there.
         Raises ShoalError, OSError."""
         for name, wanted in volumes_of(task).items():
-            answer = await self._managers.ask("/find", Use(task.id, name), Answer)
+            answer = await self.managers.ask("/find", Use(task.id, name), Answer)
             if answer.wait:
                 raise CopyFailed(answer.wait)
             async with self._local.lock(name):
@@ -98,7 +98,7 @@ class FollowingVolumes:
     async def _take(self, task: Task, name: str, wanted: Wanted) -> None:
         copied = failures = 0
         while True:
-            answer = await self._managers.ask("/take", Use(task.id, name, copied), Answer)
+            answer = await self.managers.ask("/take", Use(task.id, name, copied), Answer)
             if answer.wait:
                 raise CopyFailed(answer.wait)
             if not answer.source:
@@ -198,7 +198,7 @@ class FollowingVolumes:
 
     async def _give(self, transfer: str, name: str, still: bool, peer: str) -> None:
         try:
-            async with self._managers.give(transfer) as stream:
+            async with self.managers.give(transfer) as stream:
                 if peer:
                     await self.serve(stream, name, peer)
                 else:
@@ -221,7 +221,7 @@ class FollowingVolumes:
                 await link.ended()  # it hangs up when it has read all
 
     async def _obey(self, link: Link, name: str, peer: str, order: Order) -> None:
-        allowed = await self._managers.ask("/allow", Peer(name, peer), Allowed)
+        allowed = await self.managers.ask("/allow", Peer(name, peer), Allowed)
         if not (allowed.copy if order.action == "copy" else allowed.manage):
             raise Forbidden(f"volume {name} has moved, or node {peer} has nothing to do with it")
         if order.action == "copy":
@@ -256,7 +256,7 @@ class FollowingVolumes:
         try:
             known = bool(await self._status(name))
             if known:
-                await self._managers.ask("/remove", Named(name, force), Nothing, patient=False)
+                await self.managers.ask("/remove", Named(name, force), Nothing, patient=False)
         except Unavailable:
             if driver or name in self.gate.names:
                 raise
@@ -279,9 +279,9 @@ class FollowingVolumes:
 
     async def _status(self, name: str) -> dict[str, str]:
         """Raises ShoalError when the managers don't answer."""
-        if not self._managers.present:
+        if not self.managers.present:
             return {}
-        return (await self._managers.ask("/status", Named(name), Status, patient=False)).status
+        return (await self.managers.ask("/status", Named(name), Status, patient=False)).status
 
 
 def _source(answer: Answer) -> Source:

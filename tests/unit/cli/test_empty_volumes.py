@@ -51,7 +51,7 @@ def test_changes_of_a_service_ask_to_be_refused(engine: FakeEngine, run: Run, wo
     assert [run("service", *words, "-d", *more).status for more in ([], [FLAG])] == [0, 0]
     assert [call.headers.get(HEADER) for call in engine.asked("POST", "/services/db/update")] == [
         REFUSE,
-        None,
+        "allow",
     ]
 
 

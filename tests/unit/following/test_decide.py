@@ -156,3 +156,14 @@ def test_users_are_told_where_the_content_is(world: World) -> None:
         "copy on c": "not whole yet",
     }
     assert options({"copies": "2"}).copies == 2
+
+
+def test_a_new_volume_does_not_hide_a_local_one_with_data_unless_the_user_said_so(world: World) -> None:
+    made = world.service(service())
+    asking = replace(task("t", "b"), service_id=made.id)
+    assert not decide.hides_data(world.view, "data", asking)
+    old = node("a")
+    world.put(replace(old, description=replace(old.description, local_volumes={"data": 1})))
+    assert "on a has data: `shoal volume convert data`" in decide.hides_data(world.view, "data", asking)
+    world.put(replace(made, allows_empty_volumes=True))
+    assert not decide.hides_data(world.view, "data", asking)
