@@ -11,8 +11,9 @@ from manager.store import Store, View, WatchLagged
 from manager.store.entry import decode
 from manager.store.tables import KINDS
 from tests.simulator.containers import Containers
+from tests.simulator.contents import ContentPromises
 from tests.simulator.door import ReleasePromises
-from tests.simulator.following import ContentPromises
+from tests.simulator.leases import LeasePromises
 from tests.simulator.load import ScalingPromises
 from tests.simulator.loop import Process
 from tests.simulator.moves import MovePromises
@@ -67,6 +68,7 @@ class Checks:
         self._needs: dict[str, set[str]] = {}
         self.containers = Containers(self)
         self.contents = ContentPromises(self)
+        self.leases = LeasePromises(self)
         self.moves = MovePromises(self)
         self.releases = ReleasePromises(world)
         self._start_order = StartOrder()

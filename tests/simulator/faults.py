@@ -140,12 +140,13 @@ class Faults:
 
     def f_pause(self) -> None:
         found = self._process()
-        if found is None or found[1].stopped:
-            return
-        process = found[1]
+        if found is not None and not found[1].stopped:
+            self._pause(found[1], self._seconds(12))
+
+    def _pause(self, process: Process, seconds: float) -> None:
         process.stop()
         self.world.network.stopped(process)
-        self._begin(f"pause of {process.name}", self._seconds(12), process.resume)
+        self._begin(f"pause of {process.name}", seconds, process.resume)
 
     def f_slow(self) -> None:
         found = self._process()
@@ -367,6 +368,8 @@ _WEIGHTS: dict[str, float] = {
     "f_pulls_fail": 1,
     "f_slow_plane": 1,
 }
-KINDS = tuple(name.removeprefix("f_") for name in _WEIGHTS)
+OUTAGE = "outage"
+"""The kind of those in `outages.py`."""
+KINDS = (*(name.removeprefix("f_") for name in _WEIGHTS), OUTAGE)
 ROLE_CHANGES = "role_changes"
 """One more kind, on demand: roles change all the time, and the network breaks amid it."""

@@ -1,15 +1,20 @@
-"""A machine's volumes of the driver `shoal`. A content is the numbers of all writes to it, in order."""
+"""A machine's replicated volumes. A content is the numbers of all writes to it, in order."""
 
 import asyncio
-from pathlib import PurePosixPath
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
 import msgspec
+from msgspec.structs import replace
 
 from cluster.errors import Conflict, NotFound
-from cluster.following import DRIVER, volumes_of
-from tests.simulator.runtime import File
+from cluster.following import DRIVER, FOLDER, IMAGE
+from cluster.objects import SetAside
+from cluster.volume_leases import Grant
+from tests.simulator.loop import PROCESS
 from worker.agent.container import container_id
+from worker.following.pipes import CopyFailed, Stream
+from worker.following.state import State
 
 if TYPE_CHECKING:
     from tests.simulator.machine import Container, Machine
@@ -19,74 +24,170 @@ TORN = -1
 """Ends a content that was written to while it was read."""
 
 
-class Folder:
-    """A volume, its path, and in place of worker.following.contents.Contents."""
+class Tree:
+    """Stands in for the path of a tree of files: a volume's data, a snapshot, or an unfinished copy."""
 
-    driver = DRIVER
+    def __init__(self, folder: "Folder", name: str, content: Content = ()) -> None:
+        self.parent, self.name, self.content = folder, name, content
 
-    def __init__(self, machine: "Machine", name: str) -> None:
-        self.machine, self.name = machine, name
-        self.content: Content = ()
-        self.owned = 0
-        self.brought = False
-        """Its node had it when it joined: a new volume of that name begins with it."""
-        self.parent = machine
-        self._snapshot: Folder | None = None
-        self._beside = File(machine, {}, PurePosixPath("/_data"))
-        self._incoming: Content | None = None
+    def __str__(self) -> str:
+        return f"{self.parent.name}/{self.name}"
 
-    @property
-    def path(self) -> "Folder":
-        return self
+    def with_name(self, name: str) -> "Tree":
+        return Tree(self.parent, name)
 
-    def with_name(self, name: str) -> "File | Folder":
-        if name == "snapshot":
-            self._snapshot = self._snapshot or Folder(self.machine, name)
-            return self._snapshot
-        return self._beside.with_name(name)
-
-    def users(self) -> "list[Container]":
-        """The containers that have it, also those that have ended."""
-        return [each for each in self.machine.containers.values() if self.name in volumes_of(each.task)]
-
-    def _written(self) -> Content:
-        """Whoever runs writes all the time."""
-        for container in self.users():
+    def written(self) -> Content:
+        """Return the content. Containers that run write all the time, so they have done so again."""
+        for container in self.parent.users() if self is self.parent.data else ():
             if container.running and not container.frozen:
-                self.machine.world.checks.contents.writes(self)
+                container.machine.world.checks.contents.writes(container, self.parent)
         return self.content
 
     async def read(self) -> bytes:
-        """For rsync."""
-        before = self._written()
-        await asyncio.sleep(0.5 * self.machine.rng.random() ** 2)
-        return msgspec.msgpack.encode(before if before == self._written() else (*before, TORN))
+        """Read it for rsync, which takes its time."""
+        before = self.written()
+        await asyncio.sleep(0.5 * self.parent.machine.rng.random() ** 2)
+        return msgspec.msgpack.encode(before if before == self.written() else (*before, TORN))
 
     def write(self, content: bytes) -> None:
-        """From rsync."""
-        self._incoming = msgspec.msgpack.decode(content, type=Content)
+        """Take what rsync has read."""
+        self.content = msgspec.msgpack.decode(content, type=Content)
+
+
+class Folder:
+    """Stands in for a volume of the store, and for its worker.following.contents.Contents. Each method is one
+    step, which a loss of power does not undo."""
+
+    driver, is_open = DRIVER, True
+
+    def __init__(
+        self, machine: "Machine", name: str, labels: Mapping[str, str], options: Mapping[str, str]
+    ) -> None:
+        self.machine, self.name = machine, name
+        self.labels, self.options = dict(labels), dict(options)
+        self.path = self.data = Tree(self, "_data")
+        self.state, self.storage = State(), FOLDER
+        self.aside: dict[SetAside, Content] = {}
+        self.grant: Grant | None = None
+        """The last one that has reached this node."""
+        self.snapshot_folder = Tree(self, "snapshots")
+        self.taken: dict[str, Content] = {}
+        """The snapshots, by name."""
+        self._whole: set[str] = set()
+        self._incoming = Tree(self, "incoming")
+
+    def users(self) -> "list[Container]":
+        """Return the containers that have it, also those that have ended."""
+        return [each for each in self.machine.containers.values() if self.name in each.volumes]
+
+    def _put(self, content: Content, state: State) -> None:
+        old, self.data.content, self.state = self.data.content, content, state
+        self.machine.world.checks.contents.replaced(self, old)
 
     def own(self, generation: int) -> None:
-        self.owned = generation
+        self.state = State("present", generation)
 
-    def begin(self) -> "tuple[Folder, tuple[()]]":
-        self._incoming = ()
-        return self, ()
+    def note(self, state: State) -> None:
+        self.state = state
 
-    def passed(self, since: int) -> None:
-        self._incoming = None
+    def release(self, *, released: bool) -> None:
+        self.state = replace(self.state, released=released)
 
-    def finish(self, since: int | None = None) -> None:
-        assert self._incoming is not None, "no copy was begun"
-        self.content, self._incoming = self._incoming, None
-        self.machine.world.checks.contents.replaced(self)
+    def open(self, *, idle: bool) -> None:
+        """Nothing is mounted."""
+
+    def close(self) -> None:
+        """Nothing is mounted."""
+
+    def error(self) -> str:
+        return ""
+
+    def check_room(self, more: int) -> int:
+        return 1 << 40
+
+    def pack(self) -> None:
+        self.storage = IMAGE
+
+    def is_empty(self) -> bool:
+        return not self.data.content
+
+    def size(self) -> int:
+        return 1
+
+    # --- copies by rsync ----------------------------------------------------------------------------------
+
+    def begin(self, now: object = None) -> tuple[Tree, list[Tree]]:
+        return self.stage(), []
+
+    def passed(self, source: object) -> None:
+        """Each copy here is a whole one."""
+
+    def finish(self, state: State) -> None:
+        self._put(self._incoming.content, state)
+        self.keep_snapshots(())
+
+    # --- snapshots ----------------------------------------------------------------------------------------
+
+    def snapshots(self) -> list[str]:
+        return sorted(self._whole)
+
+    def snapshot_names(self) -> list[str]:
+        return sorted(self.taken)
+
+    def snapshot(self, name: str) -> Tree:
+        self.taken[name] = self.data.written()
+        return Tree(self, name, self.taken[name])
+
+    def check_subvolumes(self) -> None:
+        """No program makes any."""
+
+    def mark_whole(self, name: str) -> None:
+        if name not in self.taken:
+            raise CopyFailed("the snapshot did not arrive")
+        self._whole.add(name)
+
+    def adopt(self, name: str, state: State) -> None:
+        self._put(self.taken[name], state)
+
+    def keep_snapshots(self, names: Collection[str]) -> None:
+        for name in self.taken.keys() - names:
+            self.drop_snapshot(name)
+
+    def drop_snapshot(self, name: str) -> None:
+        self.taken.pop(name, None)
+        self._whole.discard(name)
+
+    # --- what is set aside --------------------------------------------------------------------------------
+
+    def stage(self) -> Tree:
+        self._incoming = Tree(self, "incoming")
+        return self._incoming
+
+    def swap(self, source: Tree, old: SetAside, state: State) -> str:
+        self.machine.world.story.note(self.machine.name, f"sets its data of {self.name} aside")
+        self.aside[old] = self.data.content
+        self._put(source.content, state)
+        self.keep_snapshots(())
+        return old.id
 
     def empty(self) -> None:
-        self.content = ()
+        self._put((), State("blank", released=self.state.released))
+        self.keep_snapshots(())
+
+    def set_aside(self) -> tuple[SetAside, ...]:
+        return tuple(sorted(self.aside, key=lambda each: (each.at, each.id)))
+
+    def discard(self, id: str) -> None:
+        old = self.aside.pop(next(each for each in self.aside if each.id == id))
+        self.machine.world.checks.contents.deleted(self, old)
+
+    def contents(self) -> list[Content]:
+        """Return the data, and all that was set aside."""
+        return [self.data.content, *self.aside.values()]
 
 
 class Folders:
-    """In place of worker.volumes.store.VolumeStore."""
+    """Stands in for worker.volumes.store.VolumeStore."""
 
     def __init__(self, machine: "Machine") -> None:
         self._machine = machine
@@ -100,8 +201,10 @@ class Folders:
             raise NotFound(f"get {name}: no such volume")
         return self.by_name[name]
 
-    def create(self, name: str, **_: object) -> Folder:
-        return self.by_name.setdefault(name, Folder(self._machine, name))
+    def create(self, name: str, *, labels: Any = None, options: Any = None, **_: object) -> Folder:
+        if name not in self.by_name:
+            self.by_name[name] = Folder(self._machine, name, labels or {}, options or {})
+        return self.by_name[name]
 
     def users(self, name: str) -> set[str]:
         found = self.by_name[name].users() if name in self.by_name else ()
@@ -110,14 +213,44 @@ class Folders:
     def remove(self, name: str, force: bool = False) -> None:
         if self.users(name):
             raise Conflict(f"remove {name}: volume is in use")
-        self.by_name.pop(name, None)
+        if (folder := self.by_name.pop(name, None)) is not None:
+            for content in folder.contents():
+                self._machine.world.checks.contents.deleted(folder, content)
 
 
-def has_snapshots(machine: "Machine") -> bool:
-    """Stands in for worker.following.snapshot.possible: the file system of every second node has."""
-    return machine.number % 2 == 0
+def _here() -> "Machine":
+    return PROCESS.get().machine  # type: ignore[union-attr]
 
 
-async def make_snapshot(data: Folder, place: Folder) -> None:
+def lacking() -> str:
+    """Stands in for worker.following.disk.lacking: the seed says which nodes can have disk images."""
+    machine = _here()
+    return "" if (machine.world.seed + machine.number) % 5 < 3 else "btrfs-progs is not installed"
+
+
+def has_reflinks(folder: Folder) -> bool:
+    """Stands in for worker.following.snapshot.possible: the file system of every second node has them."""
+    return folder.machine.number % 2 == 0
+
+
+async def make_reflinks(data: Tree, place: Tree) -> None:
     """Stands in for worker.following.snapshot.make."""
-    place.content = msgspec.msgpack.decode(await data.read(), type=Content)
+    place.write(await data.read())
+
+
+async def btrfs(command: Sequence[str], stream: Stream) -> None:
+    """Stands in for worker.following.pipes.pipe, with `btrfs send` or `btrfs receive`."""
+    volume, _, name = command[-1].partition("/")
+    folder = _here().folders.get(volume)
+    if command[1] == "send":
+        base = command[-2].partition("/")[2] if "-p" in command else ""
+        if not {name, base or name} <= folder.taken.keys():
+            raise CopyFailed("btrfs: no such snapshot")
+        content = await Tree(folder, name, folder.taken[name]).read()
+        await stream.send(msgspec.msgpack.encode((name, base, content)))
+        return
+    async for piece in stream:
+        name, base, content = msgspec.msgpack.decode(piece)
+        if base and base not in folder.taken:
+            raise CopyFailed("btrfs: cannot find parent subvolume")
+        folder.taken[name] = msgspec.msgpack.decode(content, type=Content)

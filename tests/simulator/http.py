@@ -147,6 +147,9 @@ class AcceptedStream(Socket, web.StreamResponse):
     async def __anext__(self) -> Any:
         return SimpleNamespace(type=WSMsgType.BINARY, data=await super().__anext__())
 
+    async def receive(self) -> Any:
+        return await anext(self, SimpleNamespace(type=WSMsgType.CLOSED))
+
     send_bytes = Socket.send
 
 
@@ -238,11 +241,20 @@ class Caller:
     host: str
     certificate: Certificate
     service: str = "http"
+    server: str = ""
+    """The id of the node that must answer, if not any may."""
+
+    async def _connect(self, address: str) -> End:
+        end = await self.network.connect(self.process, self.host, self.service, address, self.certificate)
+        if self.server not in ("", end.certificate.node_id):
+            end.close()
+            raise ConnectionResetError(104, "certificate verify failed: hostname mismatch")
+        return end
 
     async def ask(self, address: str, request: Request, timeout: float | None = None) -> Response:
         """One request. Raises OSError or TimeoutError; `connected` on it says whether it may have arrived."""
         try:
-            end = await self.network.connect(self.process, self.host, self.service, address, self.certificate)
+            end = await self._connect(address)
         except OSError as error:
             raise NotConnected(str(error)) from error
         exchange = _Exchange()
@@ -256,7 +268,7 @@ class Caller:
 
     async def upgrade(self, address: str, request: Request) -> Socket:
         """A WebSocket. Raises OSError."""
-        end = await self.network.connect(self.process, self.host, self.service, address, self.certificate)
+        end = await self._connect(address)
         socket = Socket(end)
         try:
             await socket.send(_encoder.encode(request))

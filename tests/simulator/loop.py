@@ -9,6 +9,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
+from cluster.errors import ShoalError
 from cluster.seams import MILLISECOND, SECOND
 
 START = 1_000 * SECOND
@@ -124,8 +125,11 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         future = self.create_future()
 
         def run() -> None:
-            if not future.cancelled():
-                future.set_result(work(*args))
+            try:
+                if not future.cancelled():
+                    future.set_result(work(*args))
+            except (ShoalError, OSError) as error:
+                future.set_exception(error)
 
         self.at(self.now + MILLISECOND, run)
         return future

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from functools import cached_property
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +20,7 @@ from tests.simulator.moves import addresses
 from tests.simulator.network import NOBODY
 from tests.simulator.readiness import is_ready
 from tests.simulator.runtime import SimRuntime
+from tests.simulator.watchdog import SimWatchdog
 from worker.agent.cluster_volumes import ClusterVolumes
 from worker.agent.container import container_id
 from worker.agent.executor import Ended, Found, Started, TaskFailed, TaskRejected
@@ -88,6 +90,11 @@ class Container:
     with_connections: bool = False
     files: dict[str, bytes] = field(default_factory=dict)  # those beside it
 
+    @cached_property
+    def volumes(self) -> tuple[str, ...]:
+        """The names of its replicated volumes."""
+        return tuple(volumes_of(self.task))
+
     @property
     def running(self) -> bool:
         return self.state == "running"
@@ -104,6 +111,7 @@ class Machine:
     def __init__(self, world: "World", number: int, loop: VirtualLoop, rng: Random) -> None:
         self.world, self.number, self.name, self.loop, self.rng = world, number, f"h{number}", loop, rng
         self.folders = Folders(self)
+        self.watchdog = SimWatchdog(self)
         self.door = Door(self, number)
         self.containers: dict[str, Container] = {}
         self.images: set[str] = set()
@@ -116,6 +124,7 @@ class Machine:
         """The container's process begins."""
         container.state, container.started_at = "running", self.loop.now
         self.world.checks.containers.started(self.name, container)
+        self.watchdog.started()
         behaviour = behaviour_of(_image(container.task))
         if behaviour.lives:
             fails = behaviour.fails and not self.world.healing and self.rng.random() < behaviour.fails
@@ -176,6 +185,7 @@ class Machine:
                 self.exit(container, 255)
             container.waiters.clear()
         self.records = DataplaneRecords()
+        self.watchdog.clear()
         self.door.lose_power()
         self.hangs_until = 0
 
@@ -252,23 +262,30 @@ class SimExecutor:
         if container is None:
             raise TaskFailed("the container is gone")
         if not container.running:
-            behaviour = behaviour_of(_image(task))
-            await self._work(behaviour.start_takes)
-            if behaviour.start_fails:
-                container.state, container.exit_code = "exited", 127
-                raise TaskFailed("exec: no such file", _status(container))
-            with self._moves.taken(container_id(task.id)) as memory:
-                if memory is not None:
-                    container.memory_of = (memory / "pages").read_text()
-                    container.with_connections = container.silent
-                if container.state == "created":
-                    self.machine.start(container)
+            try:
+                async with self._following.gate.starting(container.volumes, container.volumes):
+                    await self._start(container)
+            except ShoalError as error:
+                raise TaskFailed(str(error), _status(container)) from error
         try:
             await self._moves.arrived(container_id(task.id))
         except ShoalError as error:
             self.machine.exit(container, 137)
             raise TaskFailed(str(error), _status(container)) from error
         return Started(_status(container))
+
+    async def _start(self, container: Container) -> None:
+        behaviour = behaviour_of(_image(container.task))
+        await self._work(behaviour.start_takes)
+        if behaviour.start_fails:
+            container.state, container.exit_code = "exited", 127
+            raise TaskFailed("exec: no such file", _status(container))
+        with self._moves.taken(container_id(container.task.id)) as memory:
+            if memory is not None:
+                container.memory_of = (memory / "pages").read_text()
+                container.with_connections = container.silent
+            if container.state == "created":
+                self.machine.start(container)
 
     async def healthy(self, task: Task) -> bool | None:
         id = container_id(task.id)

@@ -12,7 +12,7 @@ import msgspec
 from cluster.errors import ShoalError
 from cluster.joining import JoinAnswer, JoinRequest, RenewAnswer, RenewRequest
 from cluster.messages import ManagerAddress
-from cluster.objects import LATER_KINDS, Cluster, CSIDriver, EngineDescription, NodeDescription
+from cluster.objects import LATER_KINDS, VOLUME_LEASES, Cluster, CSIDriver, EngineDescription, NodeDescription
 from cluster.seams import SECOND
 from cluster.spec import Platform, Resources
 from manager.keys.locks import UNLOCKED, lock_in
@@ -32,6 +32,7 @@ from tests.simulator.root_ca import ROOTS, Held, held
 from tests.simulator.runtime import SimRuntime
 from tests.simulator.storage import DRIVER, SimDriver
 from tests.simulator.streams import Memberships, SimManagers
+from tests.simulator.volume_port import SimPort
 from worker.agent.agent import Agent
 from worker.agent.records import DataplaneRecords
 from worker.agent.session import Session, former_managers
@@ -74,6 +75,7 @@ class SimNode:
         self.core: SimCore | None = None
         self.the_agent: Agent | None = None
         self.following: FollowingVolumes | None = None
+        self._port: SimPort | None = None
         self.session: Session | None = None
         self.boots = 0
         self.token = ""
@@ -139,7 +141,9 @@ class SimNode:
         runtime: Any = SimRuntime(machine)
         driver: Any = SimDriver(machine)
         managers: Any = SimManagers(store, store.load, clock)
-        following = self.following = FollowingVolumes(machine.folders, runtime, managers, clock)  # type: ignore[arg-type]
+        folders: Any = machine.folders
+        following = self.following = FollowingVolumes(folders, runtime, managers, clock, machine.watchdog)
+        self._port = SimPort(self, process, store, following) if "following" in self.world.parts else None
         moves = SimMoves(runtime, runtime, managers, clock)
         executor = SimExecutor(machine, process, following, moves, TaskVolumes(driver, store, clock), clock)
         agent = Agent(
@@ -180,8 +184,9 @@ class SimNode:
                 group.create_task(agent.run())
                 group.create_task(self.session.run())
                 group.create_task(moves.run())
-                if "following" in self.world.parts:
+                if self._port is not None:
                     group.create_task(following.run())
+                    group.create_task(self._port.serve(agent.redescribe))
                 group.create_task(self._renew_when_wished(process))
         except BaseExceptionGroup as failures:
             process.check()
@@ -193,9 +198,10 @@ class SimNode:
             hostname=self.name,
             platform=Platform(architecture="amd64", os="linux"),
             resources=Resources(nano_cpus=8 * 10**9, memory_bytes=16 << 30),
-            engine=EngineDescription(version="0", plugins=PLUGINS, knows=LATER_KINDS),
+            engine=EngineDescription(version="0", plugins=PLUGINS, knows=(*LATER_KINDS, VOLUME_LEASES)),
             csi_drivers=(CSIDriver(name=DRIVER, node_id=self.name, controls=True),),
             devices=devices_of(self.number),
+            volume_port=self._port.port if self._port is not None and self._port.listening else 0,
             http_port=80 if self.machine.door.http else 0,
             https_port=443 if self.machine.door.https else 0,
         )
@@ -303,6 +309,7 @@ class SimNode:
         self.disk.damaged = False
         await agent.abandon()
         self.machine.records = DataplaneRecords()  # as NetPlane.leave does
+        self.machine.watchdog.clear()  # outside of a cluster, shoald forgets its leases
         self.world.story.note(self.name, "left")
         self.world.left(self)
         self.end_agent("left")
@@ -329,7 +336,7 @@ class SimNode:
             self.keys.locks = (lock_in(joined),)
             self.gone, self.refused, self.disk.damaged = False, "", False
             for folder in self.machine.folders.all():
-                folder.brought = True
+                self.world.checks.contents.joined(folder)
             self.world.joined(self)
             if self.role == "manager":
                 self.start_manager()

@@ -11,7 +11,9 @@ import manager.core
 import manager.csi.decide
 import manager.dispatcher.assignments
 import manager.dispatcher.term
+import manager.following.by_users
 import manager.following.decide
+import manager.following.failover
 import manager.orchestrator.node_down
 import manager.orchestrator.periodic
 import manager.orchestrator.plan
@@ -24,14 +26,17 @@ import manager.store.events
 import manager.store.transaction
 import tests.simulator.disk
 import worker.agent.agent
+import worker.following.taking
 from cluster.container_options import ContainerOptions
-from cluster.objects import Task
+from cluster.objects import FollowingVolume, Task
 from cluster.states import TaskState
 from manager.dispatcher.visits import Visits
 from manager.dispatcher.withdrawals import Withdrawals
 from manager.orchestrator import request_errors
+from tests.simulator.faults import OUTAGE
 from tests.simulator.operator import Operator
 from worker.agent.driver import TaskDriver
+from worker.following.leases import VolumeLeases
 from worker.following.still import Stillness
 from worker.following.writers import Writers
 
@@ -78,6 +83,7 @@ class Plant:
 
 
 CRASHES = frozenset(("power", "power_of_all", "crash_at_write", "kill", "partition"))
+OUTAGES, FOLLOWING = frozenset([OUTAGE]), frozenset(["following"])
 
 PLANTS: dict[str, Plant] = {
     "fsync removed": Plant(lambda: [(tests.simulator.disk._File, "sync", _sync_nothing)], CRASHES, 60.0),
@@ -155,15 +161,48 @@ PLANTS: dict[str, Plant] = {
     ),
     "the last changes are not copied": Plant(
         lambda: [rewritten(manager.following.decide, "take", " and copied == volume.generation", " or True")],
-        parts=frozenset(["following"]),
+        parts=FOLLOWING,
     ),
     "a task starts amid a copy": Plant(
         lambda: [rewritten(Writers, "check", "if started_at != before or (runs and not ran):", "if False:")],
-        parts=frozenset(["following"]),
+        parts=FOLLOWING,
     ),
     "the first copy lets a task go on": Plant(
-        lambda: [(Stillness, "holding", lambda _, groups, data: _holding(Stillness(), groups, data))],
-        parts=frozenset(["following"]),
+        lambda: [
+            (
+                Stillness,
+                "holding",
+                lambda still, groups: _holding(Stillness(still._watchdog, still._clock), groups),
+            )
+        ],
+        parts=FOLLOWING,
+    ),
+    "the watchdog never kills": Plant(
+        lambda: [rewritten(VolumeLeases, "cover", "lease is None or lease.until is None", "True")],
+        OUTAGES,
+        50.0,
+        parts=FOLLOWING,
+    ),
+    "a copy takes over without its node's release": Plant(
+        lambda: [(manager.following.failover, "fenced", _waited)], OUTAGES, 60.0, parts=FOLLOWING
+    ),
+    "promises extend no lease": Plant(
+        lambda: [rewritten(VolumeLeases, "_extend", "self._leases.get(name) is lease", "False")],
+        OUTAGES,
+        40.0,
+        parts=FOLLOWING,
+    ),
+    "overtaken data is not set aside": Plant(
+        lambda: [(worker.following.taking, "replaceable", lambda state, verdict: True)],
+        OUTAGES,
+        50.0,
+        parts=FOLLOWING,
+    ),
+    "set-aside data is not listed": Plant(
+        lambda: [rewritten(manager.following.by_users, "reported", "tuple(listed)", "()")],
+        OUTAGES,
+        50.0,
+        parts=FOLLOWING,
     ),
     "a task that has moved goes on": Plant(
         lambda: [rewritten(manager.rpc.live_moves, "standing", "stays=over and not ran", "stays=True")],
@@ -183,6 +222,10 @@ PLANTS: dict[str, Plant] = {
         80.0,
     ),
 }
+
+
+def _waited(nodes: Any, volume: FollowingVolume, copy: Any) -> bool:
+    return bool(volume.lost_at) and volume.waited == volume.lost_at
 
 
 def _wanted_only(task: Task) -> bool:

@@ -105,6 +105,11 @@ async def freeze(group: Path) -> None:
         container.frozen = True
 
 
+def frozen(group: Path) -> bool:
+    """Stands in for that of worker.following.still."""
+    return all(container.frozen or not container.running for container in _members(group))
+
+
 def thaw(group: Path) -> None:
     """Stands in for worker.runtime.cgroups.thaw."""
     for container in _members(group):

@@ -18,6 +18,7 @@ from tests.simulator.load import LoadClient
 from tests.simulator.loop import START, Failed, Stuck
 from tests.simulator.moves import Mover
 from tests.simulator.operator import OFTEN, Operator
+from tests.simulator.outages import Outages
 from tests.simulator.parts import parts_of
 from tests.simulator.periodic import PeriodicClient, scheduled
 from tests.simulator.priorities import PriorityClient
@@ -65,6 +66,7 @@ def simulate(
     busy = busy_for if busy_for is not None else plan.choice((20.0, 40.0, 80.0))
     calm = plan.random() < 0.1
     faults = Faults(world, frozenset() if calm else kinds)
+    outages = Outages(world, frozenset() if calm else kinds)
     faults.pace = plan.choice((5.0, 10.0, 20.0)) / busy
     world.pace = haste * plan.choice((4.0, 10.0)) / busy
     changes = plan.random() < 0.4
@@ -91,11 +93,14 @@ def simulate(
         tasks.append(operator.client.process.start(operator.work(), "operator"))
         process = world.process("faults")
         trouble = process.start(faults.work(), "faults")
+        away = process.start(outages.work(), "outages")
         await asyncio.sleep(busy)
         world.healing = True
         operator.resting = True
         trouble.cancel()
+        away.cancel()
         faults.heal()
+        outages.heal()
         for node in world.nodes:
             node.disk.on_operation = lambda operation, path, process: None
             node.disk.sync_fails = 0

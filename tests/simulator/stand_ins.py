@@ -11,11 +11,23 @@ from manager.ca import authority, rotation
 from manager.dispatcher import registration
 from manager.dispatcher.relay import relays
 from manager.rpc import following, live_moves, peers, relay
-from shoal.daemon import managers
+from shoal.daemon import managers, volume_port
 from tests.simulator import door, folders, http, runtime, streams
 from tests.simulator.root_ca import Roots
 from tests.simulator.story import Story, StoryHandler
-from worker.following import memory, snapshot, still, volumes
+from worker.following import (
+    disk,
+    giving,
+    local,
+    memory,
+    moments,
+    rsync,
+    snapshot,
+    stamps,
+    still,
+    taking,
+    volumes,
+)
 
 
 def _nothing(*_: object) -> None:
@@ -39,15 +51,22 @@ def simulated(story: Story, many: int = relays.MANY) -> Iterator[None]:
         (managers, "posting", streams.posting),
         (following, "connected", http.connected),
         (live_moves, "connected", http.connected),
-        (volumes, "give", streams.give),
-        (volumes, "take", streams.take),
-        (volumes, "Contents", lambda folder: folder),
+        (volume_port, "connected", http.connected),
+        (rsync, "give", streams.give),
+        (rsync, "take", streams.take),
+        *((module, "pipe", folders.btrfs) for module in (giving, taking)),
+        *((module, "find_program", str) for module in (giving, taking)),
+        (local, "Contents", lambda data: data.parent),
+        (disk, "lacking", folders.lacking),
+        (stamps, "of", lambda *_: {}),
         (still, "_freeze", runtime.freeze),
+        (still, "_frozen", runtime.frozen),
         (still, "thaw", runtime.thaw),
-        (volumes, "sync_file_system", _nothing),
-        (snapshot, "possible", folders.has_snapshots),
-        (snapshot, "make", folders.make_snapshot),
-        (snapshot, "_clear", folders.Folder.empty),
+        (volumes, "let_go", _nothing),
+        (moments, "sync_file_system", _nothing),
+        (snapshot, "possible", folders.has_reflinks),
+        (snapshot, "make", folders.make_reflinks),
+        (snapshot, "_clear", _nothing),
         (memory, "give", streams.give),
         (memory, "take", streams.take),
         (memory, "made_of", runtime.made_of),

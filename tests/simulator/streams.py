@@ -1,17 +1,22 @@
-"""What a node asks its managers about volumes and moves: the real code, on simulated connections."""
+"""What a node asks others about volumes and moves: the real code, on simulated connections."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from cluster.errors import Unavailable
-from shoal.daemon.volume_managers import VolumeManagers
+import msgspec
+
+from cluster.errors import Conflict, Unavailable
+from cluster.volume_leases import Holder, Leases, Promise
+from shoal.daemon.volume_managers import _DIRECT_TIMEOUT_SECONDS, VolumeManagers
 from tests.simulator.http import Caller, Request, Socket
 from tests.simulator.loop import Process
-from worker.following.rsync import CopyFailed
+from tests.simulator.volume_port import SERVICE
+from worker.following.pipes import CopyFailed
 
 if TYPE_CHECKING:
     from tests.simulator.node import SimNode
@@ -41,7 +46,38 @@ async def posting(identity: Caller) -> AsyncIterator[Callable[..., Any]]:
 
 
 class SimManagers(VolumeManagers):
-    """The real one, but for its WebSockets."""
+    """The real one, but for its connections."""
+
+    async def ask(self, path: str, request: msgspec.Struct, kind: Any, *, patient: bool = True) -> Any:
+        answer = await super().ask(path, request, kind, patient=patient)
+        folders = self._store.identity().process.machine.folders.by_name if kind is Leases else {}
+        for grant in answer.grants if folders else ():
+            if grant.volume in folders:
+                folders[grant.volume].grant = grant
+        return answer
+
+    def _to(self, node_id: str) -> Caller:
+        return replace(self._store.identity(), service=SERVICE, server=node_id)
+
+    async def promise(self, holder: Holder, asked: Promise) -> None:
+        if not holder.address:
+            raise Unavailable("it has no volume-port open")
+        content = msgspec.json.encode(asked)
+        if (await self._to(holder.node_id).post(holder.address, "/volumes/promise", content)).status != 200:
+            raise Conflict("it makes no promise")
+
+    @asynccontextmanager
+    async def _direct(self, node_id: str, address: str, volume: str) -> AsyncIterator[Socket]:
+        request = Request("GET", f"/volumes/order?{urlencode({'volume': volume})}", {}, b"")
+        try:
+            async with asyncio.timeout(_DIRECT_TIMEOUT_SECONDS):
+                socket = await self._to(node_id).upgrade(address, request)
+        except OSError as error:
+            raise Unavailable(f"{address}: {error}") from error
+        try:
+            yield socket
+        finally:
+            await socket.close()
 
     @asynccontextmanager
     async def _connected(self, path: str, query: dict[str, str]) -> AsyncIterator[Socket]:
