@@ -66,45 +66,44 @@ def told_losses(shop: Shop, lost_host: str) -> dict[Store, list[Entry]]:
 
 def get_back(shop: Shop, losses: dict[Store, list[Entry]]) -> None:
     """With the lost node back: its data is set aside, can be read, and becomes the present data again."""
-    kept = {store: _overtaken(shop, store) for store in STORES}
+    kept = {store: _set_aside(shop, store, "From") for store in STORES}
     with pytest.raises(CommandFailed, match="failed over"):
         shop.shoal("cluster", "health")
     assert "failed over" in shop.shoal("top", "--once")
-    archive = shop.shoal_bytes("volume", "export", REVIEWS.full_name, "--set-aside", kept[REVIEWS])
-    assert not missing(losses[REVIEWS], reviews_in(archive))
-    failed_over = max(entry.answered for lost in losses.values() for entry in lost)
-    old = {
-        entry.instance
-        for store in STORES
-        for entry in shop.ledger.entries(store.name)
-        if entry.sent < failed_over
-    }
+    assert not missing(losses[REVIEWS], _reviews_set_aside(shop, kept[REVIEWS]))
     reset_delay(shop)
     shop.scale(0)
+    meanwhile = {}
     for store in STORES:
+        entries = shop.ledger.entries(store.name)
+        meanwhile[store] = [each for each in entries if each.instance == entries[-1].instance]
+        shop.ledger.write_off(meanwhile[store])
         shop.shoal("volume", "restore", store.full_name, kept[store])
         shop.shoal("volume", "acknowledge", store.full_name)
-        # What was written to the copy meanwhile is set aside in its turn.
-        shop.ledger.write_off(each for each in shop.ledger.entries(store.name) if each.instance not in old)
-        volume = shop.volume(store)
-        assert "restore" in [each["Reason"] for each in volume["SetAside"]]
-        assert "failover" not in [each["Kind"] for each in volume["Problems"]]
+        assert "failover" not in [each["Kind"] for each in shop.volume(store)["Problems"]]
     shop.scale(1)
     shop.verify()
+    # What was written to the copy meanwhile is set aside in its turn.
+    assert not missing(meanwhile[REVIEWS], _reviews_set_aside(shop, _set_aside(shop, REVIEWS, "To")))
 
 
-def _overtaken(shop: Shop, store: Store) -> str:
+def _set_aside(shop: Shop, store: Store, side: str) -> str:
+    """Wait until the node that the last failover went `From` or `To` has set data aside; returns its id."""
     failover = shop.volume(store)["Failovers"][-1]
 
     def kept() -> list[str]:
         return [
             each["ID"]
             for each in shop.volume(store)["SetAside"]
-            if each["Node"] == failover["From"]
-            and parse_timestamp(each["Time"]) >= parse_timestamp(failover["MissingFrom"])
+            if each["Node"] == failover[side]
+            and parse_timestamp(each["Time"]) >= parse_timestamp(failover["Time"])
         ]
 
-    return soon(f"the data of {store.name} is set aside", kept)[-1]
+    return soon(f"the data of {store.name} on {failover[side]} is set aside", kept)[-1]
+
+
+def _reviews_set_aside(shop: Shop, id: str) -> set[int]:
+    return reviews_in(shop.shoal_bytes("volume", "export", REVIEWS.full_name, "--set-aside", id))
 
 
 def reviews_in(archive: bytes) -> set[int]:

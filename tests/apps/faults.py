@@ -30,8 +30,8 @@ def _data(shop: Shop, host: str) -> Path:
 
 def load_table(shop: Shop, mebibytes: int) -> None:
     """Give PostgreSQL a new table of bytes that don't compress, in place of the last one."""
-    rows = "SELECT string_agg(uuid_send(gen_random_uuid()), '') FROM generate_series(1, 64 * 1024 * {}) AS n"
-    statement = f"CREATE UNLOGGED TABLE ballast AS {rows.format(mebibytes)} GROUP BY n / 64"
+    rows = f"SELECT pg_read_binary_file('/dev/urandom', 0, {MIB}) FROM generate_series(1, {mebibytes})"
+    statement = f"CREATE UNLOGGED TABLE ballast AS {rows}"
     shop.run_in(DB, *PSQL, "DROP TABLE IF EXISTS ballast", "--command", statement, "--command", "CHECKPOINT")
 
 

@@ -1,6 +1,5 @@
 """A shop on local volumes gets replicated ones, also with faults amid the conversion."""
 
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from subprocess import Popen
@@ -43,14 +42,9 @@ def converting(shop: Shop) -> Iterator["Popen[bytes]"]:
 
 
 def finish(shop: Shop) -> None:
-    """Convert what is not converted yet; then the stores can leave their host, with every write."""
+    """Convert all, again or for the first time; then the stores can leave their host, with every write."""
     for store in STORES:
-
-        def converted(name: str = store.full_name) -> bool:
-            return name in shop.shoal("volume", "ls", "--quiet").split()
-
-        if not converted():
-            shop.shoal("volume", "convert", store.full_name)
+        shop.shoal("volume", "convert", store.full_name)
     shop.changes = ON_WORKERS
     shop.deploy()
     shop.scale(1)
@@ -75,9 +69,6 @@ def test_a_slow_link(stopped: Shop) -> None:
 def test_a_full_disk(stopped: Shop) -> None:
     with full_disk(stopped, OWNER), pytest.raises(CommandFailed, match=r"(?i)space|full"):
         stopped.shoal(*CONVERT)
-    stopped.scale(1)
-    stopped.verify()
-    stopped.scale(0)
     finish(stopped)
 
 
@@ -86,6 +77,6 @@ def test_shoald_is_killed(stopped: Shop, victim: str) -> None:
     with converting(stopped) as command, daemon_killed(stopped, victim):
         said = command.communicate(timeout=PATIENCE_SECONDS)[1].decode()
     assert command.returncode
-    assert re.search(victim, said), said  # the manager's name is in the path of its socket
-    assert "Traceback" not in said
     finish(stopped)
+    assert victim in said  # the manager's name is in the path of its socket
+    assert "Traceback" not in said

@@ -3,7 +3,6 @@
 import contextlib
 import io
 import os
-import re
 import subprocess
 import tarfile
 from collections.abc import Iterator
@@ -91,6 +90,6 @@ def test_shoald_is_killed(shop: Shop, owner: str, side: str) -> None:
     with half_imported(shop) as (command, rest), daemon_killed(shop, victim):
         said = command.communicate(rest, PATIENCE_SECONDS)[1].decode()
     assert command.returncode
-    assert re.search(victim, said), said  # the manager's name is in the path of its socket
-    assert "Traceback" not in said
     goes_on_and_can_import(shop)
+    assert victim in said  # the manager's name is in the path of its socket
+    assert "Traceback" not in said
