@@ -3,7 +3,8 @@ its lease runs out; the managers renew it, or else all nodes with a copy togethe
 
 import asyncio
 import logging
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 import msgspec
 from msgspec.structs import replace
@@ -54,6 +55,7 @@ class VolumeLeases:
         self._leases: dict[str, Lease] = {}
         self._renewing = asyncio.Lock()
         self._any = asyncio.Event()
+        self._starting: list[str] = []
         self.sizes: dict[str, int] = {}
         """In bytes, for the managers."""
         self._probed: dict[str, int] = {}
@@ -85,6 +87,15 @@ class VolumeLeases:
         else:
             groups = self._local.groups(self._local.store.users(name))
             self._watchdog.arm("kill", name, lease.until, groups, msgspec.json.encode(lease))
+
+    @contextmanager
+    def starting(self, name: str) -> Iterator[None]:
+        """Keep a volume's lease for the block, also if it is revoked: a container may yet begin to run."""
+        self._starting.append(name)
+        try:
+            yield
+        finally:
+            self._starting.remove(name)
 
     def forget(self, name: str) -> None:
         """Drop the lease of a volume that no container may start on before the next one."""
@@ -118,7 +129,7 @@ class VolumeLeases:
     async def _ask_managers(self) -> None:
         while True:
             for name, lease in list(self._leases.items()):
-                over = lease.revoked and not self._local.running(name)
+                over = lease.revoked and name not in self._starting and not self._local.running(name)
                 if over or not self._managers.present or self._local.driver(name) != DRIVER:
                     self.forget(name)
             try:
@@ -139,11 +150,22 @@ class VolumeLeases:
                 for name in self._leases.keys() & answer.lost:
                     self._put(replace(self._leases[name], revoked=True))
                 grants = [each for each in answer.grants if self._local.driver(each.volume) == DRIVER]
-                for grant in grants:
-                    self._put(Lease(grant, asked))
-                if all(each.volume in held and held[each.volume].delay == each.delay for each in grants):
+                taken = {grant.volume for grant in grants if self._accept(grant, asked)}
+                known = all(each.volume in held and held[each.volume].delay == each.delay for each in grants)
+                if known and len(taken) == len(grants):
                     break
-            return {grant.volume for grant in grants}
+            return taken
+
+    def _accept(self, grant: Grant, asked: int) -> bool:
+        """Take a grant, without undoing promises that came while it was awaited. False if those were for
+        other terms: then it has to be asked for again."""
+        lease = self._leases.get(grant.volume)
+        if lease is not None and lease.asked > asked:
+            if replace(lease.grant, version=grant.version, has_copies=grant.has_copies) != grant:
+                return False
+            asked = lease.asked
+        self._put(Lease(grant, asked))
+        return True
 
     def _put(self, lease: Lease) -> None:
         self._leases[lease.grant.volume] = lease

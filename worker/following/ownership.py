@@ -129,6 +129,7 @@ class Ownership:
             for name in sorted({name for name in names if self._local.driver(name) == DRIVER}):
                 if name not in own:
                     await stack.enter_async_context(self._local.lock(name))
+                stack.enter_context(self._leases.starting(name))
                 await self._local.open(name)
                 if self._managers.present:
                     await self._check_lease(name, ask=name not in own)
@@ -151,7 +152,7 @@ class Ownership:
                 raise Unavailable(
                     f"volume {name} is replicated, and the managers don't say whether its data is still here"
                 ) from error
-        if self._leases.expired(name):
+        if self._leases.expired(name) or not (ask or self._leases.valid(name)):
             raise Conflict(f"this node's lease on volume {name} has run out")
         self._leases.cover(name)
 
