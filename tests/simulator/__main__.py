@@ -122,9 +122,10 @@ def _see_planted(given: argparse.Namespace) -> int:
     from tests.simulator.planted import PLANTS, planted
     from tests.simulator.scenario import simulate
 
-    for seed in range(given.start, given.start + given.seeds):
+    plant = PLANTS[given.plant]
+    first = plant.first - 1 + given.start
+    for seed in range(first, first + given.seeds):
         with planted(given.plant):
-            plant = PLANTS[given.plant]
             result = simulate(
                 seed, kinds=plant.faults, busy_for=plant.busy, haste=plant.haste, parts=plant.parts
             )

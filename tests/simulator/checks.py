@@ -15,6 +15,7 @@ from tests.simulator.contents import ContentPromises
 from tests.simulator.door import ReleasePromises
 from tests.simulator.leases import LeasePromises
 from tests.simulator.load import ScalingPromises
+from tests.simulator.local_volumes import WaitingPromises
 from tests.simulator.loop import Process
 from tests.simulator.moves import MovePromises
 from tests.simulator.periodic import SchedulePromises
@@ -72,6 +73,7 @@ class Checks:
         self.moves = MovePromises(self)
         self.releases = ReleasePromises(world)
         self._start_order = StartOrder()
+        self._waiting = WaitingPromises(self)
         self._scaling = ScalingPromises(self)
         self._schedules = SchedulePromises(self)
         self.sessions = 0
@@ -140,6 +142,7 @@ class Checks:
                     self.violated(f"two updates won for version {change.base} of {change.kind} {change.id}")
                 self._used[version] = index
             self.contents.committed(old, new, after)
+            self._waiting.committed(old, new, after)
             self.releases.committed(old, new)
             self.containers.committed(old, new)
             if isinstance(new, Service):

@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, NotFound
-from cluster.following import DRIVER, FOLDER, IMAGE
+from cluster.following import DRIVER, FOLDER, IMAGE, Duty
 from cluster.objects import SetAside
 from cluster.volume_leases import Grant
 from tests.simulator.loop import PROCESS
@@ -192,6 +192,8 @@ class Folders:
     def __init__(self, machine: "Machine") -> None:
         self._machine = machine
         self.by_name: dict[str, Folder] = {}
+        self.duties: tuple[Duty, ...] = ()
+        """The last that have reached this node."""
 
     def all(self) -> list[Folder]:
         return list(self.by_name.values())

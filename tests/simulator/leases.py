@@ -60,8 +60,8 @@ class LeasePromises:
             return
         node, since = self._world.nodes[container.machine.number - 1], self._since[container, name]
         stored = self._checks.newest().get(Node, node.node_id)
-        up = _well(node.agent) and stored is not None and stored.status.state is not NodeState.DOWN
-        ready = up and stored.status.state is NodeState.READY
+        up = _well(node.agent)
+        ready = up and stored is not None and stored.status.state is NodeState.READY
         for whom, reached in (
             ("the managers", ready and self._reaches_managers(node)),
             ("all holders", up and self._reaches_holders(node, name)),
@@ -82,12 +82,14 @@ class LeasePromises:
         return leader in well and 2 * len(well) > len(members) and self._linked(node, leader)
 
     def _reaches_holders(self, node: "SimNode", name: str) -> bool:
-        """Tell whether all nodes that the last grant names listen, and can be reached."""
+        """Tell whether all holders of the last grant can be reached, and take this node for the owner."""
         grant = node.machine.folders.get(name).grant
         for holder in grant.holders if grant is not None else ():
             other = self._world.node_of(holder.node_id)
             listens = (SERVICE, holder.address) in self._world.network.listeners
             if other is None or not (listens and _well(other.agent) and self._linked(node, other)):
+                return False
+            if _told_otherwise(other, name, node.node_id):
                 return False
         return grant is not None
 
@@ -95,6 +97,14 @@ class LeasePromises:
         network, ways = self._world.network, ((one.host, other.host), (other.host, one.host))
         troubled = any(network.is_cut(*way) or way in network.delays for way in ways)
         return not troubled and not refused(one.certificate(), other.certificate())
+
+
+def _told_otherwise(holder: "SimNode", name: str, owner: str) -> bool:
+    """Tell whether a holder has last heard that the owner is down, or is another node, or is itself."""
+    folders = holder.machine.folders
+    folder, duties = folders.by_name.get(name), (each for each in folders.duties if each.volume == name)
+    noted = folder is not None and (folder.state.released or folder.state.role == "present")
+    return noted or any(each.lost_at or each.owner != owner for each in duties)
 
 
 def _well(process: Process | None) -> bool:

@@ -12,6 +12,7 @@ SHARES = {
     "devices": 0.2,
     "csi": 0.25,
     "following": 0.25,
+    "local": 0.2,
     "http": 0.25,
     "moves": 0.25,
     "hooks": 0.3,

@@ -25,6 +25,8 @@ import manager.scheduler.scheduler
 import manager.store.events
 import manager.store.transaction
 import tests.simulator.disk
+import tests.simulator.folders
+import tests.simulator.runtime
 import worker.agent.agent
 import worker.following.taking
 from cluster.container_options import ContainerOptions
@@ -32,6 +34,7 @@ from cluster.objects import FollowingVolume, Task
 from cluster.states import TaskState
 from manager.dispatcher.visits import Visits
 from manager.dispatcher.withdrawals import Withdrawals
+from manager.failover.awaited import Waiting
 from manager.orchestrator import request_errors
 from tests.simulator.faults import OUTAGE
 from tests.simulator.operator import Operator
@@ -80,6 +83,8 @@ class Plant:
     busy: float = 15.0
     haste: float = 1.0
     parts: frozenset[str] | None = None
+    first: int = 1
+    """The seed with which the search begins: one that has seen the bug saves time."""
 
 
 CRASHES = frozenset(("power", "power_of_all", "crash_at_write", "kill", "partition"))
@@ -169,40 +174,50 @@ PLANTS: dict[str, Plant] = {
     ),
     "the first copy lets a task go on": Plant(
         lambda: [
-            (
-                Stillness,
-                "holding",
-                lambda still, groups: _holding(Stillness(still._watchdog, still._clock), groups),
-            )
+            (Stillness, "holding", _holding_alone),
+            (tests.simulator.runtime, "frozen", lambda group: True),
+            (tests.simulator.folders, "lacking", lambda: "no node has disk images"),
+            (tests.simulator.folders, "has_reflinks", lambda folder: False),
         ],
         parts=FOLLOWING,
+        first=4,
     ),
     "the watchdog never kills": Plant(
         lambda: [rewritten(VolumeLeases, "cover", "lease is None or lease.until is None", "True")],
         OUTAGES,
         50.0,
         parts=FOLLOWING,
+        first=4,
     ),
     "a copy takes over without its node's release": Plant(
-        lambda: [(manager.following.failover, "fenced", _waited)], OUTAGES, 60.0, parts=FOLLOWING
+        lambda: [(manager.following.failover, "fenced", _waited)], OUTAGES, 60.0, parts=FOLLOWING, first=5
     ),
     "promises extend no lease": Plant(
         lambda: [rewritten(VolumeLeases, "_extend", "self._leases.get(name) is lease", "False")],
         OUTAGES,
         40.0,
         parts=FOLLOWING,
+        first=5,
     ),
     "overtaken data is not set aside": Plant(
         lambda: [(worker.following.taking, "replaceable", lambda state, verdict: True)],
         OUTAGES,
         50.0,
         parts=FOLLOWING,
+        first=3,
     ),
     "set-aside data is not listed": Plant(
         lambda: [rewritten(manager.following.by_users, "reported", "tuple(listed)", "()")],
         OUTAGES,
         50.0,
         parts=FOLLOWING,
+        first=3,
+    ),
+    "a task with a local volume is not waited for": Plant(
+        lambda: [(Waiting, "delay", lambda waiting, node_id: 0)],
+        frozenset(("partition", "power")),
+        40.0,
+        parts=frozenset(["local"]),
     ),
     "a task that has moved goes on": Plant(
         lambda: [rewritten(manager.rpc.live_moves, "standing", "stays=over and not ran", "stays=True")],
@@ -222,6 +237,10 @@ PLANTS: dict[str, Plant] = {
         80.0,
     ),
 }
+
+
+def _holding_alone(still: Stillness, groups: Any) -> Any:
+    return _holding(Stillness(still._watchdog, still._clock), groups)
 
 
 def _waited(nodes: Any, volume: FollowingVolume, copy: Any) -> bool:

@@ -15,6 +15,7 @@ from tests.simulator.following import Writer, copying
 from tests.simulator.history import Traveller, forgotten
 from tests.simulator.jobs import JobClient
 from tests.simulator.load import LoadClient
+from tests.simulator.local_volumes import LocalWriter
 from tests.simulator.loop import START, Failed, Stuck
 from tests.simulator.moves import Mover
 from tests.simulator.operator import OFTEN, Operator
@@ -83,7 +84,7 @@ def simulate(
             Traveller(world),
             PeriodicClient(world),
             PriorityClient(world),
-            *(client(world) for client in (DeviceUser, DiskUser, Writer, SiteOwner, Mover)),
+            *(client(world) for client in (DeviceUser, DiskUser, Writer, LocalWriter, SiteOwner, Mover)),
         ]
         operator = Operator(world, changes=changes)
         if kinds and ROLE_CHANGES in kinds:

@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from cluster.errors import Conflict, Unavailable
+from cluster.following import Duties
 from cluster.volume_leases import Holder, Leases, Promise
 from shoal.daemon.volume_managers import _DIRECT_TIMEOUT_SECONDS, VolumeManagers
 from tests.simulator.http import Caller, Request, Socket
@@ -50,10 +51,12 @@ class SimManagers(VolumeManagers):
 
     async def ask(self, path: str, request: msgspec.Struct, kind: Any, *, patient: bool = True) -> Any:
         answer = await super().ask(path, request, kind, patient=patient)
-        folders = self._store.identity().process.machine.folders.by_name if kind is Leases else {}
-        for grant in answer.grants if folders else ():
-            if grant.volume in folders:
-                folders[grant.volume].grant = grant
+        machine = self._store.identity().process.machine
+        if isinstance(answer, Duties):
+            machine.folders.duties = answer.duties
+        for grant in answer.grants if isinstance(answer, Leases) else ():
+            if grant.volume in machine.folders.by_name:
+                machine.folders.get(grant.volume).grant = grant
         return answer
 
     def _to(self, node_id: str) -> Caller:
