@@ -8,9 +8,10 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from cluster.errors import ShoalError, Unavailable
+from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.following import Locate, Located, options
 from cluster.request import body, flag
+from shoal.daemon.agent_runner import VOLUMES_INTERVAL_SECONDS
 from shoal.daemon.rights import ASKS
 from worker.api.http import add_route, answer
 from worker.following.link import HELLO, Done, Link, Order, linked
@@ -87,15 +88,22 @@ class _Handlers:
             await _done(*ordered)
         return web.Response(status=204)
 
+    async def _locate(self, asked: Locate) -> Located:
+        try:
+            return await self._managers.ask("/locate", asked, Located)
+        except ShoalError as error:
+            if asked.action != "convert" or error.status != NotFound.status:
+                raise
+        await asyncio.sleep(2 * VOLUMES_INTERVAL_SECONDS)  # a node may be about to report a new local volume
+        return await self._managers.ask("/locate", asked, Located)
+
     @asynccontextmanager
     async def _ordered(
         self, request: web.Request, order: Order, node: str = ""
     ) -> AsyncIterator[tuple[Link, Located]]:
         """Find the node, and give it the order."""
         check_name(name := request.match_info["name"])
-        there = await self._managers.ask(
-            "/locate", Locate(name, order.action, order.set_aside, node), Located
-        )
+        there = await self._locate(Locate(name, order.action, order.set_aside, node))
         async with self._managers.copy(name, there.node_id, still=False, address=there.address) as stream:
             frames = aiter(stream)
             if await anext(frames, b"") != HELLO:

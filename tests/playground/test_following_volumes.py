@@ -168,7 +168,8 @@ def test_no_other_node_makes_a_second_volume_of_the_name_or_removes_it(
             assert fragile.docker(*read, host=host) == "1"
         else:
             assert f"is on {owner}, not on this node" in fragile.refused(*read, host=host)
-            assert fragile.docker("volume", "create", "numbers", host=host) == "numbers"
+            assert f"is on {owner}" in fragile.refused("volume", "create", "numbers", host=host)
+            assert fragile.docker("volume", "create", "--driver", "shoal", "numbers", host=host) == "numbers"
         assert not fragile.docker("volume", "ls", "--quiet", "--filter", "dangling=true", host=host)
     assert sorted(folders(fragile)) == sorted([owner, *copied(fragile)])
     fragile.docker("service", "scale", "counter=0")

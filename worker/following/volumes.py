@@ -203,6 +203,8 @@ class FollowingVolumes:
                     await self.serve(stream, name, peer)
                 else:
                     await self._giving.copy_for_older(stream, name, still=still)
+        except ConnectionError as error:  # the other node says why
+            log.info("a volume is not given to another node", extra={"volume": name, "reason": str(error)})
         except (ShoalError, OSError) as error:
             log.warning("volume %s is not given to another node: %s", name, error)
 
