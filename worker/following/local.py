@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -50,6 +51,8 @@ class LocalVolumes:
         self.store, self.runtime = store, runtime
         self._contents: dict[str, Contents] = {}
         self._locks: dict[str, asyncio.Lock] = {}
+        self.starts: Counter[str] = Counter()
+        """How often a container has started, by volume; those that were removed since count, too."""
 
     def all(self) -> list[Volume]:
         """Return the replicated volumes that have a folder here."""

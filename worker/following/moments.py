@@ -133,7 +133,7 @@ class Moments:
 
     @asynccontextmanager
     async def _frozen(self, name: str) -> AsyncIterator[Writers]:
-        writers = self._local.writers(name)
+        writers, starts = self._local.writers(name), self._local.starts[name]
         try:
             async with self._still.holding(self._local.groups(writers.running)):
                 yield writers
@@ -143,6 +143,8 @@ class Moments:
                 f"image they are not, see `shoal volume convert {name}`"
             ) from error
         await writers.check()
+        if self._local.starts[name] != starts:
+            raise CopyFailed("a container began to use it while it was copied")
 
     def _turn(self, name: str) -> asyncio.Lock:
         return self._turns.setdefault(name, asyncio.Lock())

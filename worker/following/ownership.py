@@ -137,6 +137,7 @@ class Ownership:
                     self._leases.forget(name)
                     contents = self._local.contents(name)
                     await blocking(contents.own, contents.state.generation)
+                stack.callback(self._local.starts.update, [name])
             yield
 
     async def _check_lease(self, name: str, *, ask: bool) -> None:

@@ -1,6 +1,7 @@
 """An owner's lease is never cut short by a late answer, and no container starts without it."""
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -36,6 +37,7 @@ class Owner:
             groups=lambda ids: [Path("container")],
             store=SimpleNamespace(users=lambda name: {"container"}),
             contents=lambda name: SimpleNamespace(error=str, storage=""),
+            starts=Counter(),
             open=lambda name: asyncio.sleep(0),
         )
         me: Any = self

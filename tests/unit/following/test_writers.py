@@ -1,6 +1,8 @@
 """A copy that a container begins to write to is broken off, and made again soon."""
 
 import asyncio
+from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 from typing import Any
 
@@ -8,10 +10,17 @@ import pytest
 
 from cluster.errors import NotFound
 from cluster.seams import SECOND
+from tests.fakes.clock import ManualClock
+from worker.following import moments
+from worker.following.leases import VolumeLeases
+from worker.following.local import LocalVolumes
+from worker.following.ownership import Ownership
 from worker.following.rsync import CopyFailed
+from worker.following.still import Stillness
 from worker.following.volumes import next_copy
 from worker.following.writers import Checked, Writers
 from worker.runtime.model import ContainerState, ContainerStatus
+from worker.volumes.store import VolumeStore
 
 CREATED = ContainerState()
 RUNNING = ContainerState(status=ContainerStatus.RUNNING, started_at=1)
@@ -81,6 +90,21 @@ async def test_a_container_counts_whose_start_is_under_way() -> None:
         node.state = RUNNING
     with pytest.raises(CopyFailed):
         await sending
+
+
+async def test_a_container_counts_that_has_run_and_is_removed_by_the_end(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(moments, "sync_file_system", lambda path: None)
+    clock = ManualClock()
+    idle: Any = SimpleNamespace(present=False, resume=list, disarm=lambda action, name: None)
+    local = LocalVolumes(VolumeStore(tmp_path, clock, Random(1)), idle)
+    gate = Ownership(local, idle, VolumeLeases(local, idle, idle, clock), None)
+    contents = await local.create("data", {})
+    moment = moments.Moments(local, Stillness(idle, clock), clock).of("data", contents, stamped=False)
+    with pytest.raises(CopyFailed, match="began to use it"):
+        async with moment, gate.starting(["data"]):
+            (contents.data / "row").touch()
 
 
 def test_a_copy_that_failed_is_tried_again_before_its_next_time() -> None:
