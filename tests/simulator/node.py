@@ -17,6 +17,7 @@ from cluster.seams import SECOND
 from cluster.spec import Platform, Resources
 from manager.keys.locks import UNLOCKED, lock_in
 from manager.locking import NoKeeper
+from shoal.daemon.agent_runner import _tell
 from shoal.daemon.task_volumes import TaskVolumes
 from tests.simulator.clock import NodeClock
 from tests.simulator.devices import devices_of
@@ -186,7 +187,7 @@ class SimNode:
                 group.create_task(moves.run())
                 if self._port is not None:
                     group.create_task(following.run())
-                    group.create_task(self._port.serve(agent.redescribe))
+                    group.create_task(self._port.serve(lambda: _tell(agent)))
                 group.create_task(self._renew_when_wished(process))
         except BaseExceptionGroup as failures:
             process.check()

@@ -2,6 +2,7 @@
 
 import inspect
 import textwrap
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -28,6 +29,7 @@ import tests.simulator.disk
 import tests.simulator.folders
 import tests.simulator.runtime
 import worker.agent.agent
+import worker.following.local
 import worker.following.taking
 from cluster.container_options import ContainerOptions
 from cluster.objects import FollowingVolume, Task
@@ -169,7 +171,10 @@ PLANTS: dict[str, Plant] = {
         parts=FOLLOWING,
     ),
     "a task starts amid a copy": Plant(
-        lambda: [rewritten(Writers, "check", "if started_at != before or (runs and not ran):", "if False:")],
+        lambda: [
+            rewritten(Writers, "check", "if started_at != before or (runs and not ran):", "if False:"),
+            (worker.following.local, "Counter", _Uncounted),
+        ],
         parts=FOLLOWING,
     ),
     "the first copy lets a task go on": Plant(
@@ -237,6 +242,11 @@ PLANTS: dict[str, Plant] = {
         80.0,
     ),
 }
+
+
+class _Uncounted(Counter[str]):
+    def update(self, *_: Any) -> None:
+        pass
 
 
 def _holding_alone(still: Stillness, groups: Any) -> Any:
