@@ -47,6 +47,7 @@ from bench import (
     returning,
     rolling_update,
     scale_under_load,
+    volume_copies,
     web_page,
     worker_loss,
 )
@@ -88,6 +89,7 @@ BARS: dict[str, Callable[[Options], Bar]] = {
         placement,
         web_page,
         metrics,
+        volume_copies,
     )
 }
 LEFTOVER_SECONDS = 5.0
