@@ -76,7 +76,7 @@ def replaced(
     nodes = view.by_id(Node)
     if volume is None or not exists(volume):
         new = created(volume, Folder(asked.volume, options=asked.options, labels=asked.labels), node_id, now)
-        if volume is not None and volume.folders:
+        if volume is not None and node_id in volume.folders:
             raise Conflict(f"volume {asked.volume} is being removed: try again when that is done")
         return (new if asked.commit else volume), Replaced(new.generation, plain=new.plain)
     if asked.new and volume.node_id != node_id:

@@ -81,14 +81,15 @@ class Folder:
         return [each for each in self.machine.containers.values() if self.name in each.volumes]
 
     def _put(self, content: Content, state: State) -> None:
-        old, self.data.content, self.state = self.data.content, content, state
+        old, self.data.content = self.data.content, content
+        self.note(state)
         self.machine.world.checks.contents.replaced(self, old)
 
     def own(self, generation: int) -> None:
         self.state = State("present", generation)
 
     def note(self, state: State) -> None:
-        self.state = state
+        self.state = replace(state, released=self.state.released)
 
     def release(self, *, released: bool) -> None:
         self.state = replace(self.state, released=released)

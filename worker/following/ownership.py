@@ -104,22 +104,33 @@ class Ownership:
         check_name(name)
         if driver == DRIVER and not here:
             options(given)
-        async with self._local.lock(name):
-            try:
-                if self._managers.present:
-                    known = replicated or name in self.names
-                    async with asyncio.timeout(START_TIMEOUT_SECONDS if known else ASK_TIMEOUT_SECONDS):
-                        asked = Mounting(name, replicated, dict(given), dict(labels))
-                        said = await self._managers.ask("/mount", asked, Mounted, patient=False)
-                    return await self._obey(asked, said)
-            except (Unavailable, TimeoutError, OlderManagers):
-                if name in self.names and not here:
-                    return f"volume {name} is replicated, and its data is on another node"
-            if driver == DRIVER and not here:
+        known = replicated or name in self.names
+        try:
+            if self._managers.present:
+                # First without the lock, which a copy may hold for long.
+                said = await self._ask(
+                    Mounting(name), START_TIMEOUT_SECONDS if known else ASK_TIMEOUT_SECONDS
+                )
+                if said.refusal or not (said.exists or replicated):
+                    return said.refusal
+                async with self._local.lock(name):
+                    asked = Mounting(name, replicated, dict(given), dict(labels))
+                    said = await self._ask(asked, START_TIMEOUT_SECONDS)
+                    if said.exists:
+                        return await self._obey(asked, said)
+        except (Unavailable, TimeoutError, OlderManagers):
+            if name in self.names and not here:
+                return f"volume {name} is replicated, and its data is on another node"
+        if driver == DRIVER and not self._local.driver(name):
+            async with self._local.lock(name):
                 await self._local.create(name, labels, given)
                 if not options(given).plain:
                     await self._local.try_image(name)
         return ""
+
+    async def _ask(self, asked: Mounting, seconds: float) -> Mounted:
+        async with asyncio.timeout(seconds):
+            return await self._managers.ask("/mount", asked, Mounted, patient=False)
 
     @asynccontextmanager
     async def starting(self, names: Iterable[str], own: Collection[str] = ()) -> AsyncIterator[None]:

@@ -55,8 +55,7 @@ class Taking:
             raise CopyFailed("a container of this node uses the copy")
         if not replaceable(contents.state, verdict) and not contents.is_empty():
             old = new_set_aside("overtaken" if contents.state.generation else "found", self._clock.now())
-            blank = State("blank", released=contents.state.released)
-            await blocking(contents.swap, await blocking(contents.stage), old, blank)
+            await blocking(contents.swap, await blocking(contents.stage), old, State("blank"))
             log.warning("volume %s: this node's data is not the present one, and is set aside", name)
             self._changed()
         return verdict.lineage if verdict else 0

@@ -11,7 +11,7 @@ from cluster.errors import ShoalError
 from cluster.following import Verdict
 from cluster.objects import SetAside
 from tests.host.following.nodes import NAME, fill, tree
-from worker.following import contents, disk
+from worker.following import contents, disk, storage
 from worker.following.state import State
 
 pytestmark = [pytest.mark.host, pytest.mark.skipif(bool(disk.lacking()), reason="no disk images here")]
@@ -74,14 +74,15 @@ def kill_at(patch, number):
     def step(real):
         def run(*arguments):
             if next(steps, None) is None:
-                patch.setattr(contents.Contents, "_abandon_image", lambda self: None)
+                patch.setattr(storage.Storage, "_abandon_image", lambda self: None)
                 raise Killed
             return real(*arguments)
 
         return run
 
-    for name in STEPS:
-        patch.setattr(contents, name, step(getattr(contents, name)))
+    for module in (contents, storage):
+        for name in filter(vars(module).__contains__, STEPS):
+            patch.setattr(module, name, step(getattr(module, name)))
 
 
 async def restarted(a, *, reboot):
