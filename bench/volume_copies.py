@@ -213,8 +213,9 @@ def main() -> int:
     """The command."""
     parser, usual = argparse.ArgumentParser(description=__doc__), Sizes()
     parser.add_argument("--database", type=size, default=usual.database, help="PostgreSQL's tables")
-    for name in ("files", "rounds", "seconds"):
-        parser.add_argument(f"--{name}", type=int, default=getattr(usual, name))
+    parser.add_argument("--files", type=int, default=usual.files)
+    parser.add_argument("--rounds", type=int, default=usual.rounds)
+    parser.add_argument("--seconds", type=int, default=usual.seconds, help="of a round")
     parser.add_argument("--every", default=usual.every)
     parser.add_argument("--storage", choices=("image", "folder"), default=usual.storage)
     sizes = Sizes(**vars(parser.parse_args()))

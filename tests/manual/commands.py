@@ -162,7 +162,8 @@ def _python(words: Sequence[str]) -> str:
     module, *rest = (word for word in words if word != "-m")
     if importlib.util.find_spec(module) is None:
         return f"there is no module {module}"
-    source = ROOT / module.replace(".", "/") / "__main__.py"
+    path = ROOT / module.replace(".", "/")
+    source = path / "__main__.py" if path.is_dir() else path.with_suffix(".py")
     text = source.read_text() if source.is_file() else ""
     unknown = [word for word in rest if word.startswith("--") and f'"{word}"' not in text]
     return f"{module} has no {', '.join(unknown)}" if unknown else ""
