@@ -1,5 +1,6 @@
 """Faults of disks, links and daemons, for hosts with disks of their own (`Site.disk`)."""
 
+import errno
 import os
 import shutil
 from collections.abc import Iterator
@@ -48,7 +49,14 @@ def full_disk(shop: Shop, host: str, left: int = 8 * MIB) -> Iterator[None]:
     """The host's disk has only so many bytes left: enough to begin with, not to finish."""
     filler = _data(shop, host) / "filler"
     with filler.open("wb") as file:
-        os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(filler).free - left)
+        # By halves: others write meanwhile, and the file's own extents take room.
+        while (room := shutil.disk_usage(filler).free - left) > 0:
+            try:
+                os.posix_fallocate(file.fileno(), filler.stat().st_size, max(room // 2, 4096))
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+                break
     yield
     filler.unlink()
 
