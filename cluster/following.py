@@ -206,6 +206,8 @@ class Folder(msgspec.Struct, frozen=True):
     options: dict[str, str] = {}
     labels: dict[str, str] = {}
     set_aside: tuple[SetAside, ...] = ()
+    owned: int = 0
+    """The generation of which it is, or was, the present data; 0: none."""
 
 
 class Ask(msgspec.Struct, frozen=True):

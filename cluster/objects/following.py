@@ -35,8 +35,8 @@ class LeftBehind(Record, frozen=True):
 
 
 class Failover(Record, frozen=True):
-    """A copy took the place of the data. What was written between `copy_at` and `lost_at` is missing, and so
-    is what a node that was only cut off accepted after that. Times are in ns; nodes are named by hostname.
+    """A copy took the place of the data. What was written between `copy_at` and `at` is missing; `lost_at` is
+    when the owner was marked down. Times are in ns; nodes are named by hostname.
 
     `generation` is the volume's after it, and names the failover. `by` is the user; empty: Shoal itself.
     """
@@ -76,6 +76,8 @@ class FollowingVolume(StoreObject, frozen=True):
     kind: ClassVar[str] = "following_volume"
     node_id: str = ""
     """The owner; empty: there is none yet."""
+    address: str = ""
+    """The owner's, by which its machine is known if that joins anew under another id."""
     generation: int = 0
     task_id: str = ""
     """The task that uses it, or is about to; another one has to wait for its end."""
@@ -122,6 +124,7 @@ class FollowingVolume(StoreObject, frozen=True):
             self.without(node_id),
             node_id=node_id,
             generation=self.generation + 1,
+            address="",
             leased=0,
             lost_at=0,
             waited=0,

@@ -45,7 +45,7 @@ def _of_failover(failover: Failover, user: str) -> dict[str, str]:
         "node.old": failover.from_host,
         "node.new": failover.to_host,
         "missing.from": rfc3339(failover.copy_at),
-        "missing.until": rfc3339(failover.lost_at),
+        "missing.until": rfc3339(failover.at),
         "missing.seconds": f"{missing(failover) / SECOND:.3f}",
         **({"user": user} if user else {}),
     }

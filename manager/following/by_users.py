@@ -37,6 +37,18 @@ def reported(volume: FollowingVolume, folder: Folder, node_id: str) -> Following
     return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed))
 
 
+def rejoined(view: View, volume: FollowingVolume, folder: Folder, node_id: str) -> FollowingVolume:
+    """Make a node the owner that is the owner's machine under a new id, as after a leave or a restore of the
+    managers: it has the owner's address, and data of the present generation or a later one."""
+    node, owner = view.get(Node, node_id), view.get(Node, volume.node_id)
+    there = owner.status.address if owner is not None else volume.address
+    same = node is not None and bool(there) and node.status.address == there
+    if volume.removed or volume.node_id == node_id or not same or folder.owned < volume.generation:
+        return volume
+    after = decide.gone(replace(volume, generation=folder.owned).owned_by(node_id), volume.node_id)
+    return replace(decide.with_folder(after, node_id), task_id="")
+
+
 def mounted(view: View, volume: FollowingVolume, node_id: str) -> Mounted:
     """Say whether a container on a node may have the volume: only beside the present data, while that
     stays."""

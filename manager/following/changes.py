@@ -9,19 +9,20 @@ from cluster.seams import SECOND
 
 
 def missing(failover: Failover) -> int:
-    """Return the length of the span whose writes a failover lacks, in ns."""
-    return max(0, failover.lost_at - failover.copy_at)
+    """Return the length of the span whose writes a failover lacks, in ns. It ends with the failover: a node
+    that was only cut off accepts writes until just before."""
+    return max(0, failover.at - failover.copy_at)
 
 
 def failover_text(failover: Failover) -> str:
     """Describe a failover and its missing span; the words follow the volume's name."""
     by = f" by {failover.by}" if failover.by else ""
-    end = _rounded_up(max(failover.lost_at, failover.copy_at))
+    end = _rounded_up(max(failover.at, failover.copy_at))
     return (
         f"failed over from {failover.from_host} to the copy on {failover.to_host}{by} at {utc(failover.at)}: "
         f"what was written from {utc(failover.copy_at)} to {utc(end)} "
-        f"({duration_text(_rounded_up(missing(failover)))}) is missing, and all that {failover.from_host} "
-        "accepted until the failover, if it was only cut off"
+        f"({duration_text(_rounded_up(missing(failover)))}) is missing; "
+        f"{failover.from_host} counted as down from {utc(failover.lost_at)}"
     )
 
 

@@ -98,6 +98,7 @@ def settled(view: View, volume: FollowingVolume, now: int = 1) -> FollowingVolum
     delay, lost_at = delay_of(view, volume) if volume.node_id else 0, _lost_at(view, volume, now)
     return replace(
         volume,
+        address=owner.status.address if (owner := view.get(Node, volume.node_id)) else volume.address,
         delay=delay,
         lost_at=lost_at,
         waited=volume.waited if (delay, lost_at) == (volume.delay, volume.lost_at) else 0,

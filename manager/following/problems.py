@@ -13,7 +13,9 @@ from manager.following.nodes import host
 from manager.following.outage import blocked
 from manager.store import View
 
-Kind = Literal["unavailable", "failover", "owner", "copy-failing", "copy-missing", "copy-old", "set-aside"]
+Kind = Literal[
+    "unavailable", "failover", "owner", "copy-failing", "copy-missing", "copy-old", "set-aside", "name-taken"
+]
 KINDS: tuple[Kind, ...] = get_args(Kind)
 """The worst comes first."""
 FIRST_COPY_TIMEOUT = 300 * SECOND
@@ -65,6 +67,15 @@ def _of_volume(view: View, volume: FollowingVolume, now: int) -> Iterator[Proble
     if volume.node_id and (why := blocked(view.by_id(Node), volume)):
         yield Problem(name, "unavailable", why)
     yield from _of_failovers(view, volume)
+    for node in view.all(Node):
+        if name in node.description.local_volumes and node.id != volume.node_id:
+            there = hostname(view, node.id)
+            yield Problem(
+                name,
+                "name-taken",
+                f"volume {name} is replicated, and {there} has a local volume of that name with other data",
+                f"Save what you need of it, then `docker volume rm {name}` on {there}",
+            )
     owner = view.get(Node, volume.node_id)
     if owner is None or owner.status.state is not NodeState.READY:
         return  # no copy can be made, for a reason that is told already
@@ -86,7 +97,7 @@ def _of_failovers(view: View, volume: FollowingVolume) -> Iterator[Problem]:
         yield Problem(name, "failover", f"volume {name} {failover_text(failover)}", advice)
     for data in waiting:
         why = (
-            "a failover overtook it"
+            "other data took its place"
             if data.reason == "overtaken"
             else "the node found it where the volume was to go"
         )

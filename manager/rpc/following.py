@@ -134,6 +134,8 @@ async def duties(request: web.Request) -> web.Response:
 
 def _with_report(view: View, folder: Folder, node_id: str, now: int) -> FollowingVolume | None:
     """Return the record with what a node says of its folder; None if that is nothing new."""
+    if not reached(view.by_id(Node), node_id):  # its address may not be known yet; it asks again
+        return None
     known = before = view.get(FollowingVolume, folder.volume)
     if known is None:
         if not folder.present or records.older_managers(view):
@@ -142,7 +144,7 @@ def _with_report(view: View, folder: Folder, node_id: str, now: int) -> Followin
             known = by_users.created(None, folder, node_id, now)
         except InvalidArgument:  # options of a later version
             return None
-    after = by_users.reported(known, folder, node_id)
+    after = by_users.reported(by_users.rejoined(view, known, folder, node_id), folder, node_id)
     return after if after != before else None
 
 

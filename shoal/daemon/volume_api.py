@@ -8,13 +8,13 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from cluster.errors import NotFound, ShoalError, Unavailable
+from cluster.errors import ShoalError, Unavailable
 from cluster.following import Locate, Located, options
 from cluster.request import body, flag
 from shoal.daemon.agent_runner import VOLUMES_INTERVAL_SECONDS
 from shoal.daemon.rights import ASKS
 from worker.api.http import add_route, answer
-from worker.following.link import HELLO, Done, Link, Order, linked
+from worker.following.link import BROKEN, HELLO, Done, Link, Order, linked
 from worker.following.managers import Managers
 from worker.following.pipes import PIECE
 from worker.volumes.store import check_name
@@ -73,6 +73,8 @@ class _Handlers:
     async def convert(self, request: web.Request) -> web.Response:
         asked = await body(request, _Convert)
         options(asked.options)
+        if not asked.node:  # until every node has reported a local volume that it has just filled
+            await asyncio.sleep(2 * VOLUMES_INTERVAL_SECONDS)
         async with self._ordered(
             request, Order("convert", options=asked.options or {}), asked.node
         ) as ordered:
@@ -88,29 +90,30 @@ class _Handlers:
             await _done(*ordered)
         return web.Response(status=204)
 
-    async def _locate(self, asked: Locate) -> Located:
-        try:
-            return await self._managers.ask("/locate", asked, Located)
-        except ShoalError as error:
-            if asked.action != "convert" or error.status != NotFound.status:
-                raise
-        await asyncio.sleep(2 * VOLUMES_INTERVAL_SECONDS)  # a node may be about to report a new local volume
-        return await self._managers.ask("/locate", asked, Located)
-
     @asynccontextmanager
     async def _ordered(
         self, request: web.Request, order: Order, node: str = ""
     ) -> AsyncIterator[tuple[Link, Located]]:
         """Find the node, and give it the order."""
         check_name(name := request.match_info["name"])
-        there = await self._locate(Locate(name, order.action, order.set_aside, node))
+        there = await self._managers.ask(
+            "/locate", Locate(name, order.action, order.set_aside, node), Located
+        )
         async with self._managers.copy(name, there.node_id, still=False, address=there.address) as stream:
             frames = aiter(stream)
             if await anext(frames, b"") != HELLO:
                 raise Unavailable(f"{there.hostname}, which has volume {name}, does not answer")
             async with linked(stream, frames) as link:
                 await link.say(msgspec.structs.replace(order, ticket=there.ticket, user=ASKS.get()))
-                yield link, there
+                try:
+                    yield link, there
+                except ShoalError as error:
+                    if str(error) != BROKEN:
+                        raise
+                    raise Unavailable(
+                        f"the connection to {there.hostname} broke off: `shoal volume inspect {name}` "
+                        "shows how the volume is, and the same command tries again"
+                    ) from error
 
 
 async def _send(request: web.Request, link: Link) -> None:

@@ -149,7 +149,7 @@ class VolumeManagers:
     @asynccontextmanager
     async def _connected(self, path: str, query: dict[str, str]) -> AsyncGenerator["Frames"]:
         """To the leader: others say that they don't lead."""
-        reason, membership = "no manager leads", self._membership()
+        reason, refusal, membership = "no manager takes the connection", "", self._membership()
         if membership is None:
             raise Unavailable("this node is in no cluster")
         async with self._http() as http:
@@ -162,9 +162,9 @@ class VolumeManagers:
                         timeout=_CLOSE,
                     )
                 except aiohttp.WSServerHandshakeError as error:
-                    if NOT_DONE not in (error.headers or {}):  # the leader's own answer
-                        raise Unavailable(_REFUSALS.get(error.status, error.message)) from error
-                    continue
+                    if path != "give" and NOT_DONE not in (error.headers or {}):
+                        refusal = _REFUSALS.get(error.status, error.message)
+                    continue  # any manager but the one where a transfer waits refuses to be given it
                 except (aiohttp.ClientError, OSError, TimeoutError) as error:
                     reason = f"{manager.address}: {error}"
                     continue
@@ -174,7 +174,7 @@ class VolumeManagers:
                 finally:
                     await socket.close()
                 return
-        raise Unavailable(f"the node that has the volume can't be reached through the managers: {reason}")
+        raise Unavailable(refusal or f"the other node can't be reached through the managers: {reason}")
 
 
 class Frames:

@@ -45,11 +45,8 @@ def copied_amid_writes(shop: Shop) -> None:
     shop.await_writes()
 
 
-def told_losses(shop: Shop, lost_host: str, *, ran_on: bool = False) -> dict[Store, list[Entry]]:
-    """Wait until the stores go on elsewhere. Returns what each lacks: only what the user is told of.
-
-    `ran_on`: the host was silent but not off. Then the span that is told ends with the failover.
-    """
+def told_losses(shop: Shop, lost_host: str) -> dict[Store, list[Entry]]:
+    """Wait until the stores go on elsewhere. Returns what each lacks: only what the user is told of."""
     shop.await_writes(*shop.others(lost_host))
     both = shop.two_writers()
     assert not both, "\n".join(both)
@@ -58,9 +55,6 @@ def told_losses(shop: Shop, lost_host: str, *, ran_on: bool = False) -> dict[Sto
         failover = shop.volume(store)["Failovers"][-1]
         assert (failover["From"], failover["AcknowledgedAt"]) == (lost_host, None)
         begin, end = parse_timestamp(failover["MissingFrom"]), parse_timestamp(failover["MissingUntil"])
-        if ran_on:
-            assert f"all that {lost_host} accepted until the failover" in failover["Message"]
-            end = parse_timestamp(failover["Time"])
         if lost:
             early, late = begin - min(each.answered for each in lost), max(each.sent for each in lost) - end
             assert early <= 0, f"{store.name} lacks writes from {early / SECOND} s before: {failover}"

@@ -56,5 +56,5 @@ def test_a_node_that_stays_cut_off_is_fenced_and_its_writes_can_be_got_back(shop
     copied_amid_writes(shop)
     set_delay(shop, "10s")
     with cut_off(shop, host):
-        losses = told_losses(shop, host, ran_on=True)
+        losses = told_losses(shop, host)
     get_back(shop, losses)

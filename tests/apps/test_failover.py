@@ -28,7 +28,7 @@ def test_a_node_is_lost_for_good_and_returns_after_all(shop: Shop) -> None:
 def test_shoald_is_stopped_for_longer_than_the_delay(shop: Shop) -> None:
     host = prepare(shop, "10s")
     with daemon_stopped(shop, host):
-        losses = told_losses(shop, host, ran_on=True)
+        losses = told_losses(shop, host)
     get_back(shop, losses)
 
 

@@ -1,10 +1,11 @@
 """Volumes whose content follows their task: a counter moves, and loses its node, with its numbers."""
 
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
-from tests.support.cluster import Cluster, Json, eventually
+from tests.support.cluster import Cluster, Json, eventually, playground
 from worker.runtime.spawn import find
 
 pytestmark = [
@@ -188,3 +189,25 @@ def test_a_volume_that_was_filled_before_its_service_starts_with_that_content(fr
         assert fragile.enter(task, "cat /data/file").strip() == "seeded"
     finally:
         fragile.docker("service", "rm", "seeded")
+
+
+def test_without_a_direct_way_copies_go_through_whoever_leads_and_a_node_that_rejoins_keeps_its_data(archive):
+    with playground(managers=2, daemon_args=("--volume-port=0",)) as cluster:
+        cluster.load(archive)
+        here = ("--constraint", "node.hostname==host3")
+        (task,) = cluster.run("counter", *here, *mount("numbers"), "--", "sh", "-c", COUNT)
+        for _ in range(2):  # a leader that ends hands over to the other manager
+            nodes = cluster.nodes()
+            leader = next(name for name in nodes if nodes[name].get("ManagerStatus", {}).get("Leader"))
+            cluster.playground.restart_daemon(leader)
+            cluster.wait_ready(2)
+            eventually("a copy is made", partial(newer, cluster, len(numbers(cluster, task))))
+        before = len(numbers(cluster, task))
+        token = cluster.docker("swarm", "join-token", "--quiet", "worker")
+        cluster.docker("swarm", "leave", host="host3")
+        cluster.docker("swarm", "join", "--token", token, f"{cluster.address('host1')}:2377", host="host3")
+        eventually("the old entry goes", lambda: not cluster.attempt("node", "rm", task["NodeID"]).returncode)
+        found = numbers(cluster, successor(cluster, task, "host1"))
+        assert found == list(range(1, len(found) + 1))
+        assert len(found) >= before
+        assert not any(key.startswith("set aside") for key in status(cluster))

@@ -146,6 +146,7 @@ class Agent:
         self._moves = moves
         self._channel_tasks: list[asyncio.Task[None]] = []
         self._described = NodeDescription()
+        self._seeking = self._hellos_differ = False
         self.secrets: dict[str, Secret] = {}
         self.configs: dict[str, Config] = {}
 
@@ -218,7 +219,9 @@ class Agent:
 
     def hello(self) -> Hello:
         """Introduces the node."""
-        self._described = self._describe()
+        before, self._described = self._described, self._describe()
+        self._hellos_differ |= self._seeking and before != self._described
+        self._seeking = True
         return Hello(
             description=self._described,
             address=self._address,
@@ -243,6 +246,11 @@ class Agent:
             self._channel_tasks.append(asyncio.create_task(tell_visits(channel, self._visited, self._clock)))
         if self._volumes is not None:
             self._volumes.reconnected()
+        if (
+            self._hellos_differ
+        ):  # several managers were asked, and the one that answered may have an older one
+            self._described = NodeDescription()
+        self._seeking = self._hellos_differ = False
         await self.redescribe()  # it may have changed since the hello
 
     async def received(self, message: ManagerMessage) -> None:

@@ -5,16 +5,20 @@ import base64
 import io
 import json
 import os
+import posixpath
 import zlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from pathlib import PurePosixPath
 from urllib.parse import parse_qsl
 
 from aiohttp import web
 
 from cluster.errors import InvalidArgument
+from cluster.following import DRIVER
 from cluster.request import flag
+from cluster.spec import Mount
 from cluster.timestamps import rfc3339
 from worker.api import pipe
 from worker.api.http import add_route, answer
@@ -68,6 +72,8 @@ class _Handlers:
 
     async def get(self, request: web.Request) -> web.StreamResponse:
         config, path = self._asked(request)
+        if not self._runtime.get(config.id)[1].running:
+            await self._engine.volume_gate.admit(_replicated_at(config, path))
         async with self._containers.still(config.id):
             header = await asyncio.to_thread(self._stat, config.id, path)
             self._engine.events.container("archive-path", config)
@@ -210,3 +216,14 @@ def _reader(read: Callable[[int], bytes]) -> Callable[[int], bytes]:
         return data
 
     return plain
+
+
+def _replicated_at(config: ContainerConfig, path: str) -> list[Mount]:
+    """Return the replicated volumes that a path is in or above: their data may have moved on."""
+    asked = PurePosixPath(posixpath.normpath(f"/{path.lstrip('/')}"))
+    return [
+        Mount(type="volume", source=point.volume_name)
+        for point in config.mounts
+        if point.driver == DRIVER
+        and (asked.is_relative_to(point.target) or PurePosixPath(point.target).is_relative_to(asked))
+    ]

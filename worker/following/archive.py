@@ -24,7 +24,18 @@ async def write(folder: Path, link: Link) -> None:
     """Send a folder as a tar. Raises CopyFailed, OSError."""
     quiet = "--warning=no-file-ignored"  # sockets, which no tar holds
     await pipe(
-        (find_program("tar"), "--create", "--format=posix", quiet, *_KEPT, "-C", str(folder), "."), link
+        (
+            find_program("tar"),
+            "--create",
+            "--format=posix",
+            "--sparse",
+            quiet,
+            *_KEPT,
+            "-C",
+            str(folder),
+            ".",
+        ),
+        link,
     )
 
 

@@ -77,6 +77,16 @@ class VolumeDuties:
 
     async def remove(self, name: str) -> None:
         """Remove a volume's folder, and tell the managers; the caller holds its lock. Raises ShoalError."""
+        if (
+            self._local.driver(name) == DRIVER
+            and self._local.store.users(name)
+            and not self._local.running(name)
+        ):
+            contents = await self._local.open(name)  # an ended container keeps the folder, not the data
+            if not contents.is_empty():
+                await blocking(contents.empty)
+            for each in contents.set_aside():
+                await blocking(contents.discard, each.id)
         async with self._asking:
             await self._local.remove(name)
             await self._managers.ask("/gone", Named(name), Nothing)
@@ -90,7 +100,8 @@ class VolumeDuties:
                     continue  # what it has set aside can't be seen, and stays listed
                 role, aside = contents.state.role, contents.set_aside()
                 present = role == "present" or (not role and not contents.is_empty())
-                found.append(Folder(name, present, volume.options, volume.labels, aside))
+                owned = contents.state.generation if role in ("present", "") else 0
+                found.append(Folder(name, present, volume.options, volume.labels, aside, owned))
             except (ShoalError, OSError) as error:  # it is being removed
                 log.debug("a volume is not reported", extra={"volume": name, "reason": str(error)})
         return tuple(found)

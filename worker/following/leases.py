@@ -59,6 +59,7 @@ class VolumeLeases:
         self.sizes: dict[str, int] = {}
         """In bytes, for the managers."""
         self._probed: dict[str, int] = {}
+        self._logged: dict[str, int] = {}
         self._unreached: dict[str, tuple[int, str]] = {}
         for note in watchdog.resume():
             with suppress(*UNREADABLE):
@@ -100,7 +101,7 @@ class VolumeLeases:
     def forget(self, name: str) -> None:
         """Drop the lease of a volume that no container may start on before the next one."""
         self._leases.pop(name, None)
-        for known in (self.sizes, self._probed, self._unreached):
+        for known in (self.sizes, self._probed, self._logged, self._unreached):
             known.pop(name, None)
         self.cover(name)
 
@@ -194,6 +195,9 @@ class VolumeLeases:
         """Extend a lease that the managers have not renewed. Now and then, see whether that would work."""
         asked = self._clock.monotonic()
         needed = asked - lease.asked > 2 * lease.interval
+        if self.expired(name) and not lease.revoked and self._logged.get(name) != lease.asked:
+            self._logged[name] = lease.asked
+            log.warning("the lease on volume %s has run out: the watchdog kills its containers", name)
         if lease.until is None or self.expired(name):
             self._unreached.pop(name, None)
             return

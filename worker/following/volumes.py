@@ -116,7 +116,10 @@ class FollowingVolumes:
     def fenced(self, task: Task) -> str:
         """Say why a task was killed, if a lease of its volumes has run out; else ""."""
         expired = [name for name in volumes_of(task) if self._leases.expired(name)]
-        return f"killed, so that another node could take volume {expired[0]} over" if expired else ""
+        why = (
+            "killed as its node was cut off or stalled for the failover delay: the lease on volume {} ran out"
+        )
+        return why.format(expired[0]) if expired else ""
 
     # --- life ---------------------------------------------------------------------------------------------
 

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, FailedPrecondition, Forbidden
 from cluster.failover import LABEL, NEVER
-from cluster.following import Replace
+from cluster.following import Folder, Replace
 from cluster.objects import FollowingVolume, LeftBehind, Node, Service, SetAside, VolumeCopy
 from cluster.seams import SECOND
 from cluster.states import NodeState
@@ -225,3 +225,15 @@ def test_a_ticket_holds_for_one_node_and_one_generation():
     world.put(world.view.get(FollowingVolume, "data").owned_by("b"))
     with pytest.raises(Forbidden):
         check_ticket(world.view, given, "data", "b", 6)
+
+
+@pytest.mark.parametrize(
+    ("address", "owned", "owner"),
+    [("192.0.2.1", 3, "new"), ("192.0.2.1", 5, "new"), ("192.0.2.1", 2, "a"), ("192.0.2.9", 3, "a")],
+)
+def test_the_owners_machine_goes_on_with_its_data_under_a_new_id(address, owned, owner):
+    world = World()
+    world.put(replace(node("new"), status=replace(node("new").status, address=address)))
+    volume = FollowingVolume(id="data", node_id="a", address="192.0.2.1", generation=3, folders=("a",))
+    after = by_users.rejoined(world.view, volume, Folder("data", True, owned=owned), "new")
+    assert (after.node_id, after.folders, after.failovers) == (owner, (owner,), ())

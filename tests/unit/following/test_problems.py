@@ -99,7 +99,7 @@ def test_metrics() -> None:
         'copy_age_seconds{node="host3",node_id="n3",stack="",volume="db"} 5.0',
         'copies_failing{stack="",volume="db"} 1.0',
         'failovers_unacknowledged{stack="",volume="db"} 1.0',
-        'failover_missing_seconds{stack="",volume="db"} 42.0',
+        'failover_missing_seconds{stack="",volume="db"} 342.0',
         'set_aside_bytes{stack="",volume="db"} 7.0',
         'problems{kind="failover",stack="",volume="db"} 1.0',
         'problems{kind="copy-failing",stack="",volume="db"} 1.0',
