@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.dataplane import DataplaneChanges, NetworkRecord, PeerRecord
-from cluster.messages import AgentMessage, Applied, Assignments, ManagerMessage
+from cluster.messages import AgentMessage, Applied, Assignments, DescriptionChanged, ManagerMessage
 from cluster.objects import NodeDescription, Secret, Task, TaskStatus
 from cluster.seams import SystemClock
 from cluster.spec import ContainerSpec, SecretReference, TaskSpec
@@ -76,6 +76,7 @@ class Node:
         self.executor = FakeExecutor()
         self.network = Network()
         self.channel = Channel()
+        self.description = NodeDescription()
         self.running: asyncio.Task[None] | None = None
 
     async def start(self) -> Agent:
@@ -86,7 +87,7 @@ class Node:
             logs=None,  # type: ignore[arg-type]
             state=AgentState(self.directory),
             events=Events(),
-            describe=NodeDescription,
+            describe=lambda: self.description,
             address="192.0.2.1",
             data_path_address="192.0.2.1",
             clock=SystemClock(),
@@ -232,3 +233,14 @@ async def test_a_container_that_the_agent_has_forgotten_is_stopped_and_removed(n
             await asyncio.sleep(0.01)
     assert node.executor.calls.index("stop lost") < node.executor.calls.index("remove lost")
     assert "lost" not in [task.id for task, _ in agent.tasks]
+
+
+async def test_a_description_that_changed_between_hellos_to_several_managers_is_told_again(
+    node: Node,
+) -> None:
+    agent = await node.start()
+    agent.hello()  # to the leader, which answers last
+    node.description = NodeDescription(volume_port=7946)
+    agent.hello()
+    await agent.opened(node.channel)
+    assert DescriptionChanged(description=node.description) in node.channel.sent

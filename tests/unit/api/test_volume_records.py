@@ -27,7 +27,7 @@ async def test_events_tell_a_failover_and_its_acknowledgement_only(api: Api) -> 
     assert (first["Action"], first["Actor"]["ID"], second["Action"]) == ("failover", "db", "acknowledge")
     told = first["Actor"]["Attributes"]
     assert (told["missing.from"], told["missing.until"]) == ("2026-01-02T12:00:00Z", "2026-01-02T12:05:42Z")
-    assert (told["node.old"], told["node.new"], told["missing.seconds"]) == ("host1", "host2", "42.000")
+    assert (told["node.old"], told["node.new"], told["missing.seconds"]) == ("host1", "host2", "342.000")
     assert second["Actor"]["Attributes"]["user"] == "olga"
 
 
