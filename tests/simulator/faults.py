@@ -50,6 +50,7 @@ class Faults:
     def _begin(self, what: str, seconds: float, undo: Undo) -> None:
         """A fault that lasts."""
         self.world.fault(f"{what} for {seconds:.1f} s")
+        self.world.lasting += 1
         self._serial += 1
         self._undo[self._serial] = (what, undo)
         self.world.later(int(seconds * SECOND), self._end, self._serial)
@@ -57,6 +58,7 @@ class Faults:
     def _end(self, serial: int) -> None:
         what, undo = self._undo.pop(serial, ("", lambda: None))
         if what:
+            self.world.lasting -= 1
             self.world.fault(f"over: {what}")
             undo()
 

@@ -58,6 +58,8 @@ class World:
         self._first_managers = managers
         self.healing = False
         self.last_trouble = 0
+        self.lasting = 0
+        """How many faults are under way."""
         self.many = Random(f"{seed} many").choice((1, 4, relays.MANY))
         """Nodes, from which on managers pass agents' sessions on to the leader."""
         self.pace = 0.25
@@ -116,7 +118,7 @@ class World:
 
     def calm_for(self) -> int:
         """ns since a fault began or ended, or a manager took the lead: there may have been none before."""
-        return self.loop.now - self.last_trouble
+        return 0 if self.lasting else self.loop.now - self.last_trouble
 
     def may_lose(self, node: SimNode) -> bool:
         """Whether the cluster survives that this manager loses its disk: still only a minority has."""
