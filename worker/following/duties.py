@@ -71,7 +71,10 @@ class VolumeDuties:
         state = self._local.contents(name).state if self._local.driver(name) == DRIVER else None
         known = [duty for duty in self._tasks if duty.volume == name]
         given_up = any(duty.lost_at or duty.owner != owner for duty in known)
-        if given_up or (state is not None and (state.released or state.role == "present")):
+        latest = max((duty.generation for duty in known), default=0)
+        if given_up or (
+            state and (state.released or (state.role == "present" and state.generation >= latest))
+        ):
             raise Conflict(f"the managers have given this node up as the owner of volume {name}")
         self._promised[name] = max(self._promised.get(name, 0), self._clock.monotonic() + asked.delay)
 

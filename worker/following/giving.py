@@ -30,7 +30,9 @@ class Giving:
         """Give a copy; the caller ends the link's part. Raises ShoalError, OSError."""
         contents = await self._ownership.present(name)
         if order.purpose == "renew":
-            await self._leases.acquire(name)  # it names the peer, whose promise counts from now on
+            await self._leases.acquire(name)
+            if not self._leases.counts_on(name, peer):
+                raise Conflict(f"the managers want no copy of volume {name} on that node any more")
         else:
             await self._check_writers(name, last=order.purpose == "last")
         if contents.storage == IMAGE and order.bases is not None:

@@ -80,6 +80,11 @@ class VolumeLeases:
         lease = self._leases.get(name)
         return {each.node_id for each in lease.grant.holders} if lease is not None else None
 
+    def counts_on(self, name: str, node_id: str) -> bool:
+        """Tell whether a node may have a copy: a lease that can run out has to ask for its promise."""
+        lease = self._leases.get(name)
+        return lease is not None and (not fences(lease.grant.delay) or node_id in (self.holders(name) or ()))
+
     def cover(self, name: str) -> None:
         """Have the watchdog mind all containers that a volume has now. Raises ShoalError, OSError."""
         lease = self._leases.get(name)
