@@ -133,14 +133,22 @@ def _uses(name: str, data: SetAside) -> str:
 
 def _of_copies(view: View, volume: FollowingVolume, now: int) -> Iterator[Problem]:
     name, copies = volume.id, {copy.node_id: copy for copy in volume.copies}
-    for node_id in sorted({*volume.receivers, *volume.errors} - {volume.node_id}):
+    unreplaced = copies if len(volume.receivers) < volume.most_copies else {}
+    for node_id in sorted({*volume.receivers, *volume.errors, *unreplaced} - {volume.node_id}):
         there, copy = hostname(view, node_id), copies.get(node_id)
         look = f"Look at the disk of {there} and its link to {hostname(view, volume.node_id)}"
         if error := volume.errors.get(node_id):
             last = f"its copy is {_age(copy, now)} old" if copy else "it has no copy"
             yield Problem(name, "copy-failing", f"volume {name} can't be copied to {there} ({last}): {error}")
         elif node_id not in volume.receivers:
-            continue
+            if copy is not None:
+                yield Problem(
+                    name,
+                    "copy-failing",
+                    f"the copy of volume {name} on {there} is {_age(copy, now)} old and is not renewed: that "
+                    "node is down or takes no tasks, and no other one can keep a copy",
+                    f"Bring {there} back, or add a node",
+                )
         elif copy is None:
             if now > _first_copy_due(volume):
                 yield Problem(name, "copy-missing", f"volume {name} has no copy on {there} yet", look)

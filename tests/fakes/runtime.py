@@ -209,6 +209,9 @@ class FakeRuntime:
         """Changes from now on."""
         return self._table.watch()
 
+    async def exec_turn(self, id: str) -> None:
+        """Nothing freezes a container here."""
+
     async def exec(
         self,
         id: str,

@@ -1,6 +1,7 @@
 """Volumes whose content follows their task: a counter moves, and loses its node, with its numbers."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
@@ -211,3 +212,14 @@ def test_without_a_direct_way_copies_go_through_whoever_leads_and_a_node_that_re
         assert found == list(range(1, len(found) + 1))
         assert len(found) >= before
         assert not any(key.startswith("set aside") for key in status(cluster))
+
+
+def test_commands_in_a_task_wait_while_it_is_frozen_for_a_copy(fragile: Cluster, counter: Json) -> None:
+    api = fragile.client(fragile.host_of(counter)).api
+    container = counter["Status"]["ContainerStatus"]["ContainerID"]
+    with ThreadPoolExecutor(1) as pool:  # each export freezes it
+        path = "/shoal/volumes/numbers/export"
+        exports = pool.submit(lambda: {fragile.curl("host1", "GET", path)[0] for _ in range(10)})
+        while not exports.done():
+            assert api.exec_start(api.exec_create(container, ["echo", "here"])) == b"here\n"
+    assert exports.result() == {200}

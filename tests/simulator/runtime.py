@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -140,6 +141,10 @@ class SimRuntime:
 
     async def settled(self, id: str) -> None:
         """A start is one step here."""
+
+    def holding_execs(self, ids: object) -> nullcontext[None]:
+        """A command is not refused in a frozen container here."""
+        return nullcontext()
 
     def cgroup(self, id: str) -> tuple[Any, str]:
         return SimpleNamespace(processes=lambda group: (), freezer=Path), self._find(id).task.id

@@ -79,6 +79,7 @@ class _Handlers:
         # As in dockerd, it is the start that says how the client reads.
         kind = "raw-stream" if wanted.tty else "multiplexed-stream"
         headers = {"Content-Type": f"application/vnd.docker.{kind}"}
+        await self._execs.turn(id)
         try:
             session = self._execs.start(id, stdin=stdin, size=(dimensions[0], dimensions[1]))
         except InvalidArgument as error:

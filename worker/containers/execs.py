@@ -91,6 +91,10 @@ class Execs:
             if each.container_id == container_id and each.exit_code is None
         ]
 
+    async def turn(self, id: str) -> None:
+        """Wait until an exec may start: its container is not frozen for a copy of a volume."""
+        await self._runtime.exec_turn(self.find(id).container_id)
+
     def start(self, id: str, *, stdin: bool, size: tuple[int, int] | None) -> Session:
         """Run it. Conflict when it has run, or its container does not; InvalidArgument: no such user."""
         found = self.find(id)

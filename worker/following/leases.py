@@ -3,7 +3,7 @@ its lease runs out; the managers renew it, or else all nodes with a copy togethe
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
 import msgspec
@@ -16,6 +16,7 @@ from cluster.seams import SECOND, Clock
 from cluster.volume_leases import Grant, Held, Holder, LeaseRequest, Leases, Promise, fences, lease_time
 from worker.following.local import LocalVolumes
 from worker.following.managers import Managers
+from worker.following.storage import READ_ONLY
 from worker.following.watchdog import Watchdog
 
 log = logging.getLogger("shoal.volumes")
@@ -56,6 +57,8 @@ class VolumeLeases:
         self._renewing = asyncio.Lock()
         self._any = asyncio.Event()
         self._starting: list[str] = []
+        self.on_read_only: Callable[[], None] = lambda: None
+        """Called at each renewal while a volume's file system is."""
         self.sizes: dict[str, int] = {}
         """In bytes, for the managers."""
         self._probed: dict[str, int] = {}
@@ -187,6 +190,8 @@ class VolumeLeases:
             error = contents.error() or (unreached if failures > 1 else "")
         except (ShoalError, OSError) as failure:
             return replace(held, error=str(failure))
+        if error == READ_ONLY:
+            self.on_read_only()
         return replace(held, size=self.sizes.get(name, -1), storage=contents.storage, error=error)
 
     # --- from the nodes with copies -----------------------------------------------------------------------

@@ -100,7 +100,10 @@ class Moments:
             await self._synced(contents)
             self._busy.add(label := f"{self._clock.now()}-{peer}")
             try:
-                async with self._still.briefly(self._local.groups(self._local.writers(name).running)):
+                async with (
+                    self._quiet(name) as writers,
+                    self._still.briefly(self._local.groups(writers.running)),
+                ):
                     path = await blocking(contents.snapshot, label)
             except BaseException:
                 self._busy.discard(label)
@@ -133,9 +136,9 @@ class Moments:
 
     @asynccontextmanager
     async def _frozen(self, name: str) -> AsyncIterator[Writers]:
-        writers, starts = self._local.writers(name), self._local.starts[name]
+        starts = self._local.starts[name]
         try:
-            async with self._still.holding(self._local.groups(writers.running)):
+            async with self._quiet(name) as writers, self._still.holding(self._local.groups(writers.running)):
                 yield writers
         except TimeoutError as error:
             raise CopyFailed(
@@ -145,6 +148,12 @@ class Moments:
         await writers.check()
         if self._local.starts[name] != starts:
             raise CopyFailed("a container began to use it while it was copied")
+
+    @asynccontextmanager
+    async def _quiet(self, name: str) -> AsyncIterator[Writers]:
+        """Yield a volume's containers; health checks and `docker exec` in them wait for the block."""
+        async with self._local.runtime.holding_execs(self._local.store.users(name)):
+            yield self._local.writers(name)
 
     def _turn(self, name: str) -> asyncio.Lock:
         return self._turns.setdefault(name, asyncio.Lock())

@@ -23,6 +23,9 @@ from worker.runtime.syscalls import exchange, sync_file_system
 from worker.volumes.store import size_of, write_durably
 
 DATA, INCOMING, EARLIER, ASIDE = "_data", "incoming", "earlier", "aside"
+READ_ONLY = (
+    "its file system is read-only after a write error, as on a full disk: its containers are restarted"
+)
 
 
 class Storage:
@@ -117,7 +120,7 @@ class Storage:
         if disk.spare(self._home) < 0:
             return f"the disk of {self._home.parent} is full, or nearly so"
         if self.storage == IMAGE and self._disk.is_mount() and disk.failed(self._disk):
-            return "its file system is read-only after a write error, as on a full disk: restart its task"
+            return READ_ONLY
         return ""
 
     def check_room(self, more: int) -> int:

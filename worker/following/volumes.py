@@ -10,6 +10,7 @@ from cluster.errors import Conflict, Forbidden, ShoalError, Unavailable
 from cluster.following import DRIVER, Allowed, Answer, Named, Peer, Status, Use, Wanted, volumes_of
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
+from worker.agent.container import container_id
 from worker.following.duties import RETRY, VolumeDuties, next_copy
 from worker.following.giving import Giving
 from worker.following.leases import VolumeLeases
@@ -22,9 +23,11 @@ from worker.following.ownership import Ownership
 from worker.following.pipes import CopyFailed, Stream
 from worker.following.state import State
 from worker.following.still import Stillness, let_go
+from worker.following.storage import READ_ONLY
 from worker.following.taking import Source, Taking
 from worker.following.watchdog import Watchdog
 from worker.runtime.oci import OCIRuntime
+from worker.runtime.stopping import KILL
 from worker.volumes.store import VolumeStore
 
 __all__ = ["FollowingVolumes", "Managers", "next_copy"]
@@ -53,6 +56,7 @@ class FollowingVolumes:
         self.managers, self._clock = managers, clock
         local = self._local = LocalVolumes(store, runtime)
         self._leases = VolumeLeases(local, managers, watchdog, clock)
+        self._leases.on_read_only = self.changed
         self.gate = Ownership(local, managers, self._leases, names)
         self._moments = Moments(local, Stillness(watchdog, clock), clock)
         self._giving = Giving(local, self.gate, self._leases, self._moments, clock)
@@ -62,6 +66,7 @@ class FollowingVolumes:
         self.promise = self._duties.promise
         self._changed, self._owns = asyncio.Event(), asyncio.Event()
         self._owned: dict[str, int] = {}
+        self._remounted: dict[str, set[str]] = {}
         self._serving: set[asyncio.Task[None]] = set()
 
     @property
@@ -114,7 +119,11 @@ class FollowingVolumes:
                 await self._clock.sleep(RETRY)
 
     def fenced(self, task: Task) -> str:
-        """Say why a task was killed, if a lease of its volumes has run out; else ""."""
+        """Say why a task was killed, if that was for one of its volumes; else ""."""
+        for name in volumes_of(task):
+            if container_id(task.id) in self._remounted.get(name, ()):
+                del self._remounted[name]
+                return f"killed, since volume {name} was read-only after a write error, as on a full disk"
         expired = [name for name in volumes_of(task) if self._leases.expired(name)]
         why = (
             "killed as its node was cut off or stalled for the failover delay: the lease on volume {} ran out"
@@ -178,6 +187,11 @@ class FollowingVolumes:
         if self._local.driver(name) != DRIVER or self._local.lock(name).locked():
             return
         contents = self._local.contents(name)
+        if contents.error() == READ_ONLY:  # and the disk has room again
+            for id in self._local.running(name):
+                log.warning("a container is killed, to mount volume %s anew", name, extra={"container": id})
+                self._remounted[name] = {*self._remounted.get(name, ()), id}
+                await self._local.runtime.signal(id, KILL)
         if contents.state != State("present", generation) or not self._leases.valid(name):
             await self.gate.confirm(name)
         await self._local.open(name)

@@ -1,9 +1,11 @@
 """Commands that are run in containers which run already."""
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import AsyncIterator, Collection, Sequence
+from contextlib import asynccontextmanager
 
 from cluster.errors import Conflict
-from cluster.seams import Clock
+from cluster.seams import MILLISECOND, SECOND, Clock
 from worker.runtime.directory import Layout
 from worker.runtime.exec_process import exec_user
 from worker.runtime.execute import Executor
@@ -11,6 +13,8 @@ from worker.runtime.launch import Launcher
 from worker.runtime.model import ContainerStatus, ExecResult
 from worker.runtime.places import Places
 from worker.runtime.session import Session
+
+_LAUNCH_TIMEOUT, _POLL = 5 * SECOND, 5 * MILLISECOND
 
 
 class Execs(Places):
@@ -20,6 +24,26 @@ class Execs(Places):
         super().__init__(layout, launcher)
         self._clock = clock
         self._executor = Executor(launcher.programs_of, layout)
+        self._holds: list[tuple[Collection[str], asyncio.Event]] = []
+
+    @asynccontextmanager
+    async def holding_execs(self, ids: Collection[str]) -> AsyncIterator[None]:
+        """Have new commands in these containers wait for the block, which may freeze them: the OCI runtime
+        refuses to start one in a frozen container."""
+        self._holds.append(hold := (ids, asyncio.Event()))
+        try:
+            until = self._clock.monotonic() + _LAUNCH_TIMEOUT
+            while not self._executor.launching().isdisjoint(ids) and self._clock.monotonic() < until:
+                await self._clock.sleep(_POLL)
+            yield
+        finally:
+            self._holds.remove(hold)
+            hold[1].set()
+
+    async def exec_turn(self, id: str) -> None:
+        """Wait until nobody holds a container's commands back."""
+        while over := next((over for ids, over in self._holds if id in ids), None):
+            await over.wait()
 
     async def exec(
         self,
@@ -34,6 +58,7 @@ class Execs(Places):
         output_limit: int = 1 << 20,
     ) -> ExecResult:
         """Run a command in a running container."""
+        await self.exec_turn(id)
         entry = self._table.find(id)
         if entry.state.status is not ContainerStatus.RUNNING:
             raise Conflict(f"container {id[:12]} is not running")

@@ -28,6 +28,16 @@ class Executor:
         self._programs, self._layout = programs, layout
         self._numbers = count()
         self._running: set[_Exec] = set()
+        self._launches: list[tuple[str, _Exec | Session]] = []
+
+    def launching(self) -> set[str]:
+        """Return the ids of the containers in which the OCI runtime is about to start a command."""
+        self._launches = [(id, each) for id, each in self._launches if not each.launched]
+        return {id for id, _ in self._launches}
+
+    def _note(self, id: str, launch: "_Exec | Session") -> None:
+        self.launching()
+        self._launches.append((id, launch))
 
     async def close(self) -> None:
         """Stop reading; the commands are killed."""
@@ -59,6 +69,7 @@ class Executor:
         command = self._programs(id).command("exec", "--process", str(spec), "--pid-file", str(pid_file), id)
         running = _Exec(command, pid_file, self._programs(id).null, output_limit)
         self._running.add(running)
+        self._note(id, running)
         try:
             return await running.result(timeout, clock)
         finally:
@@ -85,7 +96,9 @@ class Executor:
             paths, argv, env=env, user=user, cwd=cwd, tty=tty, privileged=privileged, config=config
         )
         name = f"session-{os.urandom(6).hex()}"  # one of an earlier daemon's may still run
-        return Session(programs, config.id, paths.bundle, name, process, tty=tty, stdin=stdin)
+        session = Session(programs, config.id, paths.bundle, name, process, tty=tty, stdin=stdin)
+        self._note(config.id, session)
+        return session
 
 
 class _Exec:
@@ -143,6 +156,11 @@ class _Exec:
             timed_out=timed_out,
             truncated=self._size > self._limit,
         )
+
+    @property
+    def launched(self) -> bool:
+        """Tell whether the command runs, or the attempt has ended."""
+        return self._exit.done() or self._pid_file.exists()
 
     def _began(self) -> bool:
         """Whether there was a command to run: else the code is the OCI runtime's own."""

@@ -114,9 +114,14 @@ class Session:
         except (OSError, ValueError):
             return 0
 
+    @property
+    def launched(self) -> bool:
+        """Tell whether the command runs, or the attempt has ended."""
+        return bool(self.pid) or self.exit_code.done()
+
     async def started(self) -> None:
         """Return when the command runs, or the attempt has ended."""
-        while not self.pid and not self.exit_code.done():
+        while not self.launched:
             await asyncio.wait((self.exit_code,), timeout=0.005)
 
     # --- streams ----------------------------------------------------------------------------------------

@@ -6,7 +6,7 @@ import os
 import random
 import stat
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -66,7 +66,7 @@ class Node:
 
     def start(self):
         """Begin as a shoald that has just started."""
-        clock, runtime = SystemClock(), SimpleNamespace(list=list)
+        clock, runtime = SystemClock(), SimpleNamespace(list=list, holding_execs=nullcontext)
         self.store = VolumeStore(self.root / "volumes", clock, random.Random(1))
         self.volumes = FollowingVolumes(self.store, runtime, self, clock, ProcessWatchdog(self.root / "run"))
         self.local = self.volumes._local

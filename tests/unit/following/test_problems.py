@@ -60,6 +60,7 @@ def ended(seconds_ago: int) -> Task:
         ({"copies": (), "made": NOW - 200 * SECOND}, []),
         ({"copies": (), "size": 100 << 30}, []),
         ({"copies": (), "receivers": ()}, []),
+        ({"receivers": (), "down": "3"}, ["copy-failing"]),
         ({"copies": aged(999), "errors": {"n3": "full", "n2": "slow"}}, ["owner", "copy-failing"]),
         ({"copies": aged(999), "down": "2"}, ["unavailable"]),
         ({"failovers": (FAILOVER,), "set_aside": (OVERTAKEN,)}, ["failover"]),
