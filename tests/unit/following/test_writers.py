@@ -1,6 +1,7 @@
 """A copy that a container begins to write to is broken off, and made again soon."""
 
 import asyncio
+from contextlib import nullcontext
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -98,6 +99,7 @@ async def test_a_container_counts_that_has_run_and_is_removed_by_the_end(
     monkeypatch.setattr(moments, "sync_file_system", lambda path: None)
     clock = ManualClock()
     idle: Any = SimpleNamespace(present=False, resume=list, disarm=lambda action, name: None)
+    idle.holding_execs = nullcontext
     local = LocalVolumes(VolumeStore(tmp_path, clock, Random(1)), idle)
     gate = Ownership(local, idle, VolumeLeases(local, idle, idle, clock), None)
     contents = await local.create("data", {})
