@@ -194,7 +194,7 @@ class Answer(msgspec.Struct, frozen=True):
     address: str = ""
     """Where `source` takes connections ("ip:port"); empty: only through the leader."""
     has_copies: bool = False
-    """Other nodes have copies, so a node that has nothing has lost the data."""
+    """It was used before, so a node that has nothing has lost the data."""
 
 
 class Folder(msgspec.Struct, frozen=True):
@@ -206,6 +206,8 @@ class Folder(msgspec.Struct, frozen=True):
     options: dict[str, str] = {}
     labels: dict[str, str] = {}
     set_aside: tuple[SetAside, ...] = ()
+    blank: bool = False
+    """It holds nothing that could stand for a copy."""
     owned: int = 0
     """The generation of which it is, or was, the present data; 0: none."""
 
@@ -214,6 +216,8 @@ class Ask(msgspec.Struct, frozen=True):
     """…/duties: what is this node to do?"""
 
     folders: tuple[Folder, ...] = ()
+    names: tuple[str, ...] | None = None
+    """Of all its folders, also those that it can't open; None: its release tells none."""
 
 
 class Duty(msgspec.Struct, frozen=True):
@@ -257,6 +261,8 @@ class Verdict(msgspec.Struct, frozen=True):
     listed: bool = False
     handed_over: int = 0
     overtaken: bool = False
+    obsolete: bool = False
+    """A user has removed the volume that the folder is of."""
 
 
 class Copied(msgspec.Struct, frozen=True):

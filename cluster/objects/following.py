@@ -76,6 +76,8 @@ class FollowingVolume(StoreObject, frozen=True):
     kind: ClassVar[str] = "following_volume"
     node_id: str = ""
     """The owner; empty: there is none yet."""
+    hostname: str = ""
+    """The owner's, for when it is removed."""
     address: str = ""
     """The owner's, by which its machine is known if that joins anew under another id."""
     generation: int = 0
@@ -98,6 +100,8 @@ class FollowingVolume(StoreObject, frozen=True):
     left_behind: tuple[LeftBehind, ...] = ()
     overtaken: tuple[str, ...] = ()
     """The nodes whose folders may hold writes that the present data lacks: they set them aside."""
+    obsolete: tuple[str, ...] = ()
+    """The nodes whose folders hold what a user has removed under this name."""
     delay: int = 0
     """The failover delay of its service (ns, `cluster.failover`)."""
     leased: int = 0
@@ -124,6 +128,7 @@ class FollowingVolume(StoreObject, frozen=True):
             self.without(node_id),
             node_id=node_id,
             generation=self.generation + 1,
+            hostname="",
             address="",
             leased=0,
             lost_at=0,
@@ -132,6 +137,11 @@ class FollowingVolume(StoreObject, frozen=True):
             errors={},
         )
 
+    @property
+    def had_data(self) -> bool:
+        """Tell whether the volume was used, so that an owner that has nothing has lost its data."""
+        return bool(self.copies or self.left_behind or self.failovers)
+
     def without(self, node_id: str) -> "FollowingVolume":
         """Return the record without what it says of the content of a node's folder."""
         return replace(
@@ -139,4 +149,5 @@ class FollowingVolume(StoreObject, frozen=True):
             copies=tuple(each for each in self.copies if each.node_id != node_id),
             left_behind=tuple(each for each in self.left_behind if each.node_id != node_id),
             overtaken=tuple(each for each in self.overtaken if each != node_id),
+            obsolete=tuple(each for each in self.obsolete if each != node_id),
         )

@@ -163,7 +163,7 @@ def _failover_json(failover: Failover) -> Json:
         "By": failover.by,
         "MissingFrom": rfc3339(failover.copy_at),
         "MissingUntil": rfc3339(failover.at),
-        "DownSince": rfc3339(failover.lost_at),
+        "DownSince": rfc3339(failover.lost_at) if failover.lost_at else None,
         "Missing": missing(failover),
         "AcknowledgedAt": rfc3339(failover.acknowledged_at) if failover.acknowledged_at else None,
         "AcknowledgedBy": failover.acknowledged_by,

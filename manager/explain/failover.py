@@ -6,7 +6,7 @@ from typing import NamedTuple
 from cluster.failover import LABEL, NEVER, failover_after
 from cluster.following import follows_task
 from cluster.local_data import has_local_volumes
-from cluster.objects import Node, Service, Task
+from cluster.objects import FollowingVolume, Node, Service, Task
 from cluster.states import NodeState
 from manager.explain.words import host, place, span
 from manager.failover.awaited import Waiting
@@ -59,8 +59,15 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
         why, until = f"{waits} until another node can take over", 0
         then = "; else it is replaced as soon as another node can run it"
     if owned := owned_volumes(view, task, node.id):
-        drain = f"If node {name} is gone for good, `shoal volume failover {owned[0]}` goes on from a copy."
-        then = then and f"; else a copy of volume {owned[0]} takes over, once that is safe"
+        volume = view.get(FollowingVolume, owned[0])
+        if volume is not None and volume.copies:
+            drain = (
+                f"If node {name} is gone for good, `shoal volume failover {owned[0]}` goes on from a copy."
+            )
+            then = then and f"; else a copy of volume {owned[0]} takes over, once that is safe"
+        else:
+            why, then, until = f"{waits} without a limit, as volume {owned[0]} has no copy", "", 0
+            drain = f"If node {name} is gone for good, use `shoal volume import --force {owned[0]}`."
     elif then and has_local_volumes(task):
         then += ", without the data of its local volumes"
     return Wait(why, f"it goes on there when the node is back{then}", drain, until)

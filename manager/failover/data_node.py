@@ -11,7 +11,7 @@ from cluster.failover import failover_after, local_volumes
 from cluster.local_data import local_names, reported_names, started
 from cluster.objects import Node, Task
 from cluster.spec import ServiceSpec
-from cluster.states import TaskState
+from cluster.states import NodeState, TaskState
 from manager.failover.awaited import NodesById
 from manager.orchestrator.constraint_enforcer import unfit
 
@@ -54,17 +54,18 @@ class LocalData:
         if not self._applies or not new.slot:
             return new
         last = self._last.get(new.slot)
-        node = self._nodes.get(_data_node(last)) if last is not None else None
+        node = self._machine(_data_node(last)) if last is not None else None
         if last is not None and node is not None and local_names(last, node) & local_names(new, node):
-            if not self._own_names(new) and self._slots_on[node.id][0] != new.slot:
+            if not self._own_names(new) and self._slots_on[_data_node(last)][0] != new.slot:
                 return new  # of the replicas that share a volume there, one stays and the others spread
-            history = [id for id in last.data_history if reported_names(new, self._nodes.get(id))]
+            history = [id for id in last.data_history if self._may_have(new, id)]
         else:
             holders = self._holders(new)
             fitting = [each for each in holders if not unfit(new.spec, each)]
+            removed = (_data_node(last),) if last is not None and node is None else ()
             if not holders:
-                return new
-            node, history = (fitting or holders)[-1], [each.id for each in holders]
+                return replace(new, data_history=removed)
+            node, history = (fitting or holders)[-1], [*removed, *(each.id for each in holders)]
         return replace(
             new,
             data_node=node.id,
@@ -79,7 +80,8 @@ class LocalData:
         if not self._applies or task.status.state is not TaskState.RUNNING or task.desired_state.stops:
             return None
         for node_id in task.data_history:
-            node = self._nodes.get(node_id)
+            node = self._machine(node_id) or self._returned(task)
+            node_id = node.id if node is not None else node_id
             names = reported_names(task, node)
             if node_id == task.node_id and (names or node_id == task.data_node):
                 return None
@@ -87,6 +89,24 @@ class LocalData:
                 shared = not self._own_names(task) and node_id in self._slots_on  # another replica has it
                 return None if shared else Stranded(node, names)
         return None
+
+    def _machine(self, node_id: str) -> Node | None:
+        """Return a node; for one that is down, the node as which its machine has joined anew, if it has."""
+        node = self._nodes.get(node_id)
+        if node is None or node.status.state is not NodeState.DOWN or not node.status.address:
+            return node
+        up = (each for _, each in self._nodes.items() if each.status.state is NodeState.READY)
+        return next((each for each in up if each.status.address == node.status.address), node)
+
+    def _may_have(self, task: Task, node_id: str) -> bool:
+        """Tell whether a node reports a volume of the task, or was removed and may return with one."""
+        node = self._machine(node_id)
+        return node is None or bool(reported_names(task, node))
+
+    def _returned(self, task: Task) -> Node | None:
+        """Return a node that the slot has never been on and that has its data: a removed one is back."""
+        known = {task.node_id, *(node.id for node in map(self._machine, task.data_history) if node)}
+        return next((node for node in self._holders(task) if node.id not in known), None)
 
     @cached_property
     def _last(self) -> dict[int, Task]:
@@ -110,6 +130,8 @@ class LocalData:
     def _reported(self) -> dict[str, list[tuple[int, Node]]]:
         found: dict[str, list[tuple[int, Node]]] = {}
         for _, node in self._nodes.items():
+            if not node.description.local_volumes or self._machine(node.id) is not node:
+                continue
             for name, created_at in node.description.local_volumes.items():
                 found.setdefault(name, []).append((created_at, node))
         return found

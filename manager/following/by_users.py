@@ -5,9 +5,9 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound
 from cluster.following import Folder, Locate, Located, Mounted, Replace, Replaced, options
 from cluster.objects import FollowingVolume, Node
-from cluster.states import Role
+from cluster.states import Role, TaskState
 from manager.following import decide
-from manager.following.nodes import able, address, host, knows_leases, reached
+from manager.following.nodes import able, address, host, knows_leases, owner_host, reached
 from manager.following.outage import blocked
 from manager.following.users import services_naming, using
 from manager.store import View
@@ -27,26 +27,61 @@ def created(volume: FollowingVolume | None, folder: Folder, node_id: str, now: i
     return decide.begun(decide.wanted(volume, folder.volume, asked, now), node_id)
 
 
-def reported(volume: FollowingVolume, folder: Folder, node_id: str) -> FollowingVolume:
-    """Note that a node has a folder of the volume, and what it has set aside."""
+def reported(view: View, volume: FollowingVolume, folder: Folder, node_id: str) -> FollowingVolume:
+    """Note that a node has a folder of the volume, what that is, and what the node has set aside."""
     if volume.removed:
         return volume
-    others = (each for each in volume.set_aside if each.node_id != node_id)
-    own = (replace(each, node_id=node_id) for each in folder.set_aside[-MAX_SET_ASIDE:])
+    if _has_the_data(view, volume, folder, node_id):
+        old, volume = volume.node_id, replace(volume, generation=folder.owned).owned_by(node_id)
+        overtaken = tuple(each for each in volume.folders if each == old or each in volume.overtaken)
+        volume = replace(volume, task_id="", overtaken=overtaken)
+    for other in volume.folders:  # the same machine before it joined anew
+        if other != volume.node_id and not reached(view.by_id(Node), other) and _same(view, other, node_id):
+            volume = decide.gone(volume, other)
+    if folder.blank:
+        volume = no_copy(volume, node_id)
+    own = [replace(each, node_id=node_id) for each in folder.set_aside[-MAX_SET_ASIDE:]]
+    ids = {(each.id, each.at) for each in own}
+    others = (each for each in volume.set_aside if each.node_id != node_id and (each.id, each.at) not in ids)
     listed = sorted((*others, *own), key=lambda each: (each.at, each.id))
     return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed))
 
 
-def rejoined(view: View, volume: FollowingVolume, folder: Folder, node_id: str) -> FollowingVolume:
-    """Make a node the owner that is the owner's machine under a new id, as after a leave or a restore of the
-    managers: it has the owner's address, and data of the present generation or a later one."""
-    node, owner = view.get(Node, node_id), view.get(Node, volume.node_id)
+def no_copy(volume: FollowingVolume, node_id: str) -> FollowingVolume:
+    """Note that a node has nothing of the data, whatever managers from a backup believe."""
+    return replace(volume.without(node_id), overtaken=volume.overtaken)
+
+
+def _has_the_data(view: View, volume: FollowingVolume, folder: Folder, node_id: str) -> bool:
+    """Tell whether a node that is not the owner has the present data all the same.
+
+    It is the owner's machine under a new id, as after a leave or a restore of the managers. Or it was to keep
+    a copy, and the data has moved to it since the backup from which the managers were restored.
+    """
+    if volume.node_id == node_id or folder.owned < volume.generation:
+        return False
+    owner, node = view.get(Node, volume.node_id), view.get(Node, node_id)
     there = owner.status.address if owner is not None else volume.address
-    same = node is not None and bool(there) and node.status.address == there
-    if volume.removed or volume.node_id == node_id or not same or folder.owned < volume.generation:
-        return volume
-    after = decide.gone(replace(volume, generation=folder.owned).owned_by(node_id), volume.node_id)
-    return replace(decide.with_folder(after, node_id), task_id="")
+    if there and node is not None and node.status.address == there:
+        return True
+    task = using(view, volume)
+    idle = task is None or task.status.state < TaskState.STARTING
+    trusted = any(each == node_id or _same(view, each, node_id) for each in _holders(volume))
+    return folder.owned > volume.generation and idle and trusted
+
+
+def _same(view: View, one: str, other: str) -> bool:
+    """Tell whether two nodes are one machine, by their addresses."""
+    first, second = view.get(Node, one), view.get(Node, other)
+    if one == other or first is None or second is None:
+        return False
+    return bool(first.status.address) and first.status.address == second.status.address
+
+
+def _holders(volume: FollowingVolume) -> set[str]:
+    """Return the nodes that the managers have given the data."""
+    copies = {each.node_id for each in volume.copies} | {each.node_id for each in volume.left_behind}
+    return {volume.node_id, *volume.receivers, *volume.overtaken, *copies}
 
 
 def mounted(view: View, volume: FollowingVolume, node_id: str) -> Mounted:
@@ -54,19 +89,19 @@ def mounted(view: View, volume: FollowingVolume, node_id: str) -> Mounted:
     stays."""
     nodes, name, task = view.by_id(Node), volume.id, using(view, volume)
     if volume.node_id != node_id:
-        why = (
-            f"the data of replicated volume {name} is on {host(nodes, volume.node_id)}, not on this node: "
+        why = blocked(nodes, volume) or (
+            f"the data of replicated volume {name} is on {owner_host(nodes, volume)}, not on this node: "
             f"run the container there, or use `shoal volume export {name}` and `shoal volume import {name}`"
         )
         return Mounted(exists=True, refusal=why)
     if task is not None and task.node_id != node_id:
         return Mounted(exists=True, refusal=f"volume {name} is moving to {host(nodes, task.node_id)}")
-    return Mounted(True, generation=volume.generation, has_copies=bool(volume.copies), plain=volume.plain)
+    return Mounted(True, generation=volume.generation, has_copies=volume.had_data, plain=volume.plain)
 
 
 def removed(view: View, volume: FollowingVolume, node_id: str, *, force: bool) -> FollowingVolume:
     """Return the record after a user of a node has removed the volume. Raises Forbidden, Conflict."""
-    if node_id not in volume.folders and not is_manager(view, node_id):
+    if node_id not in _holders(volume) and not is_manager(view, node_id):
         raise Forbidden(f"remove {volume.id}: it is on other nodes. Remove it there, or on a manager")
     if (user := using(view, volume)) is not None:
         raise Conflict(f"remove {volume.id}: volume is in use by task {user.name}")
@@ -92,7 +127,7 @@ def replaced(
             raise Conflict(f"volume {asked.volume} is being removed: try again when that is done")
         return (new if asked.commit else volume), Replaced(new.generation, plain=new.plain)
     if asked.new and volume.node_id != node_id:
-        raise Conflict(f"a replicated volume {volume.id} exists, on {host(nodes, volume.node_id)}")
+        raise Conflict(f"a replicated volume {volume.id} exists, on {owner_host(nodes, volume)}")
     if (task := using(view, volume)) is not None and not (asked.commit and volume.node_id == node_id):
         raise Conflict(
             f"volume {volume.id} is in use by task {task.name}: first `docker service scale "
@@ -101,7 +136,7 @@ def replaced(
     up = reached(nodes, volume.node_id)
     if not up and not asked.force:
         raise Conflict(
-            f"{host(nodes, volume.node_id)} may only be cut off, and still write to volume {volume.id}. Make "
+            f"{owner_host(nodes, volume)} may only be cut off, and still write to volume {volume.id}. Make "
             "sure that its machine is off, then add --force"
         )
     said = Replaced(volume.generation, spare=up and volume.node_id != node_id, plain=volume.plain)

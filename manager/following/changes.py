@@ -17,12 +17,12 @@ def missing(failover: Failover) -> int:
 def failover_text(failover: Failover) -> str:
     """Describe a failover and its missing span; the words follow the volume's name."""
     by = f" by {failover.by}" if failover.by else ""
+    down = f"; {failover.from_host} counted as down from {utc(failover.lost_at)}" if failover.lost_at else ""
     end = _rounded_up(max(failover.at, failover.copy_at))
     return (
         f"failed over from {failover.from_host} to the copy on {failover.to_host}{by} at {utc(failover.at)}: "
         f"what was written from {utc(failover.copy_at)} to {utc(end)} "
-        f"({duration_text(_rounded_up(missing(failover)))}) is missing; "
-        f"{failover.from_host} counted as down from {utc(failover.lost_at)}"
+        f"({duration_text(_rounded_up(missing(failover)))}) is missing{down}"
     )
 
 

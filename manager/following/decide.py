@@ -39,7 +39,7 @@ def take(
         volume = begun(volume, node_id)
         return volume, Answer(generation=volume.generation, empty=emptied)
     if volume.node_id == node_id:
-        return volume, Answer(generation=volume.generation, has_copies=bool(volume.copies))
+        return volume, Answer(generation=volume.generation, has_copies=volume.had_data)
     if claimed and copied == volume.generation:
         return (moved := _handed_over(volume, node_id, now)), Answer(generation=moved.generation)
     there = address(nodes, volume.node_id)
@@ -71,6 +71,7 @@ def hides_data(view: View, name: str, task: Task | None) -> str:
 
 def begun(volume: FollowingVolume, node_id: str) -> FollowingVolume:
     """Make a node the first owner of a new volume, or of one whose name was removed."""
+    volume = replace(volume, obsolete=volume.folders if volume.removed else ())
     return replace(with_folder(volume, node_id).owned_by(node_id), removed=False, copies=())
 
 
@@ -157,6 +158,7 @@ def verdict(volume: FollowingVolume, node_id: str) -> Verdict:
         listed=left is not None or any(copy.node_id == node_id for copy in volume.copies),
         handed_over=left.generation if left is not None else 0,
         overtaken=node_id in volume.overtaken,
+        obsolete=node_id in volume.obsolete,
     )
 
 

@@ -55,7 +55,7 @@ class _Change:
                 )
             elif not _is_replicated(mount) and owner:
                 yield (
-                    f"without the data of volume {name}, which is a replicated volume on "
+                    f"only where the data of volume {name} is, which is a replicated volume on "
                     f"{self._where(name)}: give the mount the driver {DRIVER}, or take the data out with "
                     f"`shoal volume export {name}`"
                 )

@@ -11,7 +11,7 @@ from cluster.errors import FailedPrecondition
 from cluster.following import volumes_of
 from cluster.objects import Failover, FollowingVolume, LeftBehind, Node, VolumeCopy
 from cluster.states import TaskState
-from manager.following.nodes import Nodes, able, host, reached
+from manager.following.nodes import Nodes, able, host, owner_host, reached
 from manager.following.outage import blocked, fenced, left_behind, newest_copy, too_old
 from manager.following.users import service_of, using
 from manager.orchestrator.constraint_enforcer import unfit
@@ -48,7 +48,7 @@ def by_hand(
     Raises FailedPrecondition.
     """
     nodes = view.by_id(Node)
-    owner = host(nodes, volume.node_id)
+    owner = owner_host(nodes, volume)
     if reached(nodes, volume.node_id):
         task = using(view, volume)
         if not force or (task is not None and task.status.state >= TaskState.STARTING):
@@ -104,9 +104,9 @@ def _failed_over(
         generation=after.generation,
         at=now,
         copy_at=copy.at,
-        lost_at=volume.lost_at or now,
+        lost_at=volume.lost_at,
         from_node_id=volume.node_id,
-        from_host=host(nodes, volume.node_id),
+        from_host=volume.hostname or host(nodes, volume.node_id),
         to_host=host(nodes, copy.node_id),
         by=by,
     )

@@ -95,10 +95,12 @@ def settled(view: View, volume: FollowingVolume, now: int = 1) -> FollowingVolum
         left = (LeftBehind(node_id=copy.node_id, at=copy.at, newer=copy.newer) for copy in surplus)
         copies = tuple(copy for copy in volume.copies if copy not in surplus)
         volume = replace(volume, copies=copies, left_behind=(*volume.left_behind, *left))
+    owner = view.get(Node, volume.node_id)
     delay, lost_at = delay_of(view, volume) if volume.node_id else 0, _lost_at(view, volume, now)
     return replace(
         volume,
-        address=owner.status.address if (owner := view.get(Node, volume.node_id)) else volume.address,
+        hostname=owner.description.hostname if owner is not None else volume.hostname,
+        address=owner.status.address if owner is not None else volume.address,
         delay=delay,
         lost_at=lost_at,
         waited=volume.waited if (delay, lost_at) == (volume.delay, volume.lost_at) else 0,

@@ -3,7 +3,7 @@
 from typing import Protocol
 
 from cluster.following import DRIVER
-from cluster.objects import VOLUME_LEASES, Node
+from cluster.objects import VOLUME_LEASES, FollowingVolume, Node
 from cluster.states import Availability, NodeState
 
 
@@ -36,6 +36,12 @@ def host(nodes: Nodes, node_id: str) -> str:
     """Return a node's hostname, or else its id."""
     node = nodes.get(node_id)
     return (node.description.hostname if node is not None else "") or node_id
+
+
+def owner_host(nodes: Nodes, volume: FollowingVolume) -> str:
+    """Return the hostname of a volume's owner, also if that was removed."""
+    removed = nodes.get(volume.node_id) is None and volume.hostname
+    return f"{volume.hostname} (removed)" if removed else host(nodes, volume.node_id)
 
 
 def address(nodes: Nodes, node_id: str) -> str:

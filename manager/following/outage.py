@@ -5,7 +5,7 @@ from cluster.following import max_age
 from cluster.objects import FollowingVolume, LeftBehind, VolumeCopy
 from cluster.quantities import duration_text
 from cluster.seams import SECOND
-from manager.following.nodes import Nodes, host, knows_leases, reached
+from manager.following.nodes import Nodes, host, knows_leases, owner_host, reached
 
 
 def wait(volume: FollowingVolume) -> int:
@@ -24,7 +24,7 @@ def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
     if volume.removed or not volume.node_id or reached(nodes, volume.node_id):
         return ""
     name, copy = volume.id, newest_copy(nodes, volume)
-    away = f"the content of volume {name} is on {host(nodes, volume.node_id)}, which is away"
+    away = f"the content of volume {name} is on {owner_host(nodes, volume)}, which is away"
     if copy is None:
         hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
         copies = f", and so are its copies on {hosts}" if hosts else " without a copy"

@@ -11,6 +11,7 @@ from cluster.states import NodeState, TaskState
 from manager.following.changes import failover_text, utc
 from manager.following.nodes import host
 from manager.following.outage import blocked
+from manager.scheduler.filters import available
 from manager.store import View
 
 Kind = Literal[
@@ -119,7 +120,8 @@ def _way_back(view: View, volume: FollowingVolume, failover: Failover, own: list
     if own:
         uses = "; ".join(_uses(volume.id, data) for data in own)
         return f"The data of {failover.from_host} is set aside: {uses}. "
-    if failover.from_node_id in volume.overtaken and view.get(Node, failover.from_node_id) is not None:
+    known = view.get(Node, failover.from_node_id) is not None
+    if failover.lost_at and failover.from_node_id in volume.overtaken and known:
         return f"When {failover.from_host} is back, its data is set aside and can be restored. "
     return ""
 
@@ -141,7 +143,8 @@ def _of_copies(view: View, volume: FollowingVolume, now: int) -> Iterator[Proble
             last = f"its copy is {_age(copy, now)} old" if copy else "it has no copy"
             yield Problem(name, "copy-failing", f"volume {name} can't be copied to {there} ({last}): {error}")
         elif node_id not in volume.receivers:
-            if copy is not None:
+            node = view.get(Node, node_id)
+            if copy is not None and node is not None and not available(node):
                 yield Problem(
                     name,
                     "copy-failing",

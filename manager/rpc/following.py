@@ -116,7 +116,12 @@ async def duties(request: web.Request) -> web.Response:
         if (after := _with_report(tx, folder, node_id, now)) is not None:
             records.put(tx, tx.get(FollowingVolume, folder.volume), after, by=Caller("shoal"))
 
-    news = [each for each in asked.folders if _with_report(view, each, node_id, now) is not None]
+    lacking = [
+        Folder(each.id, blank=True)
+        for each in view.all(FollowingVolume)
+        if asked.names is not None and each.id not in asked.names and by_users.no_copy(each, node_id) != each
+    ]
+    news = [each for each in (*asked.folders, *lacking) if _with_report(view, each, node_id, now) is not None]
     if news:
         await access.store.batch([partial(note, folder=each) for each in news])
         view = access.store.view()
@@ -144,7 +149,7 @@ def _with_report(view: View, folder: Folder, node_id: str, now: int) -> Followin
             known = by_users.created(None, folder, node_id, now)
         except InvalidArgument:  # options of a later version
             return None
-    after = by_users.reported(by_users.rejoined(view, known, folder, node_id), folder, node_id)
+    after = by_users.reported(view, known, folder, node_id)
     return after if after != before else None
 
 

@@ -100,6 +100,9 @@ def test_shoald_is_killed(shop: Shop, ends: tuple[str, str], side: str) -> None:
         with daemon_killed(shop, victim):
             shop.await_writes(owner)
             await_down(shop, victim)
-            named(shop, victim)
+            if side == "owner":
+                named(shop, victim)
+            else:  # another node takes its place, so the problem is the node's and not the volume's
+                assert victim in str(shop.cluster.curl("host1", "GET", "/shoal/overview")[1]["Problems"])
     assert set(shop.instances(begun).values()) == {1}
     recovers(shop, owner)

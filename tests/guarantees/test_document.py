@@ -34,8 +34,8 @@ def names_of(path: Path) -> set[str]:
     return {function.name for function in functions if function.name.startswith("test_")}
 
 
-def test_all_ten_promises_are_there() -> None:
-    assert len(PROMISES) == 10
+def test_all_eleven_promises_are_there() -> None:
+    assert len(PROMISES) == 11
 
 
 @pytest.mark.parametrize("title", PROMISES)

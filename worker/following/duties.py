@@ -36,7 +36,7 @@ class VolumeDuties:
         self._tasks: dict[Duty, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self._asking = asyncio.Lock()
-        """The managers never hear of a folder after they have heard that it is gone."""
+        """The managers never hear how a folder was after they have heard what has become of it."""
         self._errors: dict[str, str] = {}
         self._promised: dict[str, int] = {}
         self._started = clock.monotonic()
@@ -46,8 +46,9 @@ class VolumeDuties:
         async with self._asking:
             answer = Duties()
             if self._managers.present:
-                folders = await asyncio.to_thread(self._folders, [each.name for each in self._local.all()])
-                answer = await self._managers.ask("/duties", Ask(folders), Duties)
+                names = [each.name for each in self._local.all()]
+                folders = await asyncio.to_thread(self._folders, names)
+                answer = await self._managers.ask("/duties", Ask(folders, tuple(names)), Duties)
             for duty in [each for each in self._tasks if each not in answer.duties]:
                 self._ending.add(task := self._tasks.pop(duty))
                 task.add_done_callback(self._ending.discard)
@@ -103,8 +104,9 @@ class VolumeDuties:
                     continue  # what it has set aside can't be seen, and stays listed
                 role, aside = contents.state.role, contents.set_aside()
                 present = role == "present" or (not role and not contents.is_empty())
+                blank = role == "blank"
                 owned = contents.state.generation if role in ("present", "") else 0
-                found.append(Folder(name, present, volume.options, volume.labels, aside, owned))
+                found.append(Folder(name, present, volume.options, volume.labels, aside, blank, owned))
             except (ShoalError, OSError) as error:  # it is being removed
                 log.debug("a volume is not reported", extra={"volume": name, "reason": str(error)})
         return tuple(found)
@@ -150,8 +152,9 @@ class VolumeDuties:
             Source(duty.source, duty.address, duty.generation),
         )
         moment = await self._taking.copy(duty.volume, wanted, source, "renew")
-        age = self._clock.monotonic() - moment
-        await self._managers.ask("/copied", Copied(duty.volume, duty.generation, age), Nothing)
+        async with self._asking:
+            age = self._clock.monotonic() - moment
+            await self._managers.ask("/copied", Copied(duty.volume, duty.generation, age), Nothing)
 
     async def _tidy(self, duty: Duty) -> None:
         """Set aside what is overtaken; if the folder is not needed, remove all but that."""

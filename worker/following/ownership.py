@@ -192,6 +192,6 @@ def _unused(contents: Contents) -> bool:
 
 def _gone(name: str) -> ShoalError:
     return Conflict(
-        f"the data of volume {name} is gone from the node that had it: "
-        f"`shoal volume failover --force {name}` goes on with a copy"
+        f"the data of volume {name} is gone from the node that had it: `shoal volume inspect {name}` shows "
+        "whether there is set-aside data to restore, or a copy for `shoal volume failover --force`"
     )

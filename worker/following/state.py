@@ -30,6 +30,8 @@ def replaceable(state: State, verdict: Verdict | None) -> bool:
         return state.role != "present"
     if state.generation > verdict.generation:  # the managers were restored from a backup
         return False
+    if verdict.obsolete and 0 < state.generation < verdict.generation:
+        return True
     if state.role == "copy":
         fresh = state.generation == verdict.generation
         return state.lineage in (0, verdict.lineage) and (fresh or not verdict.overtaken)

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import FollowingVolume, Service
+from cluster.objects import FollowingVolume, Node, Service
 from cluster.spec import Mount, Placement, ReplicatedJobMode, ResourceRequirements, Resources, ServiceMode
 from cluster.states import Availability, TaskState
 from manager.explain import explain_service
@@ -116,3 +116,24 @@ async def test_data_that_was_left_behind_is_a_problem_until_it_is_cured(cluster:
     else:
         await cluster.deploy(spec(DATA, after="0"))
     assert (len(cluster.running()), problems(cluster)) == (1, [])
+
+
+async def test_data_on_a_node_that_was_removed_is_a_problem_again_when_that_returns(cluster: Cluster) -> None:
+    await cluster.deploy(spec(DATA))
+    await cluster.write(lambda tx: tx.delete(Node, "a"))
+    await cluster.end(cluster.running()[0])
+    assert (cluster.places(), problems(cluster)) == (["b"], [])
+    await cluster.join("again", data=1)
+    (problem,) = problems(cluster)
+    assert "node again" in problem
+
+
+async def test_a_machine_that_joins_anew_gets_its_task_back(cluster: Cluster) -> None:
+    await cluster.deploy(spec(DATA))
+    await cluster.join("z", data=1)
+    for name in ("a", "z"):
+        node = cluster.node(name)
+        await cluster.put(replace(node, status=replace(node.status, address="192.0.2.1")))
+    await cluster.down("a")
+    await cluster.wait(61)
+    assert (cluster.places(), problems(cluster)) == (["z"], [])

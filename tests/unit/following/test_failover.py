@@ -10,7 +10,7 @@ from cluster.objects import FollowingVolume, LeftBehind, Node, Service, SetAside
 from cluster.seams import SECOND
 from cluster.states import NodeState
 from cluster.volume_leases import Held
-from manager.following import by_users, failover, leases
+from manager.following import by_users, decide, failover, leases
 from manager.following.keeper import CopyKeeper
 from manager.following.outage import blocked
 from manager.following.tickets import check_ticket, ticket
@@ -19,6 +19,7 @@ from tests.fakes.clock import ManualClock
 from tests.fakes.proposer import LocalProposer
 from tests.fakes.world import World
 from tests.unit.following.volumes import mount, node, service, task
+from worker.following.state import State, replaceable
 
 MINUTE = 60 * SECOND
 
@@ -235,5 +236,44 @@ def test_the_owners_machine_goes_on_with_its_data_under_a_new_id(address, owned,
     world = World()
     world.put(replace(node("new"), status=replace(node("new").status, address=address)))
     volume = FollowingVolume(id="data", node_id="a", address="192.0.2.1", generation=3, folders=("a",))
-    after = by_users.rejoined(world.view, volume, Folder("data", True, owned=owned), "new")
-    assert (after.node_id, after.folders, after.failovers) == (owner, (owner,), ())
+    after = by_users.reported(world.view, volume, Folder("data", True, owned=owned), "new")
+    assert (after.node_id, after.failovers) == (owner, ())
+
+
+async def test_restored_managers_learn_where_the_data_has_moved_and_which_copies_are_gone():
+    leader = await Leader().begin()
+    view, volume = leader.store.view(), leader.volume
+    moved = Folder("data", True, owned=4)
+    assert by_users.reported(view, volume, moved, "b").node_id == "b"
+    assert by_users.reported(view, volume, moved, "c").node_id == "a", "any worker could say so"
+    volume = by_users.reported(view, volume, Folder("data", blank=True), "b")
+    with pytest.raises(FailedPrecondition, match="has no copy"):
+        failover.by_hand(view, volume, "", "ann", 9, force=True)
+
+
+async def test_a_node_that_a_failover_chose_is_told_that_it_must_have_data():
+    leader = await Leader().begin({LABEL: "0"})
+    await leader.set("a", NodeState.DOWN)
+    assert decide.take(leader.store.view(), leader.volume, task("new", "b"), 9)[1].has_copies
+
+
+async def test_set_aside_data_of_a_node_that_joined_anew_is_listed_once():
+    kept = SetAside(id="x", node_id="b", at=1)
+    leader = await Leader().begin(set_aside=(kept,))
+    after = by_users.reported(leader.store.view(), leader.volume, Folder("data", set_aside=(kept,)), "c")
+    assert [each.node_id for each in after.set_aside] == ["c"]
+
+
+async def test_a_worker_that_only_says_it_has_a_folder_removes_no_volume():
+    leader = await Leader().begin()
+    await leader.store.update(lambda tx: tx.delete(Service, "db"))
+    volume = by_users.reported(leader.store.view(), leader.volume, Folder("data"), "c")
+    with pytest.raises(Forbidden):
+        by_users.removed(leader.store.view(), volume, "c", force=True)
+
+
+def test_what_a_user_removed_is_not_set_aside_for_a_new_volume_of_that_name():
+    old = FollowingVolume(id="data", node_id="a", generation=3, folders=("a",))
+    new = decide.begun(decide.removed(old), "b")
+    assert replaceable(State("present", 3), decide.verdict(new, "a"))
+    assert not replaceable(State("present", 3), decide.verdict(new, "c"))
