@@ -196,6 +196,7 @@ def measure(sizes: Sizes) -> Bar:
     )
     for load in (database(sizes.database, sizes.seconds), files(sizes.files, sizes.seconds)):
         measure_load(bar, load, sizes)
+        print(*(figure for _, figure in bar.verdicts[-3:]), sep="\n", file=sys.stderr)  # a run takes long
     bar.notes.append(
         f"{sizes.rounds} rounds of {sizes.seconds} s on each volume in turn, a copy every {sizes.every}. The "
         "host that receives the copies shares this machine's processors and disk. A copy's bytes are all "
