@@ -140,7 +140,7 @@ class FollowingVolume(StoreObject, frozen=True):
     @property
     def had_data(self) -> bool:
         """Tell whether the volume was used, so that an owner that has nothing has lost its data."""
-        return bool(self.copies or self.left_behind or self.failovers)
+        return bool(self.copies or self.left_behind or self.failovers or self.storage)
 
     def without(self, node_id: str) -> "FollowingVolume":
         """Return the record without what it says of the content of a node's folder."""

@@ -61,9 +61,8 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
     if owned := owned_volumes(view, task, node.id):
         volume = view.get(FollowingVolume, owned[0])
         if volume is not None and volume.copies:
-            drain = (
-                f"If node {name} is gone for good, `shoal volume failover {owned[0]}` goes on from a copy."
-            )
+            command = f"shoal volume failover {'--force ' if delay == NEVER else ''}{owned[0]}"
+            drain = f"If node {name} is gone for good, `{command}` goes on from a copy."
             then = then and f"; else a copy of volume {owned[0]} takes over, once that is safe"
         else:
             why, then, until = f"{waits} without a limit, as volume {owned[0]} has no copy", "", 0

@@ -95,7 +95,7 @@ def give_up(
 
 def _pointless(view: View, task: Task, node: Node, slot: Sequence[Task]) -> bool:
     """Tell whether it gains nothing to wait for a node that owns none of the task's replicated volumes."""
-    if node.spec.availability is Availability.DRAIN:
+    if node.spec.availability is Availability.DRAIN or _joined_anew(view, node):
         return True
     if not task.slot:
         return False
@@ -103,6 +103,16 @@ def _pointless(view: View, task: Task, node: Node, slot: Sequence[Task]) -> bool
     if not has_data and (follows_task(task) or task.desired_state < TaskState.RUNNING):
         return True
     return any(_has_taken_over(view, other, task) for other in slot if other.node_id != node.id)
+
+
+def _joined_anew(view: View, node: Node) -> bool:
+    """Tell whether a down node's machine is up under another id: it has the node's address and hostname."""
+    return bool(node.status.address) and any(
+        other.status.state is NodeState.READY
+        and other.status.address == node.status.address
+        and other.description.hostname == node.description.hostname
+        for other in view.all(Node)
+    )
 
 
 def _has_taken_over(view: View, other: Task, task: Task) -> bool:

@@ -192,7 +192,8 @@ class VolumeLeases:
             return replace(held, error=str(failure))
         if error == READ_ONLY:
             self.on_read_only()
-        return replace(held, size=self.sizes.get(name, -1), storage=contents.storage, error=error)
+        storage = contents.storage if contents.state.role == "present" else ""
+        return replace(held, size=self.sizes.get(name, -1), storage=storage, error=error)
 
     # --- from the nodes with copies -----------------------------------------------------------------------
 
@@ -207,7 +208,7 @@ class VolumeLeases:
         needed = asked - lease.asked > 2 * lease.interval
         if self.expired(name) and not lease.revoked and self._logged.get(name) != lease.asked:
             self._logged[name] = lease.asked
-            log.warning("the lease on volume %s has run out: the watchdog kills its containers", name)
+            log.warning("the lease on volume %s has run out: no container may use it here", name)
         if lease.until is None or self.expired(name):
             self._unreached.pop(name, None)
             return

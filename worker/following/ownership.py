@@ -12,8 +12,10 @@ import msgspec
 from cluster.codec import UNREADABLE
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.following import DRIVER, Mounted, Mounting, OlderManagers, options
+from cluster.seams import SECOND, Clock
 from cluster.spec import Mount
 from worker.following.contents import Contents
+from worker.following.grace import Grace
 from worker.following.leases import VolumeLeases
 from worker.following.local import LocalVolumes, blocking
 from worker.following.managers import Managers
@@ -24,16 +26,19 @@ log = logging.getLogger("shoal.volumes")
 ASK_TIMEOUT_SECONDS = 2.0
 """For a name that is not known to be a replicated volume's: containers don't wait long for lost managers."""
 START_TIMEOUT_SECONDS = 15.0
+OUTDATED_COPY_WAIT = 300 * SECOND
+"""How long no task starts on a copy that restored managers take for the present data."""
 
 
 class Ownership:
     """Implements `worker.volumes.gate.VolumeGate`."""
 
     def __init__(
-        self, local: LocalVolumes, managers: Managers, leases: VolumeLeases, names: Path | None
+        self, local: LocalVolumes, managers: Managers, leases: VolumeLeases, clock: Clock, names: Path | None
     ) -> None:
         """`names`: the file that remembers the names of the cluster's replicated volumes."""
         self._local, self._managers, self._leases, self._file = local, managers, leases, names
+        self._grace = Grace(clock, OUTDATED_COPY_WAIT)
         self.names: frozenset[str] = frozenset()
         with suppress(FileNotFoundError, *UNREADABLE):
             self.names = msgspec.json.decode(names.read_bytes(), type=frozenset[str]) if names else self.names
@@ -60,6 +65,13 @@ class Ownership:
                 await blocking(contents.discard, each.id)
         elif has_copies and (contents.state.role == "blank" or _unused(contents)):
             raise _gone(name)
+        elif contents.state.role == "copy" and contents.state.generation > generation:
+            if self._grace.lasts(name, contents.state.generation):
+                raise Conflict(
+                    f"volume {name} has moved since the backup from which the managers were restored: "
+                    "waiting for the node with its data to join"
+                )
+            log.warning("volume %s goes on from a copy: the node with its data has not joined", name)
         await blocking(contents.own, generation)
         await self._leases.acquire(name)
 

@@ -8,9 +8,10 @@ import msgspec
 
 from cluster.errors import ShoalError
 from cluster.following import IMAGE, Named, OlderManagers, Verdict, Wanted
-from cluster.seams import Clock
+from cluster.seams import SECOND, Clock
 from worker.following import rsync
 from worker.following.contents import Contents, new_set_aside
+from worker.following.grace import Grace
 from worker.following.link import HELLO, Link, Offer, Order, Purpose, linked
 from worker.following.local import LocalVolumes, blocking, minding_room
 from worker.following.managers import Managers
@@ -20,6 +21,9 @@ from worker.following.state import State, replaceable
 from worker.runtime.spawn import find_program
 
 log = logging.getLogger("shoal.volumes")
+
+NEWER_DATA_WAIT = 120 * SECOND
+"""How long data that is newer than the state of restored managers stays in place, for them to adopt it."""
 
 
 class Source(NamedTuple):
@@ -38,6 +42,7 @@ class Taking:
     ) -> None:
         """`changed` is called when data was set aside."""
         self._local, self._managers, self._clock, self._changed = local, managers, clock, changed
+        self._grace = Grace(clock, NEWER_DATA_WAIT)
 
     async def make_way(self, name: str, generation: int) -> int:
         """See to it that a volume's content may be replaced: set it aside, if it may hold writes that are
@@ -48,7 +53,9 @@ class Taking:
         except OlderManagers:
             verdict = None
         stale = verdict.owner or not verdict.generation if verdict else generation < contents.state.generation
-        if stale:
+        state = contents.state
+        newer = verdict is not None and state.role == "present" and state.generation > verdict.generation
+        if stale or (newer and self._grace.lasts(name, state.generation)):
             self._changed()
             raise CopyFailed(f"what is here of volume {name} is newer than the managers' word")
         if self._local.running(name):

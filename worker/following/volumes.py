@@ -57,7 +57,7 @@ class FollowingVolumes:
         local = self._local = LocalVolumes(store, runtime)
         self._leases = VolumeLeases(local, managers, watchdog, clock)
         self._leases.on_read_only = self.changed
-        self.gate = Ownership(local, managers, self._leases, names)
+        self.gate = Ownership(local, managers, self._leases, clock, names)
         self._moments = Moments(local, Stillness(watchdog, clock), clock)
         self._giving = Giving(local, self.gate, self._leases, self._moments, clock)
         self._taking = Taking(local, managers, clock, self.changed)

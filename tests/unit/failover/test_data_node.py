@@ -137,3 +137,21 @@ async def test_a_machine_that_joins_anew_gets_its_task_back(cluster: Cluster) ->
     await cluster.down("a")
     await cluster.wait(61)
     assert (cluster.places(), problems(cluster)) == (["z"], [])
+
+
+@pytest.mark.parametrize(("hostname", "places"), [("a", ["z"]), ("z", [])])
+async def test_never_does_not_wait_for_a_machine_that_is_back_under_a_new_id(
+    cluster: Cluster, hostname: str, places: list[str]
+) -> None:
+    await cluster.deploy(spec(DATA, after="never"))
+    await cluster.join("z", data=1)
+    for name, host in (("a", "a"), ("z", hostname)):
+        node = cluster.node(name)
+        status, description = (
+            replace(node.status, address="192.0.2.1"),
+            replace(node.description, hostname=host),
+        )
+        await cluster.put(replace(node, status=status, description=description))
+    await cluster.down("a")
+    await cluster.wait(5)
+    assert [each for each in cluster.places() if each != "a"] == places

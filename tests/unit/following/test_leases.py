@@ -17,6 +17,7 @@ from cluster.volume_leases import Grant, Holder, Leases
 from tests.fakes.clock import ManualClock
 from worker.following.leases import VolumeLeases
 from worker.following.ownership import Ownership
+from worker.following.state import State
 
 GRANT = Grant("data", 1, 10 * SECOND, holders=(Holder("two"),))
 
@@ -36,13 +37,13 @@ class Owner:
             running=lambda name: [],
             groups=lambda ids: [Path("container")],
             store=SimpleNamespace(users=lambda name: {"container"}),
-            contents=lambda name: SimpleNamespace(error=str, storage=""),
+            contents=lambda name: SimpleNamespace(error=str, storage="", state=State()),
             starts=Counter(),
             open=lambda name: asyncio.sleep(0),
         )
         me: Any = self
         self.leases = VolumeLeases(local, me, me, self.clock)
-        self.gate = Ownership(local, me, self.leases, None)
+        self.gate = Ownership(local, me, self.leases, self.clock, None)
 
     async def ask(self, *_: object, patient: bool) -> Leases:
         await self.answering.wait()

@@ -1,0 +1,76 @@
+"""Managers from a backup don't know that a volume has moved: no task starts empty or on old data for that."""
+
+from pathlib import Path
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from cluster.errors import Conflict
+from cluster.following import Verdict
+from cluster.objects import FollowingVolume
+from cluster.seams import SECOND
+from cluster.volume_leases import Held
+from manager.following.leases import renewed
+from tests.fakes.clock import ManualClock
+from worker.following.local import LocalVolumes
+from worker.following.ownership import Ownership
+from worker.following.pipes import CopyFailed
+from worker.following.state import State
+from worker.following.taking import Taking
+from worker.volumes.store import VolumeStore
+
+
+class Node:
+    """A node whose managers know generation 1 of the volume `data`."""
+
+    def __init__(self, folder: Path) -> None:
+        me: Any = self
+        runtime: Any = SimpleNamespace()
+        self.clock = ManualClock()
+        self.local = LocalVolumes(VolumeStore(folder, self.clock, Random(1)), runtime)
+        self.gate = Ownership(self.local, me, me, self.clock, None)
+        self.taking = Taking(self.local, me, self.clock, lambda: None)
+
+    async def ask(self, *_: object) -> Verdict:
+        return Verdict(generation=1)
+
+    async def acquire(self, name: str) -> None:
+        pass
+
+    async def has(self, state: State):
+        contents = await self.local.create("data", {})
+        (contents.data / "row").write_text("1")
+        contents.note(state)
+        return contents
+
+
+def test_a_volume_without_copies_is_known_to_have_had_data() -> None:
+    volume = FollowingVolume(id="data", most_copies=0).owned_by("a")
+    assert not renewed(volume, 0, Held("data", 1, 0, 0)).had_data
+    used = renewed(volume, 0, Held("data", 1, 0, 0, storage="image"))
+    assert used.had_data
+    assert renewed(used, 0, Held("data", 1, 0, 0)).had_data, "also when its folder is gone"
+
+
+async def test_the_former_owner_waits_before_it_goes_on_from_its_copy(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    contents = await node.has(State("copy", 2))
+    for _ in range(2):
+        with pytest.raises(Conflict, match="has moved since the backup"):
+            await node.gate.own("data", 1, has_copies=True)
+        await node.clock.advance(150 * SECOND)
+    await node.gate.own("data", 1, has_copies=True)
+    assert contents.state.role == "present"
+
+
+async def test_newer_data_stays_in_place_for_a_time_and_is_then_set_aside(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    contents = await node.has(State("present", 2))
+    with pytest.raises(CopyFailed, match="newer than"):
+        await node.taking.make_way("data", 1)
+    assert (contents.data / "row").exists()
+    await node.clock.advance(120 * SECOND)
+    await node.taking.make_way("data", 1)
+    assert (contents.is_empty(), len(contents.set_aside())) == (True, 1)
