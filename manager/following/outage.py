@@ -28,6 +28,10 @@ def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
     if copy is None:
         hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
         copies = f", and so are its copies on {hosts}" if hosts else " without a copy"
+        if volume.set_aside:
+            copies += (
+                f" (`shoal volume inspect {name}` lists set-aside data, for `shoal volume restore --force`)"
+            )
         if left := left_behind(nodes, volume):
             there = host(nodes, left[-1].node_id)
             return (

@@ -131,6 +131,10 @@ class VolumeDuties:
     async def _fulfil(self, duty: Duty) -> None:
         name = duty.volume
         if duty.lost_at:
+            state = self._local.contents(name).state if self._local.driver(name) == DRIVER else None
+            if state and state.role == "present" and state.generation > duty.generation:
+                async with self._local.lock(name):
+                    await self._taking.show_newer(name, duty.generation)
             await self._release(duty)
             return
         async with self._local.lock(name):

@@ -67,6 +67,13 @@ class Taking:
             self._changed()
         return verdict.lineage if verdict else 0
 
+    async def show_newer(self, name: str, generation: int) -> None:
+        """Set aside data that restored managers don't know of, so that users see it while the owner is away.
+        What they list as a copy stays, since it takes over. Raises ShoalError, OSError."""
+        verdict = await self._managers.ask("/verdict", Named(name), Verdict)
+        if not verdict.listed:
+            await self.make_way(name, generation)
+
     async def copy(self, name: str, wanted: Wanted, source: Source, purpose: Purpose) -> int:
         """Copy a volume; unless that only prepares a move, the copy becomes the content. Return the time
         (monotonic) up to which it has all writes. Raises ShoalError, OSError."""

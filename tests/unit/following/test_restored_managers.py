@@ -1,5 +1,6 @@
 """Managers from a backup don't know that a volume has moved: no task starts empty or on old data for that."""
 
+import asyncio
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -8,12 +9,13 @@ from typing import Any
 import pytest
 
 from cluster.errors import Conflict
-from cluster.following import Verdict
+from cluster.following import Duties, Duty, Verdict
 from cluster.objects import FollowingVolume
 from cluster.seams import SECOND
 from cluster.volume_leases import Held
 from manager.following.leases import renewed
 from tests.fakes.clock import ManualClock
+from worker.following.duties import VolumeDuties
 from worker.following.local import LocalVolumes
 from worker.following.ownership import Ownership
 from worker.following.pipes import CopyFailed
@@ -28,13 +30,15 @@ class Node:
     def __init__(self, folder: Path) -> None:
         me: Any = self
         runtime: Any = SimpleNamespace()
-        self.clock = ManualClock()
+        self.clock, self.listed, self.present = ManualClock(), False, True
         self.local = LocalVolumes(VolumeStore(folder, self.clock, Random(1)), runtime)
         self.gate = Ownership(self.local, me, me, self.clock, None)
         self.taking = Taking(self.local, me, self.clock, lambda: None)
 
-    async def ask(self, *_: object) -> Verdict:
-        return Verdict(generation=1)
+    async def ask(self, path: str, *_: object) -> Verdict | Duties:
+        if path == "/duties":
+            return Duties((Duty("data", generation=1, owner="away", lost_at=1),))
+        return Verdict(generation=1, listed=self.listed)
 
     async def acquire(self, name: str) -> None:
         pass
@@ -74,3 +78,19 @@ async def test_newer_data_stays_in_place_for_a_time_and_is_then_set_aside(tmp_pa
     await node.clock.advance(120 * SECOND)
     await node.taking.make_way("data", 1)
     assert (contents.is_empty(), len(contents.set_aside())) == (True, 1)
+
+
+@pytest.mark.parametrize(("listed", "set_aside"), [(False, 1), (True, 0)])
+async def test_newer_data_is_shown_while_the_owner_is_away(
+    tmp_path: Path, listed: bool, set_aside: int
+) -> None:
+    node: Any = Node(tmp_path)
+    node.listed, contents = listed, await node.has(State("present", 2))
+    duties = VolumeDuties(node.local, node, node.taking, node.clock)
+    await duties.fetch()
+    async with asyncio.timeout(20):
+        while not contents.state.released:
+            await node.clock.advance(60 * SECOND)
+            await asyncio.sleep(0.01)
+    await duties.stop()
+    assert (len(contents.set_aside()), contents.is_empty()) == (set_aside, not listed)
