@@ -142,7 +142,7 @@ class Moments:
                 yield writers
         except TimeoutError as error:
             raise CopyFailed(
-                f"its containers would be frozen for more than {still.LONGEST_SECONDS:.0f} s: in a disk "
+                f"its containers would be frozen for more than {still.MAX_FREEZE_SECONDS:.0f} s: in a disk "
                 f"image they are not, see `shoal volume convert {name}`"
             ) from error
         await writers.check()

@@ -15,7 +15,7 @@ from cluster.seams import SECOND, Clock
 from worker.following.watchdog import Watchdog
 from worker.runtime.cgroups import thaw
 
-LONGEST_SECONDS = 10.0
+MAX_FREEZE_SECONDS = 10.0
 """The longest that containers are frozen for a copy of a plain folder."""
 BRIEF_SECONDS = 1.0
 """The longest that they are frozen for a snapshot."""
@@ -48,7 +48,7 @@ class Stillness:
         """Freeze control groups for all of the block. Raises Unavailable when they don't stay frozen,
         TimeoutError when one has been so for the longest time, whichever copy began that."""
         sharing = (each for each in self._holds if each.needed and not set(each.groups).isdisjoint(groups))
-        until = min((each.until for each in sharing), default=_now() + LONGEST_SECONDS)
+        until = min((each.until for each in sharing), default=_now() + MAX_FREEZE_SECONDS)
         async with self._held(groups, until, needed=True), asyncio.timeout_at(until if groups else None):
             for group in groups:
                 await _freeze(group)

@@ -110,10 +110,10 @@ async def test_copies_that_overlap_do_not_add_their_times_up(
         async with stillness.holding([group]):
             await asyncio.Event().wait()
 
-    monkeypatch.setattr(still, "LONGEST_SECONDS", 0.05)
+    monkeypatch.setattr(still, "MAX_FREEZE_SECONDS", 0.05)
     first = asyncio.create_task(endless())
     await asyncio.sleep(0)
-    monkeypatch.setattr(still, "LONGEST_SECONDS", 3600)
+    monkeypatch.setattr(still, "MAX_FREEZE_SECONDS", 3600)
     ended = await asyncio.gather(first, endless(), return_exceptions=True)
     assert [type(each) for each in ended] == [TimeoutError, TimeoutError]
     assert (group / "cgroup.freeze").read_text() == "0"
@@ -122,7 +122,7 @@ async def test_copies_that_overlap_do_not_add_their_times_up(
 async def test_they_go_on_in_time_though_the_copy_never_finishes_cleaning_up(
     group: Path, data: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(still, "LONGEST_SECONDS", 0.05)
+    monkeypatch.setattr(still, "MAX_FREEZE_SECONDS", 0.05)
     cleaning, cleaned = asyncio.Event(), asyncio.Event()
 
     async def copy() -> None:
