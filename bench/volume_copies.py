@@ -132,7 +132,7 @@ def alternate(pair: Pair, load: Load, sizes: Sizes) -> tuple[dict[str, list[Roun
             work = pool.submit(pair.run, REPLICATED, load.work)
             while not work.done():
                 seen.add(pair.copied_at())
-                time.sleep(1)
+                time.sleep(1)  # each copy is seen, and the manager is not kept busy
         ended = time.time_ns()
         rounds[REPLICATED].append(Round.read(work.result()))
         seen |= {pair.copied_at(), pair.next_copy()[0]}

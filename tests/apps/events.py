@@ -72,7 +72,7 @@ def power_cut(shop: Shop, *groups: list[str], apart_seconds: float = 20.0) -> No
     """All hosts lose their power; they boot group by group."""
     shop.playground.kill(*shop.cluster.hosts)
     for number, group in enumerate(groups):
-        time.sleep(apart_seconds if number else 0)
+        time.sleep(apart_seconds if number else 0)  # hosts boot at different times
         shop.playground.start(*group)
     await_nodes(shop)
 

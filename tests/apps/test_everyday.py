@@ -31,7 +31,7 @@ def test_the_dump_has_the_orders_that_were_acknowledged_before_it(shop: Shop) ->
 def test_a_partition_of_5_s_leaves_the_stores_running(shop: Shop) -> None:
     host, begun = exposed(shop), time.time_ns()
     with cut_off(shop, host):
-        time.sleep(5)
+        time.sleep(5)  # how long the fault lasts
         await_down(shop, host)
         shop.await_writes(host)
     shop.verify()
@@ -41,7 +41,7 @@ def test_a_partition_of_5_s_leaves_the_stores_running(shop: Shop) -> None:
 def test_after_a_reboot_the_stores_go_on_with_their_own_data(shop: Shop) -> None:
     host = exposed(shop)
     with powered_off(shop, host):
-        time.sleep(15)
+        time.sleep(15)  # how long the fault lasts
     shop.verify()
     assert {shop.host(store) for store in STORES} == {host}
 

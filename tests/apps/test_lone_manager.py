@@ -31,7 +31,7 @@ def worker(shop: Shop) -> str:
 def test_the_manager_is_cut_off(shop: Shop, worker: str, seconds: int) -> None:
     begun = time.time_ns()
     with cut_off(shop, MANAGER):
-        time.sleep(seconds)
+        time.sleep(seconds)  # how long the fault lasts
         shop.await_writes(worker)
     shop.verify()
     assert shop.instances(begun) == ONE_EACH

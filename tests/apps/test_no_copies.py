@@ -17,12 +17,12 @@ SITE = Site(changes=volumes(copies="0"))
 def test_a_partition_of_5_s(shop: Shop) -> None:
     host = shop.host(DB)
     with cut_off(shop, host):
-        time.sleep(5)
+        time.sleep(5)  # how long the fault lasts
         await_down(shop, host)
     shop.verify()
 
 
 def test_a_reboot(shop: Shop) -> None:
     with powered_off(shop, shop.host(DB)):
-        time.sleep(15)
+        time.sleep(15)  # how long the fault lasts
     shop.verify()

@@ -25,7 +25,7 @@ ONE_EACH = {store.name: 1 for store in STORES}
 def test_a_partition(shop: Shop, seconds: int) -> None:
     host, begun = exposed(shop), time.time_ns()
     with cut_off(shop, host):
-        time.sleep(seconds)
+        time.sleep(seconds)  # how long the fault lasts
         shop.await_writes(host)
     shop.verify()
     assert shop.instances(begun) == ONE_EACH
@@ -37,7 +37,7 @@ def test_a_partition_of_5_s_with_a_heartbeat_of_10_s(shop: Shop) -> None:
     for heartbeat in ("10s", f"{usual}ns"):  # also just after changing it back
         shop.docker("swarm", "update", "--dispatcher-heartbeat", heartbeat)
         with cut_off(shop, host):
-            time.sleep(5)
+            time.sleep(5)  # how long the fault lasts
         shop.verify()
     assert shop.instances(begun) == ONE_EACH
 
@@ -45,7 +45,7 @@ def test_a_partition_of_5_s_with_a_heartbeat_of_10_s(shop: Shop) -> None:
 def test_shoald_is_stopped_for_15_s(shop: Shop) -> None:
     host, begun = exposed(shop), time.time_ns()
     with daemon_stopped(shop, host):
-        time.sleep(15)
+        time.sleep(15)  # how long the fault lasts
         shop.await_writes(host)
     shop.verify()
     assert shop.instances(begun) == ONE_EACH

@@ -24,5 +24,5 @@ def test_copies_fall_behind_on_a_slow_link_and_the_node_reboots(shop: Shop) -> N
             await_receiving(shop, shop.others("host1", owner)[0], 20 << 20)
             shop.await_writes(owner)
     with powered_off(shop, owner):
-        time.sleep(15)
+        time.sleep(15)  # how long the fault lasts
     shop.verify()
