@@ -56,7 +56,7 @@ class Failover(Record, frozen=True):
 class SetAside(Record, frozen=True):
     """Data that a node keeps instead of overwriting it, until a user removes or restores it.
 
-    `at`: when it was set aside (ns). `size`: in bytes.
+    `at`: when it was set aside (ns). `size`: in bytes. `modified`: its newest file's time (ns); 0: unknown.
     """
 
     id: str
@@ -64,6 +64,7 @@ class SetAside(Record, frozen=True):
     at: int = 0
     size: int = 0
     reason: str = ""
+    modified: int = 0
 
 
 class FollowingVolume(StoreObject, frozen=True):
@@ -100,6 +101,8 @@ class FollowingVolume(StoreObject, frozen=True):
     left_behind: tuple[LeftBehind, ...] = ()
     overtaken: tuple[str, ...] = ()
     """The nodes whose folders may hold writes that the present data lacks: they set them aside."""
+    ahead: dict[str, int] = {}
+    """By node id: the generation of its data, where that is later than this record's, which is a backup's."""
     obsolete: tuple[str, ...] = ()
     """The nodes whose folders hold what a user has removed under this name."""
     delay: int = 0

@@ -129,6 +129,7 @@ def _volume_json(view: View, volume: FollowingVolume, services: Sequence[Service
                 "Time": rfc3339(each.at),
                 "Size": each.size,
                 "Reason": each.reason,
+                "Modified": rfc3339(each.modified) if each.modified else None,
             }
             for each in volume.set_aside
         ],

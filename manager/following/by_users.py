@@ -30,7 +30,10 @@ def created(volume: FollowingVolume | None, folder: Folder, node_id: str, now: i
 def reported(view: View, volume: FollowingVolume, folder: Folder, node_id: str) -> FollowingVolume:
     """Note that a node has a folder of the volume, what that is, and what the node has set aside."""
     if volume.removed:
-        return volume
+        if folder.owned < volume.generation:
+            return volume
+        # Whoever removed it did not know of this data: the managers are from a backup.
+        volume = decide.begun(replace(volume, generation=folder.owned), node_id)
     if _has_the_data(view, volume, folder, node_id):
         old, volume = volume.node_id, replace(volume, generation=folder.owned).owned_by(node_id)
         overtaken = tuple(each for each in volume.folders if each == old or each in volume.overtaken)
@@ -40,11 +43,14 @@ def reported(view: View, volume: FollowingVolume, folder: Folder, node_id: str) 
             volume = decide.gone(volume, other)
     if folder.blank:
         volume = no_copy(volume, node_id)
+    ahead = {id: generation for id, generation in volume.ahead.items() if id != node_id}
+    if node_id != volume.node_id and folder.owned > volume.generation:
+        ahead[node_id] = folder.owned
     own = [replace(each, node_id=node_id) for each in folder.set_aside[-MAX_SET_ASIDE:]]
     ids = {(each.id, each.at) for each in own}
     others = (each for each in volume.set_aside if each.node_id != node_id and (each.id, each.at) not in ids)
     listed = sorted((*others, *own), key=lambda each: (each.at, each.id))
-    return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed))
+    return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed), ahead=ahead)
 
 
 def no_copy(volume: FollowingVolume, node_id: str) -> FollowingVolume:
@@ -112,6 +118,12 @@ def removed(view: View, volume: FollowingVolume, node_id: str, *, force: bool) -
         raise Conflict(
             f"remove {volume.id}: it has data that was set aside (`shoal volume inspect {volume.id}`). "
             "--force removes that, too"
+        )
+    if volume.ahead and not force:
+        hosts = ", ".join(sorted(host(view.by_id(Node), each) for each in volume.ahead))
+        raise Conflict(
+            f"remove {volume.id}: {hosts} has newer data, which is about to be set aside "
+            f"(`shoal volume inspect {volume.id}`). --force removes that, too"
         )
     return decide.removed(volume)
 

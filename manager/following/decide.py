@@ -92,9 +92,10 @@ def with_error(volume: FollowingVolume, node_id: str, error: str) -> FollowingVo
 
 
 def removed(volume: FollowingVolume) -> FollowingVolume:
-    """Note that a user removes the volume, which nobody uses."""
+    """Note that a user removes the volume, which nobody uses, with all generations that are known."""
+    latest = max((volume.generation, *volume.ahead.values()))
     return replace(
-        volume.owned_by(""),
+        replace(volume, generation=latest, ahead={}).owned_by(""),
         removed=True,
         task_id="",
         copies=(),
@@ -118,6 +119,7 @@ def gone(volume: FollowingVolume, node_id: str) -> FollowingVolume:
         volume.without(node_id),
         folders=tuple(each for each in volume.folders if each != node_id),
         set_aside=tuple(each for each in volume.set_aside if each.node_id != node_id),
+        ahead={id: generation for id, generation in volume.ahead.items() if id != node_id},
     )
 
 

@@ -106,6 +106,7 @@ def settled(view: View, volume: FollowingVolume, now: int = 1) -> FollowingVolum
         waited=volume.waited if (delay, lost_at) == (volume.delay, volume.lost_at) else 0,
         errors={id: text for id, text in volume.errors.items() if id in (volume.node_id, *volume.receivers)},
         set_aside=tuple(each for each in volume.set_aside if each.node_id in folders),
+        ahead={id: each for id, each in volume.ahead.items() if id in folders and id != volume.node_id},
     )
 
 

@@ -25,6 +25,9 @@ def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
         return ""
     name, copy = volume.id, newest_copy(nodes, volume)
     away = f"the content of volume {name} is on {owner_host(nodes, volume)}, which is away"
+    if volume.ahead and copy is None:
+        hosts = ", ".join(sorted(host(nodes, each) for each in volume.ahead))
+        return f"{away}; {hosts} has newer data: once that is set aside, `shoal volume restore --force`"
     if copy is None:
         hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
         copies = f", and so are its copies on {hosts}" if hosts else " without a copy"

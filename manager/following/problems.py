@@ -15,7 +15,15 @@ from manager.scheduler.filters import available
 from manager.store import View
 
 Kind = Literal[
-    "unavailable", "failover", "owner", "copy-failing", "copy-missing", "copy-old", "set-aside", "name-taken"
+    "unavailable",
+    "newer-data",
+    "failover",
+    "owner",
+    "copy-failing",
+    "copy-missing",
+    "copy-old",
+    "set-aside",
+    "name-taken",
 ]
 KINDS: tuple[Kind, ...] = get_args(Kind)
 """The worst comes first."""
@@ -67,6 +75,13 @@ def _of_volume(view: View, volume: FollowingVolume, now: int) -> Iterator[Proble
     name = volume.id
     if volume.node_id and (why := blocked(view.by_id(Node), volume)):
         yield Problem(name, "unavailable", why)
+    for node_id in sorted(volume.ahead):
+        yield Problem(
+            name,
+            "newer-data",
+            f"volume {name} has newer data on {hostname(view, node_id)} than the restored managers know of",
+            "Unless it takes over, it is set aside within 2 minutes; `shoal volume restore` puts it back",
+        )
     yield from _of_failovers(view, volume)
     for node in view.all(Node):
         if name in node.description.local_volumes and node.id != volume.node_id:
@@ -102,6 +117,8 @@ def _of_failovers(view: View, volume: FollowingVolume) -> Iterator[Problem]:
             if data.reason == "overtaken"
             else "the node found it where the volume was to go"
         )
+        if data.modified:
+            why += f"; it was last written at {utc(data.modified)}"
         yield Problem(
             name,
             "set-aside",

@@ -5,6 +5,7 @@ aside. All of this blocks.
 one to begin with; nobody else reads it.
 """
 
+import os
 import re
 from collections.abc import Collection
 from contextlib import suppress
@@ -29,6 +30,9 @@ from worker.runtime.syscalls import sync_file_system
 from worker.volumes.store import size_of, write_durably
 
 __all__ = ["Contents", "new_set_aside", "touch_changed"]
+
+MAX_TIME = 2**63 - 1
+"""A file's time may be later than the state can hold."""
 
 _SNAPSHOTS = "snapshots"
 _WHOLE = ".whole"
@@ -155,7 +159,8 @@ class Contents(Storage):
         keep = keep and not self.is_empty()
         place = self._root / ASIDE / _checked(old.id)
         place.mkdir(mode=0o700, parents=True)
-        old = replace(old, size=size_of(self.data) if keep else 0)
+        if keep:
+            old = replace(old, size=size_of(self.data), modified=_last_modified(self.data))
         write_durably(place / "record.json", msgspec.json.encode(old))
         self._stamps.unlink(missing_ok=True)
         self.keep_snapshots(())
@@ -197,6 +202,12 @@ def new_set_aside(reason: str, now: int) -> SetAside:
     """Return the record of data that is set aside now (ns); its id is that time, in UTC."""
     moment = datetime.fromtimestamp(now // SECOND, UTC)
     return SetAside(id=f"{moment:%Y%m%d-%H%M%S}-{now % SECOND // 10**5:04d}", at=now, reason=reason)
+
+
+def _last_modified(folder: Path) -> int:
+    """Return the latest time (ns) at which something in a folder was written; 0 if nothing is there."""
+    paths = (Path(place, name) for place, folders, files in os.walk(folder) for name in (*folders, *files))
+    return min(max((max(0, path.lstat().st_mtime_ns) for path in paths), default=0), MAX_TIME)
 
 
 def _checked(name: str) -> str:

@@ -11,6 +11,7 @@ from cluster.seams import SECOND, Clock
 from cluster.volume_leases import Promise, Release
 from worker.following.local import LocalVolumes, blocking
 from worker.following.managers import Managers, Nothing
+from worker.following.state import State
 from worker.following.taking import Source, Taking
 
 log = logging.getLogger("shoal.volumes")
@@ -26,6 +27,12 @@ def next_copy(every: int, took: int, failures: int) -> int:
     if failures:
         left = min(left, max(RETRY << min(failures - 1, 20), 10 * took))
     return max(left, MIN_PAUSE)
+
+
+def _newer(state: State, duty: Duty) -> bool:
+    """Tell whether a removed volume's folder is of a later time than what the user has removed. The removal
+    has a generation of its own, which a move that the managers don't know of has, too."""
+    return state.generation + (state.role == "present") > duty.generation
 
 
 class VolumeDuties:
@@ -145,7 +152,7 @@ class VolumeDuties:
                 await self._renew(duty)
             elif here and duty.owner:
                 await self._tidy(duty)
-            elif here and duty.generation < self._local.contents(name).state.generation:
+            elif here and _newer(self._local.contents(name).state, duty):
                 raise Conflict("what is here is newer than all that the managers know of")
             elif duty.removed:
                 await self.remove(name)

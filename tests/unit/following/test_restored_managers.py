@@ -1,20 +1,25 @@
 """Managers from a backup don't know that a volume has moved: no task starts empty or on old data for that."""
 
 import asyncio
+import os
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.errors import Conflict
-from cluster.following import Duties, Duty, Verdict
-from cluster.objects import FollowingVolume
+from cluster.following import Duties, Duty, Folder, Verdict
+from cluster.objects import FollowingVolume, Service
 from cluster.seams import SECOND
 from cluster.volume_leases import Held
+from manager.following import by_users, decide
 from manager.following.leases import renewed
+from manager.following.problems import problems
 from tests.fakes.clock import ManualClock
+from tests.unit.following.test_failover import Leader
 from worker.following.duties import VolumeDuties
 from worker.following.local import LocalVolumes
 from worker.following.ownership import Ownership
@@ -94,3 +99,38 @@ async def test_newer_data_is_shown_while_the_owner_is_away(
             await asyncio.sleep(0.01)
     await duties.stop()
     assert (len(contents.set_aside()), contents.is_empty()) == (set_aside, not listed)
+
+
+async def unused_volume():
+    leader = await Leader().begin()
+    await leader.store.update(lambda tx: tx.delete(Service, "db"))
+    return leader.store.view(), replace(leader.volume, task_id="")
+
+
+async def test_newer_data_is_a_problem_at_once_and_is_not_removed_unasked() -> None:
+    view, volume = await unused_volume()
+    newer = Folder("data", True, owned=volume.generation + 2)
+    volume = by_users.reported(view, volume, newer, "c")
+    assert "newer-data" in [each.kind for each in problems(view, [volume], 0)]
+    with pytest.raises(Conflict, match="has newer data"):
+        by_users.removed(view, volume, "a", force=False)
+    gone = by_users.removed(view, volume, "a", force=True)
+    assert by_users.reported(view, gone, newer, "c") == gone
+    assert decide.duty(view, gone, "c").generation > newer.owned, "so the node removes it"
+    assert not by_users.reported(view, volume, Folder("data", blank=True), "c").ahead
+
+
+@pytest.mark.parametrize(("moves", "returns"), [(0, False), (1, True), (2, True)])
+async def test_a_removed_volume_returns_with_data_that_nobody_knew_of(moves: int, returns: bool) -> None:
+    view, volume = await unused_volume()
+    gone = by_users.removed(view, volume, "a", force=False)
+    after = by_users.reported(view, gone, Folder("data", True, owned=volume.generation + moves), "c")
+    assert (by_users.exists(after), after.node_id) == (returns, "c" if returns else "")
+
+
+async def test_set_aside_data_tells_when_it_was_last_written(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    contents = await node.has(State("present", 1))
+    os.utime(contents.data / "row", ns=(0, 5 * SECOND))
+    await node.taking.make_way("data", 1)
+    assert [each.modified for each in contents.set_aside()] == [5 * SECOND]
