@@ -230,16 +230,18 @@ def same_image(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
 
 
 def same_order(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
-    """The new spec; what it lists of secrets, configs and limits in another order only, in the old one's.
+    """The new spec; what it lists of secrets, configs, limits and mounts in another order only, in the old
+    one's.
 
-    The order means nothing, and `docker stack deploy` sends two references to one secret in any.
+    The order means nothing, and `docker stack deploy` sends two references to one secret in any; `docker
+    service update` sorts mounts.
     """
     before, after = old.task_template.container_spec, new.task_template.container_spec
     if before is None or after is None:
         return new
     kept = {
         name: getattr(before, name)
-        for name in ("secrets", "configs", "ulimits")
+        for name in ("secrets", "configs", "ulimits", "mounts")
         if getattr(after, name) != getattr(before, name)
         and sorted(getattr(after, name) or (), key=repr) == sorted(getattr(before, name) or (), key=repr)
         and getattr(after, name)

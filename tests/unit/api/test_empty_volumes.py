@@ -118,3 +118,14 @@ async def test_a_plan_warns_of_a_local_volume_on_two_nodes(api: Api, second: str
     ]
     sentences = (await api.ok("POST", "/shoal/plan", {"Services": services}))["Sentences"]
     assert sum("s_web on host1; s_worker on" in each for each in sentences) == warnings
+
+
+async def test_mounts_in_another_order_restart_no_task(api: Api) -> None:
+    """`docker service update` sorts them, whatever it changes."""
+    mounts = [{"Type": "volume", "Source": name, "Target": f"/{name}"} for name in ("wal", "data")]
+    await api.service("db", TaskTemplate={"ContainerSpec": {"Image": "x", "Mounts": mounts}})
+    before = await api.ok("GET", "/services/db")
+    spec = before["Spec"] | {"Labels": {"shoal.failover.after": "never"}}
+    spec["TaskTemplate"] = {"ContainerSpec": {"Image": "x", "Mounts": mounts[::-1]}}
+    await api.ok("POST", f"/services/db/update?version={before['Version']['Index']}", spec)
+    assert (await api.ok("GET", "/services/db"))["Spec"]["TaskTemplate"] == before["Spec"]["TaskTemplate"]
