@@ -280,6 +280,15 @@ class CopyError(msgspec.Struct, frozen=True):
     error: str
 
 
+class Disown(msgspec.Struct, frozen=True):
+    """…/disown: this node lacks the data of the generation that it is said to own. `copy_at`: the time (ns)
+    of the last write in what it has instead; None: it has nothing."""
+
+    volume: str
+    generation: int
+    copy_at: int | None = None
+
+
 class Named(msgspec.Struct, frozen=True):
     """…/remove: a user removes a volume; …/gone: this node has no folder of it any more; …/status."""
 

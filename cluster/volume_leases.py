@@ -30,6 +30,7 @@ class Held(msgspec.Struct, frozen=True):
     size: int = -1  # not known
     storage: str = ""
     error: str = ""
+    in_use: bool = False  # by a container of no service
 
 
 class LeaseRequest(msgspec.Struct, frozen=True):

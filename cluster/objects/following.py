@@ -5,9 +5,12 @@ from typing import ClassVar
 from msgspec.structs import replace
 
 from cluster.objects.base import Record, StoreObject
+from cluster.seams import SECOND
 
 VOLUME_LEASES = "volume_leases"
 """In a node's `knows`: it fences its writers, sets overtaken data aside, and copies from node to node."""
+UNKNOWN_OWNER = "unknown"
+"""In place of a node's id: the owner on record has said that it lacks the present data."""
 
 
 class VolumeCopy(Record, frozen=True):
@@ -85,6 +88,8 @@ class FollowingVolume(StoreObject, frozen=True):
     task_id: str = ""
     """The task that uses it, or is about to; another one has to wait for its end."""
     service_name: str = ""
+    in_use: bool = False
+    """A container of no service runs on it, as the owner last said."""
     most_copies: int = 1
     every: int = 0
     """The time from one copy to the next, in ns."""
@@ -133,12 +138,19 @@ class FollowingVolume(StoreObject, frozen=True):
             generation=self.generation + 1,
             hostname="",
             address="",
+            in_use=False,
             leased=0,
             lost_at=0,
             waited=0,
             storage="",
             errors={},
         )
+
+    def outranking(self, now: int) -> "FollowingVolume":
+        """Return the record in a generation that no unknown owner has reached: they begin with the time in
+        seconds, and rise more slowly. `now` is in ns."""
+        unknown = self.node_id == UNKNOWN_OWNER
+        return replace(self, generation=max(self.generation, now // SECOND)) if unknown else self
 
     @property
     def had_data(self) -> bool:

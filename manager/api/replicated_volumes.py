@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from cluster.engine_json import Json
 from cluster.errors import NotFound
 from cluster.following import max_age
-from cluster.objects import Service, Task
+from cluster.objects import Node, Service, Task
 from cluster.objects.following import Failover, FollowingVolume
 from cluster.request import body
 from cluster.rights import Rights
@@ -21,6 +21,7 @@ from manager.api.lookup import find_node
 from manager.api.reads import confirm, read, seen
 from manager.following.changes import failover_text, missing
 from manager.following.failover import by_hand
+from manager.following.nodes import owner_host
 from manager.following.problems import hostname, printable, problems
 from manager.following.users import services_naming
 from manager.following.visible import names_of, visible_volumes
@@ -109,7 +110,7 @@ def _volume_json(view: View, volume: FollowingVolume, services: Sequence[Service
         "Name": volume.id,
         "CreatedAt": rfc3339(volume.created_at),
         "Labels": dict(volume.labels),
-        "Node": hostname(view, volume.node_id),
+        "Node": printable(owner_host(view.by_id(Node), volume)),
         "NodeID": volume.node_id,
         "Size": volume.size,
         "Storage": volume.storage,

@@ -1,5 +1,7 @@
 """What users may do to a replicated volume beside its service: mount, fill, replace and remove it. Pure."""
 
+from collections.abc import Iterator
+
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound
@@ -114,18 +116,28 @@ def removed(view: View, volume: FollowingVolume, node_id: str, *, force: bool) -
     if services := services_naming(view, volume.id):
         names = ", ".join(service.spec.name for service in services)
         raise Conflict(f"remove {volume.id}: volume is in use by service {names}")
-    if volume.set_aside and not force:
+    nodes = view.by_id(Node)
+    if volume.in_use and volume.node_id != node_id and (reached(nodes, volume.node_id) or not force):
+        raise Conflict(f"remove {volume.id}: volume is in use by a container on {owner_host(nodes, volume)}")
+    if not force and (unique := list(_unique_data(view, volume))):
         raise Conflict(
-            f"remove {volume.id}: it has data that was set aside (`shoal volume inspect {volume.id}`). "
+            f"remove {volume.id}: {'; '.join(unique)} (`shoal volume inspect {volume.id}`). "
             "--force removes that, too"
         )
-    if volume.ahead and not force:
-        hosts = ", ".join(sorted(host(view.by_id(Node), each) for each in volume.ahead))
-        raise Conflict(
-            f"remove {volume.id}: {hosts} has newer data, which is about to be set aside "
-            f"(`shoal volume inspect {volume.id}`). --force removes that, too"
-        )
     return decide.removed(volume)
+
+
+def _unique_data(view: View, volume: FollowingVolume) -> Iterator[str]:
+    """Yield, in words, the data that a volume has beside the present data, and that is nowhere else."""
+    nodes = view.by_id(Node)
+    for node_id in sorted(volume.ahead):
+        yield f"{host(nodes, node_id)} has newer data"
+    lost = {each.from_node_id for each in volume.failovers if not each.acknowledged_at}
+    kept = {each.node_id for each in volume.set_aside}
+    for node_id in sorted(lost.intersection(volume.overtaken) - kept):
+        yield f"{host(nodes, node_id)} has the writes that a failover left out"
+    if volume.set_aside:
+        yield "it has data that was set aside"
 
 
 def replaced(
@@ -146,6 +158,8 @@ def replaced(
             f"{task.service_name}=0`"
         )
     up = reached(nodes, volume.node_id)
+    if up and volume.in_use and volume.node_id != node_id:
+        raise Conflict(f"volume {volume.id} is in use by a container on {owner_host(nodes, volume)}: stop it")
     if not up and not asked.force:
         raise Conflict(
             f"{owner_host(nodes, volume)} may only be cut off, and still write to volume {volume.id}. Make "
@@ -154,7 +168,7 @@ def replaced(
     said = Replaced(volume.generation, spare=up and volume.node_id != node_id, plain=volume.plain)
     if not asked.commit:
         return volume.without(node_id), said
-    after = decide.with_folder(volume, node_id).owned_by(node_id)
+    after = decide.with_folder(volume, node_id).outranking(now).owned_by(node_id)
     unique = {*after.overtaken, volume.node_id} if up else set(after.folders)
     after = replace(after, task_id="", copies=(), left_behind=(), overtaken=tuple(sorted(unique - {node_id})))
     return after, replace(said, generation=after.generation)

@@ -7,8 +7,9 @@ only from the one that had it, whole. `failover.py` makes the one exception.
 from msgspec.structs import replace
 
 from cluster.empty_volumes import FLAG
-from cluster.following import Answer, Duty, Verdict, Wanted, volumes_of
+from cluster.following import Answer, Disown, Duty, Verdict, Wanted, volumes_of
 from cluster.objects import FollowingVolume, LeftBehind, Node, Service, Task, VolumeCopy
+from cluster.objects.following import UNKNOWN_OWNER
 from cluster.seams import SECOND
 from manager.following.nodes import address, host, knows_leases, reached
 from manager.following.outage import blocked
@@ -81,6 +82,23 @@ def copied(volume: FollowingVolume, node_id: str, generation: int, at: int) -> F
         return volume
     volume = with_error(volume.without(node_id), node_id, "")
     return replace(with_folder(volume, node_id), copies=(*volume.copies, VolumeCopy(node_id=node_id, at=at)))
+
+
+def disowned(volume: FollowingVolume, node_id: str, said: Disown, now: int) -> FollowingVolume:
+    """Note that the owner lacks the present data: it has lost that, or the managers are from a backup, and
+    the data has moved since. Some other node may be writing to it, so only a user replaces it."""
+    if (volume.node_id, volume.generation) != (node_id, said.generation):
+        return volume
+    volume = volume.without(node_id)
+    own = () if said.copy_at is None else (VolumeCopy(node_id=node_id, at=min(said.copy_at, now)),)
+    return replace(
+        volume,
+        node_id=UNKNOWN_OWNER,
+        hostname="an unknown node",
+        task_id="",
+        in_use=False,
+        copies=(*volume.copies, *own),
+    )
 
 
 def with_error(volume: FollowingVolume, node_id: str, error: str) -> FollowingVolume:

@@ -96,7 +96,7 @@ def _failed_over(
     nodes: Nodes, volume: FollowingVolume, copy: VolumeCopy | LeftBehind, by: str, now: int
 ) -> FollowingVolume:
     """Make a copy the present data. Every folder that may have later writes is overtaken."""
-    after = volume.owned_by(copy.node_id)
+    after = volume.outranking(now).owned_by(copy.node_id)
     copies = tuple(each for each in after.copies if each.at <= copy.at and not each.newer)
     left = tuple(each for each in after.left_behind if each.at <= copy.at and not each.newer)
     older = {copy.node_id, *(each.node_id for each in copies), *(each.node_id for each in left)}

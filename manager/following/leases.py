@@ -40,7 +40,9 @@ def renewed(volume: FollowingVolume, delay: int, held: Held | None) -> Following
     changed = held.size >= 0 and abs(held.size - volume.size) > SIZE_STEP * volume.size
     size = held.size if changed else volume.size
     volume = with_error(volume, volume.node_id, held.error)
-    return replace(volume, leased=leased, size=size, storage=held.storage[:16] or volume.storage)
+    return replace(
+        volume, leased=leased, size=size, storage=held.storage[:16] or volume.storage, in_use=held.in_use
+    )
 
 
 def grant(view: View, volume: FollowingVolume, delay: int) -> Grant:

@@ -4,6 +4,7 @@ from typing import Protocol
 
 from cluster.following import DRIVER
 from cluster.objects import VOLUME_LEASES, FollowingVolume, Node
+from cluster.objects.following import UNKNOWN_OWNER
 from cluster.states import Availability, NodeState
 
 
@@ -40,6 +41,8 @@ def host(nodes: Nodes, node_id: str) -> str:
 
 def owner_host(nodes: Nodes, volume: FollowingVolume) -> str:
     """Return the hostname of a volume's owner, also if that was removed."""
+    if volume.node_id == UNKNOWN_OWNER:
+        return volume.hostname
     removed = nodes.get(volume.node_id) is None and volume.hostname
     return f"{volume.hostname} (removed)" if removed else host(nodes, volume.node_id)
 

@@ -3,6 +3,7 @@
 from cluster.failover import NEVER
 from cluster.following import max_age
 from cluster.objects import FollowingVolume, LeftBehind, VolumeCopy
+from cluster.objects.following import UNKNOWN_OWNER
 from cluster.quantities import duration_text
 from cluster.seams import SECOND
 from manager.following.nodes import Nodes, host, knows_leases, owner_host, reached
@@ -10,12 +11,15 @@ from manager.following.nodes import Nodes, host, knows_leases, owner_host, reach
 
 def wait(volume: FollowingVolume) -> int:
     """Return for how long (ns) the owner must be down before a copy takes over."""
+    if volume.node_id == UNKNOWN_OWNER:
+        return NEVER
     return max(volume.delay, volume.leased) if volume.delay else 0
 
 
 def newest_copy(nodes: Nodes, volume: FollowingVolume) -> VolumeCopy | None:
     """Return the newest of the copies that can be reached."""
-    there = [copy for copy in volume.copies if volume.most_copies and reached(nodes, copy.node_id)]
+    kept = volume.most_copies or volume.node_id == UNKNOWN_OWNER
+    there = [copy for copy in volume.copies if kept and reached(nodes, copy.node_id)]
     return max(there, key=lambda copy: (copy.at, copy.node_id), default=None)
 
 
@@ -25,7 +29,12 @@ def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
         return ""
     name, copy = volume.id, newest_copy(nodes, volume)
     away = f"the content of volume {name} is on {owner_host(nodes, volume)}, which is away"
-    if volume.ahead and copy is None:
+    if volume.node_id == UNKNOWN_OWNER:
+        away = (
+            f"the content of volume {name} is not on the node that had it: it is lost there, or has "
+            "moved, since the managers' backup, to a node that is away"
+        )
+    if volume.ahead:
         hosts = ", ".join(sorted(host(nodes, each) for each in volume.ahead))
         return f"{away}; {hosts} has newer data: once that is set aside, `shoal volume restore --force`"
     if copy is None:

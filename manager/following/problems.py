@@ -113,7 +113,7 @@ def _of_failovers(view: View, volume: FollowingVolume) -> Iterator[Problem]:
         yield Problem(name, "failover", f"volume {name} {failover_text(failover)}", advice)
     for data in waiting:
         why = (
-            "other data took its place"
+            "it is not the present data"
             if data.reason == "overtaken"
             else "the node found it where the volume was to go"
         )

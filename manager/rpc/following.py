@@ -12,6 +12,7 @@ from cluster.following import (
     Ask,
     Copied,
     CopyError,
+    Disown,
     Duties,
     Folder,
     Named,
@@ -63,6 +64,7 @@ def routes(
         "/release": release,
         "/allow": allow,
         "/vacate": vacate,
+        "/disown": disown,
         "/mount": volume_users.mount,
         "/locate": volume_users.locate,
         "/replace": volume_users.replace_data,
@@ -224,6 +226,14 @@ async def vacate(request: web.Request) -> web.Response:
 
     await request.app[ACCESS].confirmed()
     await records.change(request.app[ACCESS], said.volume, change)
+    return answer({})
+
+
+async def disown(request: web.Request) -> web.Response:
+    """POST …/disown."""
+    said, node_id, access = await body(request, Disown), request.match_info["node_id"], request.app[ACCESS]
+    now = access.clock.now()
+    await records.change(access, said.volume, lambda _, known: decide.disowned(known, node_id, said, now))
     return answer({})
 
 

@@ -160,7 +160,7 @@ class Contents(Storage):
         place = self._root / ASIDE / _checked(old.id)
         place.mkdir(mode=0o700, parents=True)
         if keep:
-            old = replace(old, size=size_of(self.data), modified=_last_modified(self.data))
+            old = replace(old, size=size_of(self.data), modified=self.last_modified())
         write_durably(place / "record.json", msgspec.json.encode(old))
         self._stamps.unlink(missing_ok=True)
         self.keep_snapshots(())
@@ -174,6 +174,13 @@ class Contents(Storage):
         if not keep:
             self.discard(old.id)
         return old.id if keep else ""
+
+    def last_modified(self) -> int:
+        """Return the latest time (ns) at which something in the content was written; 0 if it is empty."""
+        paths = (
+            Path(place, name) for place, folders, files in os.walk(self.data) for name in (*folders, *files)
+        )
+        return min(max((max(0, path.lstat().st_mtime_ns) for path in paths), default=0), MAX_TIME)
 
     def empty(self) -> None:
         """Remove the content."""
@@ -202,12 +209,6 @@ def new_set_aside(reason: str, now: int) -> SetAside:
     """Return the record of data that is set aside now (ns); its id is that time, in UTC."""
     moment = datetime.fromtimestamp(now // SECOND, UTC)
     return SetAside(id=f"{moment:%Y%m%d-%H%M%S}-{now % SECOND // 10**5:04d}", at=now, reason=reason)
-
-
-def _last_modified(folder: Path) -> int:
-    """Return the latest time (ns) at which something in a folder was written; 0 if nothing is there."""
-    paths = (Path(place, name) for place, folders, files in os.walk(folder) for name in (*folders, *files))
-    return min(max((max(0, path.lstat().st_mtime_ns) for path in paths), default=0), MAX_TIME)
 
 
 def _checked(name: str) -> str:

@@ -112,7 +112,11 @@ class VolumeDuties:
                 role, aside = contents.state.role, contents.set_aside()
                 present = role == "present" or (not role and not contents.is_empty())
                 blank = role == "blank"
-                owned = contents.state.generation if role in ("present", "") else 0
+                owned = (
+                    contents.state.generation
+                    if role in ("present", "") and not contents.state.handed_over
+                    else 0
+                )
                 found.append(Folder(name, present, volume.options, volume.labels, aside, blank, owned))
             except (ShoalError, OSError) as error:  # it is being removed
                 log.debug("a volume is not reported", extra={"volume": name, "reason": str(error)})

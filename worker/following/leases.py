@@ -193,7 +193,9 @@ class VolumeLeases:
         if error == READ_ONLY:
             self.on_read_only()
         storage = contents.storage if contents.state.role == "present" else ""
-        return replace(held, size=self.sizes.get(name, -1), storage=storage, error=error)
+        plain = set(self._local.standalone(name))
+        in_use = bool(plain) and (name in self._starting or not plain.isdisjoint(self._local.running(name)))
+        return replace(held, size=self.sizes.get(name, -1), storage=storage, error=error, in_use=in_use)
 
     # --- from the nodes with copies -----------------------------------------------------------------------
 

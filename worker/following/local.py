@@ -129,8 +129,11 @@ class LocalVolumes:
 
     def standalone(self, name: str) -> list[str]:
         """Return the ids of the containers with a volume that belong to no task."""
-        users = self.store.users(name)
-        return [config.id for config, _ in self.runtime.list() if config.id in users and config.record]
+        found = []
+        for id in sorted(self.store.users(name)):
+            with suppress(NotFound):  # it is being made, or removed
+                found += [id] if self.runtime.get(id)[0].record else []
+        return found
 
     def groups(self, ids: Collection[str]) -> list[Path]:
         """Return the control groups by which these containers are frozen."""

@@ -11,14 +11,12 @@ import msgspec
 
 from cluster.codec import UNREADABLE
 from cluster.errors import Conflict, ShoalError, Unavailable
-from cluster.following import DRIVER, Mounted, Mounting, OlderManagers, options
-from cluster.seams import SECOND, Clock
+from cluster.following import DRIVER, Disown, Mounted, Mounting, OlderManagers, options
 from cluster.spec import Mount
 from worker.following.contents import Contents
-from worker.following.grace import Grace
 from worker.following.leases import VolumeLeases
 from worker.following.local import LocalVolumes, blocking
-from worker.following.managers import Managers
+from worker.following.managers import Managers, Nothing
 from worker.volumes.store import check_name
 
 log = logging.getLogger("shoal.volumes")
@@ -26,19 +24,16 @@ log = logging.getLogger("shoal.volumes")
 ASK_TIMEOUT_SECONDS = 2.0
 """For a name that is not known to be a replicated volume's: containers don't wait long for lost managers."""
 START_TIMEOUT_SECONDS = 15.0
-OUTDATED_COPY_WAIT = 300 * SECOND
-"""How long no task starts on a copy that restored managers take for the present data."""
 
 
 class Ownership:
     """Implements `worker.volumes.gate.VolumeGate`."""
 
     def __init__(
-        self, local: LocalVolumes, managers: Managers, leases: VolumeLeases, clock: Clock, names: Path | None
+        self, local: LocalVolumes, managers: Managers, leases: VolumeLeases, names: Path | None
     ) -> None:
         """`names`: the file that remembers the names of the cluster's replicated volumes."""
         self._local, self._managers, self._leases, self._file = local, managers, leases, names
-        self._grace = Grace(clock, OUTDATED_COPY_WAIT)
         self.names: frozenset[str] = frozenset()
         with suppress(FileNotFoundError, *UNREADABLE):
             self.names = msgspec.json.decode(names.read_bytes(), type=frozenset[str]) if names else self.names
@@ -56,7 +51,7 @@ class Ownership:
     async def own(self, name: str, generation: int, *, empty: bool = False, has_copies: bool = False) -> None:
         """Make this node's content the present data, as the managers have said; the caller holds the lock.
 
-        `empty`: it is of a volume that was removed. Raises Conflict if it is gone, and others have copies.
+        `empty`: it is of a volume that was removed. Raises Conflict if it is gone or has moved on.
         """
         contents = await self._local.open(name)
         if empty:
@@ -64,16 +59,18 @@ class Ownership:
             for each in contents.set_aside():
                 await blocking(contents.discard, each.id)
         elif has_copies and (contents.state.role == "blank" or _unused(contents)):
-            raise _gone(name)
-        elif contents.state.role == "copy" and contents.state.generation > generation:
-            if self._grace.lasts(name, contents.state.generation):
-                raise Conflict(
-                    f"volume {name} has moved since the backup from which the managers were restored: "
-                    "waiting for the node with its data to join"
-                )
-            log.warning("volume %s goes on from a copy: the node with its data has not joined", name)
+            raise await self._disown(Disown(name, generation))
+        elif contents.state.outdated(generation):
+            raise await self._disown(Disown(name, generation, await blocking(contents.last_modified)))
         await blocking(contents.own, generation)
         await self._leases.acquire(name)
+
+    async def _disown(self, said: Disown) -> ShoalError:
+        """Tell the managers that the present data is not here; return the error for whoever wanted it."""
+        with suppress(OlderManagers):
+            await self._managers.ask("/disown", said, Nothing, patient=False)
+        self._leases.forget(said.volume)
+        return _gone(said.volume)
 
     async def present(self, name: str) -> Contents:
         """Return the files of a volume whose owner this node is. Raises ShoalError, OSError."""
@@ -190,7 +187,7 @@ class Ownership:
         name = asked.volume
         if said.exists and not said.refusal:
             if said.has_copies and not self._local.driver(name):
-                raise _gone(name)
+                raise await self._disown(Disown(name, said.generation))
             contents = await self._local.create(name, asked.labels, asked.options)
             await self.own(name, said.generation, empty=said.empty, has_copies=said.has_copies)
             if not said.plain and contents.is_empty():
@@ -204,6 +201,6 @@ def _unused(contents: Contents) -> bool:
 
 def _gone(name: str) -> ShoalError:
     return Conflict(
-        f"the data of volume {name} is gone from the node that had it: `shoal volume inspect {name}` shows "
-        "whether there is set-aside data to restore, or a copy for `shoal volume failover --force`"
+        f"the data of volume {name} is gone from the node that had it, or has moved since the managers' "
+        "backup: `shoal volume ls` says how to go on"
     )

@@ -13,12 +13,20 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     `present`: it is or was the present data, of `generation`. `copy`: another node's, of `generation` and the
     volume `lineage`. `blank`: a task's container was made with it, and has not run. "": an earlier release
     made it, or a user outside of any cluster. `released`: the node makes its owner no promises.
+    `handed_over`: the present data has moved on from here.
     """
 
     role: Literal["", "present", "copy", "blank"] = ""
     generation: int = 0
     lineage: int = 0
     released: bool = False
+    handed_over: bool = False
+
+    def outdated(self, generation: int) -> bool:
+        """Tell whether the data has moved away since this generation, which restored managers may name."""
+        if self.role == "copy":
+            return self.generation > generation
+        return self.handed_over and self.generation >= generation
 
 
 def replaceable(state: State, verdict: Verdict | None) -> bool:
@@ -37,4 +45,4 @@ def replaceable(state: State, verdict: Verdict | None) -> bool:
         return state.lineage in (0, verdict.lineage) and (fresh or not verdict.overtaken)
     if verdict.overtaken:
         return False
-    return verdict.handed_over == state.generation if state.role == "present" else verdict.listed
+    return 0 < verdict.handed_over == state.generation if state.role == "present" else verdict.listed

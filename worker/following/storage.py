@@ -95,7 +95,13 @@ class Storage:
         with self._lock:
             if self.storage == FOLDER:
                 if self._disk.exists() and not self._new_image.exists():
-                    raise CopyFailed(f"{self._image} is gone, and the volume's data with it")
+                    if self.state.role not in ("copy", "blank"):
+                        raise CopyFailed(
+                            f"{self._image} is gone, and what this node had of the volume with it"
+                        )
+                    self.note(State("blank"))  # the next copy makes it anew
+                    disk.unmount(self.data)
+                    self._abandon_image()
                 if self._new_image.exists():
                     self._abandon_image()
                 return

@@ -58,6 +58,8 @@ class Taking:
         if stale or (newer and self._grace.lasts(name, state.generation)):
             self._changed()
             raise CopyFailed(f"what is here of volume {name} is newer than the managers' word")
+        if verdict is not None and state.role == "present" and 0 < verdict.handed_over == state.generation:
+            await blocking(contents.note, msgspec.structs.replace(state, handed_over=True))
         if self._local.running(name):
             raise CopyFailed("a container of this node uses the copy")
         if not replaceable(contents.state, verdict) and not contents.is_empty():

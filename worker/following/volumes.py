@@ -57,7 +57,7 @@ class FollowingVolumes:
         local = self._local = LocalVolumes(store, runtime)
         self._leases = VolumeLeases(local, managers, watchdog, clock)
         self._leases.on_read_only = self.changed
-        self.gate = Ownership(local, managers, self._leases, clock, names)
+        self.gate = Ownership(local, managers, self._leases, names)
         self._moments = Moments(local, Stillness(watchdog, clock), clock)
         self._giving = Giving(local, self.gate, self._leases, self._moments, clock)
         self._taking = Taking(local, managers, clock, self.changed)
@@ -184,7 +184,10 @@ class FollowingVolumes:
                 await self._tried(name, self._mind(name, generation))
 
     async def _mind(self, name: str, generation: int) -> None:
-        if self._local.driver(name) != DRIVER or self._local.lock(name).locked():
+        if self._local.driver(name) not in ("", DRIVER) or self._local.lock(name).locked():
+            return
+        if not self._local.driver(name):
+            await self.gate.confirm(name)  # the managers learn that the data is not here
             return
         contents = self._local.contents(name)
         if contents.error() == READ_ONLY:  # and the disk has room again

@@ -35,6 +35,7 @@ class Owner:
         local: Any = SimpleNamespace(
             driver=lambda name: DRIVER,
             running=lambda name: [],
+            standalone=lambda name: [],
             groups=lambda ids: [Path("container")],
             store=SimpleNamespace(users=lambda name: {"container"}),
             contents=lambda name: SimpleNamespace(error=str, storage="", state=State()),
@@ -43,7 +44,7 @@ class Owner:
         )
         me: Any = self
         self.leases = VolumeLeases(local, me, me, self.clock)
-        self.gate = Ownership(local, me, self.leases, self.clock, None)
+        self.gate = Ownership(local, me, self.leases, None)
 
     async def ask(self, *_: object, patient: bool) -> Leases:
         await self.answering.wait()

@@ -10,12 +10,14 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.errors import Conflict
-from cluster.following import Duties, Duty, Folder, Verdict
-from cluster.objects import FollowingVolume, Service
+from cluster.errors import Conflict, FailedPrecondition
+from cluster.failover import NEVER
+from cluster.following import Disown, Duties, Duty, Folder, Replace, Verdict
+from cluster.objects import FollowingVolume, Service, SetAside
+from cluster.objects import Node as ClusterNode
 from cluster.seams import SECOND
 from cluster.volume_leases import Held
-from manager.following import by_users, decide
+from manager.following import by_users, decide, failover, outage
 from manager.following.leases import renewed
 from manager.following.problems import problems
 from tests.fakes.clock import ManualClock
@@ -36,14 +38,21 @@ class Node:
         me: Any = self
         runtime: Any = SimpleNamespace()
         self.clock, self.listed, self.present = ManualClock(), False, True
+        self.handed_over = 0
         self.local = LocalVolumes(VolumeStore(folder, self.clock, Random(1)), runtime)
-        self.gate = Ownership(self.local, me, me, self.clock, None)
+        self.gate = Ownership(self.local, me, me, None)
+        self.disowned = []
         self.taking = Taking(self.local, me, self.clock, lambda: None)
 
-    async def ask(self, path: str, *_: object) -> Verdict | Duties:
+    def forget(self, name: str) -> None:
+        pass
+
+    async def ask(self, path: str, said: object, *_: object, patient: bool = True) -> Verdict | Duties:
+        if path == "/disown":
+            self.disowned.append(said)
         if path == "/duties":
             return Duties((Duty("data", generation=1, owner="away", lost_at=1),))
-        return Verdict(generation=1, listed=self.listed)
+        return Verdict(generation=1, listed=self.listed, handed_over=self.handed_over)
 
     async def acquire(self, name: str) -> None:
         pass
@@ -63,15 +72,55 @@ def test_a_volume_without_copies_is_known_to_have_had_data() -> None:
     assert renewed(used, 0, Held("data", 1, 0, 0)).had_data, "also when its folder is gone"
 
 
-async def test_the_former_owner_waits_before_it_goes_on_from_its_copy(tmp_path: Path) -> None:
+@pytest.mark.parametrize("state", [State("copy", 2), State("present", 1)])
+async def test_the_former_owner_never_goes_on_from_old_data_unasked(tmp_path: Path, state: State) -> None:
     node = Node(tmp_path)
-    contents = await node.has(State("copy", 2))
+    contents, node.handed_over = await node.has(state), 1
+    os.utime(contents.data / "row", ns=(0, 5))
+    if state.role == "present":
+        await node.taking.make_way("data", 1)
     for _ in range(2):
-        with pytest.raises(Conflict, match="has moved since the backup"):
+        with pytest.raises(Conflict, match="has moved since the managers' backup"):
             await node.gate.own("data", 1, has_copies=True)
-        await node.clock.advance(150 * SECOND)
-    await node.gate.own("data", 1, has_copies=True)
-    assert contents.state.role == "present"
+        await node.clock.advance(3600 * SECOND)
+    assert node.disowned[0] == Disown("data", 1, copy_at=5)
+    await node.gate.own("data", 3, has_copies=True)  # a user has failed over to it
+    assert contents.state == State("present", 3)
+
+
+async def disowned_volume():
+    leader = await Leader().begin()
+    said = Disown("data", leader.volume.generation, copy_at=5)
+    return leader.store.view(), decide.disowned(leader.volume, "a", said, 9)
+
+
+async def test_only_a_user_replaces_data_whose_node_is_unknown() -> None:
+    view, volume = await disowned_volume()
+    now = 1000 * SECOND
+    assert outage.wait(volume) == NEVER
+    assert "shoal volume failover --force data" in outage.blocked(view.by_id(ClusterNode), volume)
+    with pytest.raises(FailedPrecondition, match="add --force"):
+        failover.by_hand(view, volume, "a", "ann", now, force=False)
+    with pytest.raises(Conflict, match="add --force"):
+        by_users.replaced(view, volume, Replace("data", ticket=""), "b", now)
+    after = failover.by_hand(view, volume, "a", "ann", now, force=True)
+    assert [(each.copy_at, each.acknowledged_at) for each in after.failovers] == [(5, 0)]
+    late = by_users.reported(view, after, Folder("data", True, owned=volume.generation + 2), "b")
+    assert (late.node_id, late.ahead) == ("a", {}), "the data of a node that joins now is overtaken"
+
+
+async def test_the_unknown_owner_goes_on_when_it_joins() -> None:
+    view, volume = await disowned_volume()
+    after = by_users.reported(view, volume, Folder("data", True, owned=volume.generation + 1), "b")
+    assert (after.node_id, after.failovers) == ("b", ())
+    assert decide.disowned(after, "a", Disown("data", volume.generation), 9) == after
+
+
+async def test_a_copy_whose_image_is_gone_is_made_anew(tmp_path: Path) -> None:
+    contents = await Node(tmp_path).has(State("copy", 1))
+    (contents.data.parent / "disk").mkdir()
+    contents.open(idle=True)
+    assert (contents.state.role, (contents.data.parent / "disk").exists()) == ("blank", False)
 
 
 async def test_newer_data_stays_in_place_for_a_time_and_is_then_set_aside(tmp_path: Path) -> None:
@@ -134,3 +183,30 @@ async def test_set_aside_data_tells_when_it_was_last_written(tmp_path: Path) -> 
     os.utime(contents.data / "row", ns=(0, 5 * SECOND))
     await node.taking.make_way("data", 1)
     assert [each.modified for each in contents.set_aside()] == [5 * SECOND]
+
+
+async def test_a_refusal_to_remove_names_all_data_that_is_nowhere_else() -> None:
+    view, volume = await unused_volume()
+    volume = failover.by_hand(view, volume, "b", "ann", 9, force=True)
+    with pytest.raises(Conflict, match="has the writes that a failover left out"):
+        by_users.removed(view, volume, "b", force=False)
+    volume = replace(volume, ahead={"c": 99}, set_aside=(SetAside(id="x", node_id="a"),))
+    with pytest.raises(Conflict, match="has newer data; it has data that was set aside"):
+        by_users.removed(view, volume, "b", force=False)
+
+
+async def test_no_other_node_takes_a_volume_from_a_running_container() -> None:
+    view, volume = await unused_volume()
+    volume = renewed(volume, 0, Held("data", volume.generation, in_use=True))
+    with pytest.raises(Conflict, match="in use by a container on"):
+        by_users.removed(view, volume, "b", force=True)
+    with pytest.raises(Conflict, match="in use by a container on"):
+        by_users.replaced(view, volume, Replace("data", ticket="", force=True), "b", 9)
+    assert by_users.removed(view, volume, "a", force=False).removed, "that node looks for itself"
+
+
+async def test_data_from_outside_any_cluster_is_set_aside(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    contents = await node.has(State("present", 0))
+    await node.taking.make_way("data", 1)
+    assert len(contents.set_aside()) == 1

@@ -101,7 +101,7 @@ async def test_a_container_counts_that_has_run_and_is_removed_by_the_end(
     idle: Any = SimpleNamespace(present=False, resume=list, disarm=lambda action, name: None)
     idle.holding_execs = nullcontext
     local = LocalVolumes(VolumeStore(tmp_path, clock, Random(1)), idle)
-    gate = Ownership(local, idle, VolumeLeases(local, idle, idle, clock), clock, None)
+    gate = Ownership(local, idle, VolumeLeases(local, idle, idle, clock), None)
     contents = await local.create("data", {})
     moment = moments.Moments(local, Stillness(idle, clock), clock).of("data", contents, stamped=False)
     with pytest.raises(CopyFailed, match="began to use it"):
