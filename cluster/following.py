@@ -263,6 +263,8 @@ class Verdict(msgspec.Struct, frozen=True):
     overtaken: bool = False
     obsolete: bool = False
     """A user has removed the volume that the folder is of."""
+    removed_in: int = 0
+    """The generation of that removal."""
 
 
 class Copied(msgspec.Struct, frozen=True):

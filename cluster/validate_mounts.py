@@ -114,7 +114,8 @@ def _check_volume(mount: Mount, fields: template.Fields) -> None:
     options = mount.volume_options
     driver = options.driver_config if options else None
     local = driver is None or driver.name in ("", "local")
-    if local and mount.source and "{{" not in mount.source and not _VOLUME_NAME.fullmatch(mount.source):
+    folder = local or (driver is not None and driver.name == "shoal")
+    if folder and mount.source and "{{" not in mount.source and not _VOLUME_NAME.fullmatch(mount.source):
         raise InvalidArgument(
             f'create {mount.source}: "{mount.source}" includes invalid characters for a local volume name, '
             'only "[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed. If you intended to pass a host directory, use '

@@ -110,6 +110,8 @@ class FollowingVolume(StoreObject, frozen=True):
     """By node id: the generation of its data, where that is later than this record's, which is a backup's."""
     obsolete: tuple[str, ...] = ()
     """The nodes whose folders hold what a user has removed under this name."""
+    removed_in: int = 0
+    """The generation of that removal. Data of it, or of a later one, was not known to that user."""
     delay: int = 0
     """The failover delay of its service (ns, `cluster.failover`)."""
     leased: int = 0

@@ -48,6 +48,8 @@ def reported(view: View, volume: FollowingVolume, folder: Folder, node_id: str) 
     ahead = {id: generation for id, generation in volume.ahead.items() if id != node_id}
     if node_id != volume.node_id and folder.owned > volume.generation:
         ahead[node_id] = folder.owned
+        if not reached(view.by_id(Node), volume.node_id):
+            volume = replace(decide.ownerless(volume), address="")
     own = [replace(each, node_id=node_id) for each in folder.set_aside[-MAX_SET_ASIDE:]]
     ids = {(each.id, each.at) for each in own}
     others = (each for each in volume.set_aside if each.node_id != node_id and (each.id, each.at) not in ids)

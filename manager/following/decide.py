@@ -72,7 +72,7 @@ def hides_data(view: View, name: str, task: Task | None) -> str:
 
 def begun(volume: FollowingVolume, node_id: str) -> FollowingVolume:
     """Make a node the first owner of a new volume, or of one whose name was removed."""
-    volume = replace(volume, obsolete=volume.folders if volume.removed else ())
+    volume = replace(volume, obsolete=volume.folders if volume.removed else (), removed_in=volume.generation)
     return replace(with_folder(volume, node_id).owned_by(node_id), removed=False, copies=())
 
 
@@ -91,13 +91,13 @@ def disowned(volume: FollowingVolume, node_id: str, said: Disown, now: int) -> F
         return volume
     volume = volume.without(node_id)
     own = () if said.copy_at is None else (VolumeCopy(node_id=node_id, at=min(said.copy_at, now)),)
+    return replace(ownerless(volume), copies=(*volume.copies, *own))
+
+
+def ownerless(volume: FollowingVolume) -> FollowingVolume:
+    """Note that the node with the present data is not known: no copy takes over unasked."""
     return replace(
-        volume,
-        node_id=UNKNOWN_OWNER,
-        hostname="an unknown node",
-        task_id="",
-        in_use=False,
-        copies=(*volume.copies, *own),
+        volume, node_id=UNKNOWN_OWNER, hostname="an unknown node", task_id="", in_use=False, waited=0
     )
 
 
@@ -179,6 +179,7 @@ def verdict(volume: FollowingVolume, node_id: str) -> Verdict:
         handed_over=left.generation if left is not None else 0,
         overtaken=node_id in volume.overtaken,
         obsolete=node_id in volume.obsolete,
+        removed_in=volume.removed_in,
     )
 
 

@@ -6,6 +6,7 @@ from cluster.objects import FollowingVolume, LeftBehind, VolumeCopy
 from cluster.objects.following import UNKNOWN_OWNER
 from cluster.quantities import duration_text
 from cluster.seams import SECOND
+from manager.following.changes import utc
 from manager.following.nodes import Nodes, host, knows_leases, owner_host, reached
 
 
@@ -30,13 +31,9 @@ def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
     name, copy = volume.id, newest_copy(nodes, volume)
     away = f"the content of volume {name} is on {owner_host(nodes, volume)}, which is away"
     if volume.node_id == UNKNOWN_OWNER:
-        away = (
-            f"the content of volume {name} is not on the node that had it: it is lost there, or has "
-            "moved, since the managers' backup, to a node that is away"
-        )
-    if volume.ahead:
-        hosts = ", ".join(sorted(host(nodes, each) for each in volume.ahead))
-        return f"{away}; {hosts} has newer data: once that is set aside, `shoal volume restore --force`"
+        away = f"the content of volume {name} has moved since the managers' backup, or is lost on its node"
+    if better := _better_than_copy(nodes, volume, copy):
+        return f"{away}; {better}"
     if copy is None:
         hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
         copies = f", and so are its copies on {hosts}" if hosts else " without a copy"
@@ -64,6 +61,24 @@ def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
     return (
         f"{away}; the copy on {there} takes over once it has been down for {duration_text(wait(volume))}. "
         f"If its machine is off for good, {by_hand} does that now"
+    )
+
+
+def _better_than_copy(nodes: Nodes, volume: FollowingVolume, copy: VolumeCopy | None) -> str:
+    """Say how to go on with data that is newer than the newest copy; "" if none is known."""
+    if volume.ahead:
+        hosts = ", ".join(sorted(host(nodes, each) for each in volume.ahead))
+        return f"{hosts} has newer data: wait until that is set aside, within 2 minutes"
+    overtaken = (
+        each for each in volume.set_aside if each.reason == "overtaken" and reached(nodes, each.node_id)
+    )
+    data = max(overtaken, key=lambda each: each.modified, default=None)
+    if volume.node_id != UNKNOWN_OWNER or data is None or (copy is not None and data.modified <= copy.at):
+        return ""
+    return (
+        f"the newest data that is known, last written at {utc(data.modified)}, is set aside on "
+        f"{host(nodes, data.node_id)}. If no node that is away can have newer data, scale the service to 0, "
+        f"then `shoal volume restore --force {volume.id} {data.id}`"
     )
 
 

@@ -54,7 +54,11 @@ class Ownership:
         `empty`: it is of a volume that was removed. Raises Conflict if it is gone or has moved on.
         """
         contents = await self._local.open(name)
-        if empty:
+        if empty and contents.state.role == "present" and contents.state.generation >= generation - 1:
+            log.warning(
+                "volume %s keeps its data, of which the managers did not know when it was removed", name
+            )
+        elif empty:
             await blocking(contents.empty)
             for each in contents.set_aside():
                 await blocking(contents.discard, each.id)

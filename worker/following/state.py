@@ -38,7 +38,7 @@ def replaceable(state: State, verdict: Verdict | None) -> bool:
         return state.role != "present"
     if state.generation > verdict.generation:  # the managers were restored from a backup
         return False
-    if verdict.obsolete and 0 < state.generation < verdict.generation:
+    if verdict.obsolete and 0 < state.generation < (verdict.removed_in or verdict.generation):
         return True
     if state.role == "copy":
         fresh = state.generation == verdict.generation

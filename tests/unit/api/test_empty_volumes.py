@@ -129,3 +129,15 @@ async def test_mounts_in_another_order_restart_no_task(api: Api) -> None:
     spec["TaskTemplate"] = {"ContainerSpec": {"Image": "x", "Mounts": mounts[::-1]}}
     await api.ok("POST", f"/services/db/update?version={before['Version']['Index']}", spec)
     assert (await api.ok("GET", "/services/db"))["Spec"]["TaskTemplate"] == before["Spec"]["TaskTemplate"]
+
+
+async def test_a_replicated_volume_s_name_is_checked_at_once(api: Api) -> None:
+    mount = {
+        "Type": "volume",
+        "Source": "d",
+        "Target": "/d",
+        "VolumeOptions": {"DriverConfig": {"Name": "shoal"}},
+    }
+    spec = {"Name": "db", "TaskTemplate": {"ContainerSpec": {"Image": "x", "Mounts": [mount]}}}
+    status, said = await api("POST", "/services/create", spec)
+    assert (status, "volume name" in said["message"]) == (400, True)

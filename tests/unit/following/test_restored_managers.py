@@ -16,6 +16,7 @@ from cluster.following import Disown, Duties, Duty, Folder, Replace, Verdict
 from cluster.objects import FollowingVolume, Service, SetAside
 from cluster.objects import Node as ClusterNode
 from cluster.seams import SECOND
+from cluster.states import NodeState
 from cluster.volume_leases import Held
 from manager.following import by_users, decide, failover, outage
 from manager.following.leases import renewed
@@ -26,7 +27,7 @@ from worker.following.duties import VolumeDuties
 from worker.following.local import LocalVolumes
 from worker.following.ownership import Ownership
 from worker.following.pipes import CopyFailed
-from worker.following.state import State
+from worker.following.state import State, replaceable
 from worker.following.taking import Taking
 from worker.volumes.store import VolumeStore
 
@@ -210,3 +211,28 @@ async def test_data_from_outside_any_cluster_is_set_aside(tmp_path: Path) -> Non
     contents = await node.has(State("present", 0))
     await node.taking.make_way("data", 1)
     assert len(contents.set_aside()) == 1
+
+
+@pytest.mark.parametrize("moves", [0, 1, 2, 3])
+async def test_a_new_volume_of_the_name_replaces_only_data_that_its_remover_knew_of(
+    tmp_path: Path, moves: int
+) -> None:
+    view, volume = await unused_volume()
+    anew = decide.begun(by_users.removed(view, volume, "a", force=False), "c")
+    state = State("present", volume.generation + moves)
+    assert replaceable(state, decide.verdict(anew, "b")) == (moves == 0)
+    node = Node(tmp_path)  # or the new volume begins on that very node
+    contents = await node.has(state)
+    await node.gate.own("data", anew.generation, empty=True)
+    assert contents.is_empty() == (moves == 0)
+
+
+async def test_no_copy_takes_over_unasked_once_newer_data_was_seen() -> None:
+    leader = await Leader().begin()
+    await leader.set("a", NodeState.DOWN)
+    view, volume = leader.store.view(), leader.volume
+    volume = by_users.reported(view, volume, Folder("data", True, owned=volume.generation + 1), "c")
+    kept = SetAside(id="x", reason="overtaken", modified=2**62)
+    volume = by_users.reported(view, volume, Folder("data", set_aside=(kept,), blank=True), "c")
+    assert outage.wait(volume) == NEVER
+    assert "`shoal volume restore --force data x`" in outage.blocked(view.by_id(ClusterNode), volume)
