@@ -112,6 +112,8 @@ class FollowingVolume(StoreObject, frozen=True):
     """The nodes whose folders hold what a user has removed under this name."""
     removed_in: int = 0
     """The generation of that removal. Data of it, or of a later one, was not known to that user."""
+    skipped: tuple[int, int] = (0, 0)
+    """The range of generations that an unknown owner may have: no user has seen or removed such data."""
     delay: int = 0
     """The failover delay of its service (ns, `cluster.failover`)."""
     leased: int = 0
@@ -151,8 +153,10 @@ class FollowingVolume(StoreObject, frozen=True):
     def outranking(self, now: int) -> "FollowingVolume":
         """Return the record in a generation that no unknown owner has reached: they begin with the time in
         seconds, and rise more slowly. `now` is in ns."""
-        unknown = self.node_id == UNKNOWN_OWNER
-        return replace(self, generation=max(self.generation, now // SECOND)) if unknown else self
+        if self.node_id != UNKNOWN_OWNER:
+            return self
+        generation = max(self.generation, now // SECOND)
+        return replace(self, generation=generation, skipped=(self.generation + 1, generation + 1))
 
     @property
     def had_data(self) -> bool:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound
 from cluster.following import Folder, Locate, Located, Mounted, Replace, Replaced, options
 from cluster.objects import FollowingVolume, Node
+from cluster.objects.following import UNKNOWN_OWNER
 from cluster.states import Role, TaskState
 from manager.following import decide
 from manager.following.nodes import able, address, host, knows_leases, owner_host, reached
@@ -31,11 +32,14 @@ def created(volume: FollowingVolume | None, folder: Folder, node_id: str, now: i
 
 def reported(view: View, volume: FollowingVolume, folder: Folder, node_id: str) -> FollowingVolume:
     """Note that a node has a folder of the volume, what that is, and what the node has set aside."""
+    unseen = folder.owned in range(*volume.skipped)
+    if unseen:
+        volume = replace(volume, obsolete=tuple(each for each in volume.obsolete if each != node_id))
     if volume.removed:
-        if folder.owned < volume.generation:
+        if folder.owned < volume.generation and not unseen:
             return volume
         # Whoever removed it did not know of this data: the managers are from a backup.
-        volume = decide.begun(replace(volume, generation=folder.owned), node_id)
+        volume = decide.begun(replace(volume, generation=max(volume.generation, folder.owned)), node_id)
     if _has_the_data(view, volume, folder, node_id):
         old, volume = volume.node_id, replace(volume, generation=folder.owned).owned_by(node_id)
         overtaken = tuple(each for each in volume.folders if each == old or each in volume.overtaken)
@@ -138,6 +142,8 @@ def _unique_data(view: View, volume: FollowingVolume) -> Iterator[str]:
     kept = {each.node_id for each in volume.set_aside}
     for node_id in sorted(lost.intersection(volume.overtaken) - kept):
         yield f"{host(nodes, node_id)} has the writes that a failover left out"
+    if UNKNOWN_OWNER in lost and not kept:
+        yield "a node that has not joined may have the writes that a failover left out"
     if volume.set_aside:
         yield "it has data that was set aside"
 

@@ -36,7 +36,7 @@ def blocked(nodes: Nodes, volume: FollowingVolume) -> str:
         return f"{away}; {better}"
     if copy is None:
         hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
-        copies = f", and so are its copies on {hosts}" if hosts else " without a copy"
+        copies = f", and its copies on {hosts} are away, too" if hosts else " without a copy"
         if volume.set_aside:
             copies += (
                 f" (`shoal volume inspect {name}` lists set-aside data, for `shoal volume restore --force`)"

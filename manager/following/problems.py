@@ -111,7 +111,7 @@ def _of_failovers(view: View, volume: FollowingVolume) -> Iterator[Problem]:
         waiting = [each for each in waiting if each not in own]
         advice = f"{_way_back(view, volume, failover, own)}`shoal volume acknowledge {name}` accepts the loss"
         yield Problem(name, "failover", f"volume {name} {failover_text(failover)}", advice)
-    for data in waiting:
+    for data in sorted(waiting, key=lambda each: -each.modified):
         why = (
             "it is not the present data"
             if data.reason == "overtaken"

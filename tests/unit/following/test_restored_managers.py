@@ -236,3 +236,16 @@ async def test_no_copy_takes_over_unasked_once_newer_data_was_seen() -> None:
     volume = by_users.reported(view, volume, Folder("data", set_aside=(kept,), blank=True), "c")
     assert outage.wait(volume) == NEVER
     assert "`shoal volume restore --force data x`" in outage.blocked(view.by_id(ClusterNode), volume)
+
+
+async def test_a_failover_from_an_unknown_node_does_not_let_a_removal_take_its_data() -> None:
+    view, volume = await unused_volume()
+    late = Folder("data", True, owned=volume.generation + 1)
+    volume = decide.disowned(volume, "a", Disown("data", volume.generation, copy_at=5), 9)
+    volume = failover.by_hand(view, volume, "a", "ann", 1000 * SECOND, force=True)
+    with pytest.raises(Conflict, match="a node that has not joined may have the writes"):
+        by_users.removed(view, volume, "a", force=False)
+    gone = by_users.removed(view, volume, "a", force=True)
+    assert by_users.reported(view, gone, late, "b").node_id == "b"
+    anew = by_users.reported(view, decide.begun(gone, "a"), late, "b")
+    assert not replaceable(State("present", late.owned), decide.verdict(anew, "b"))
