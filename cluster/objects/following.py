@@ -9,6 +9,7 @@ from cluster.seams import SECOND
 
 VOLUME_LEASES = "volume_leases"
 """In a node's `knows`: it fences its writers, sets overtaken data aside, and copies from node to node."""
+MAX_SKIPPED = 16
 UNKNOWN_OWNER = "unknown"
 """In place of a node's id: the owner on record has said that it lacks the present data."""
 
@@ -112,8 +113,8 @@ class FollowingVolume(StoreObject, frozen=True):
     """The nodes whose folders hold what a user has removed under this name."""
     removed_in: int = 0
     """The generation of that removal. Data of it, or of a later one, was not known to that user."""
-    skipped: tuple[int, int] = (0, 0)
-    """The range of generations that an unknown owner may have: no user has seen or removed such data."""
+    skipped: tuple[tuple[int, int], ...] = ()
+    """The ranges of generations that `outranking` has left out: no user has seen or removed such data."""
     delay: int = 0
     """The failover delay of its service (ns, `cluster.failover`)."""
     leased: int = 0
@@ -151,12 +152,16 @@ class FollowingVolume(StoreObject, frozen=True):
         )
 
     def outranking(self, now: int) -> "FollowingVolume":
-        """Return the record in a generation that no unknown owner has reached: they begin with the time in
-        seconds, and rise more slowly. `now` is in ns."""
-        if self.node_id != UNKNOWN_OWNER:
+        """Return the record in a generation that no node has, for data that does not come from the owner.
+
+        Managers from a backup don't know how far generations have risen. They begin with the time in seconds,
+        and rise more slowly. `now` is in ns.
+        """
+        generation = now // SECOND
+        if generation <= self.generation:
             return self
-        generation = max(self.generation, now // SECOND)
-        return replace(self, generation=generation, skipped=(self.generation + 1, generation + 1))
+        skipped = (*self.skipped, (self.generation + 1, generation + 1))
+        return replace(self, generation=generation, skipped=skipped[-MAX_SKIPPED:])
 
     @property
     def had_data(self) -> bool:

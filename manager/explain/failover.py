@@ -12,6 +12,7 @@ from manager.explain.words import host, place, span
 from manager.failover.awaited import Waiting
 from manager.failover.data_node import LocalData, keeps_to_data
 from manager.failover.give_up import owned_volumes
+from manager.following.outage import newest_copy
 from manager.store import View
 
 
@@ -63,6 +64,8 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
         if volume is not None and volume.copies:
             command = f"shoal volume failover {'--force ' if delay == NEVER else ''}{owned[0]}"
             drain = f"If node {name} is gone for good, `{command}` goes on from a copy."
+            if newest_copy(view.by_id(Node), volume) is None:
+                drain = f"No copy can be reached: `shoal volume inspect {owned[0]}` says how to go on."
             then = then and f"; else a copy of volume {owned[0]} takes over, once that is safe"
         else:
             why, then, until = f"{waits} without a limit, as volume {owned[0]} has no copy", "", 0

@@ -32,7 +32,7 @@ def created(volume: FollowingVolume | None, folder: Folder, node_id: str, now: i
 
 def reported(view: View, volume: FollowingVolume, folder: Folder, node_id: str) -> FollowingVolume:
     """Note that a node has a folder of the volume, what that is, and what the node has set aside."""
-    unseen = folder.owned in range(*volume.skipped)
+    unseen = any(begin <= folder.owned < end for begin, end in volume.skipped)
     if unseen:
         volume = replace(volume, obsolete=tuple(each for each in volume.obsolete if each != node_id))
     if volume.removed:
@@ -63,7 +63,8 @@ def reported(view: View, volume: FollowingVolume, folder: Folder, node_id: str) 
 
 def no_copy(volume: FollowingVolume, node_id: str) -> FollowingVolume:
     """Note that a node has nothing of the data, whatever managers from a backup believe."""
-    return replace(volume.without(node_id), overtaken=volume.overtaken)
+    ahead = {id: generation for id, generation in volume.ahead.items() if id != node_id}
+    return replace(volume.without(node_id), overtaken=volume.overtaken, ahead=ahead)
 
 
 def _has_the_data(view: View, volume: FollowingVolume, folder: Folder, node_id: str) -> bool:
@@ -128,7 +129,7 @@ def removed(view: View, volume: FollowingVolume, node_id: str, *, force: bool) -
     if not force and (unique := list(_unique_data(view, volume))):
         raise Conflict(
             f"remove {volume.id}: {'; '.join(unique)} (`shoal volume inspect {volume.id}`). "
-            "--force removes that, too"
+            "--force removes the volume all the same"
         )
     return decide.removed(volume)
 

@@ -249,3 +249,22 @@ async def test_a_failover_from_an_unknown_node_does_not_let_a_removal_take_its_d
     assert by_users.reported(view, gone, late, "b").node_id == "b"
     anew = by_users.reported(view, decide.begun(gone, "a"), late, "b")
     assert not replaceable(State("present", late.owned), decide.verdict(anew, "b"))
+
+
+@pytest.mark.parametrize("how", ["failover", "restore"])
+async def test_data_that_replaces_that_of_a_lost_owner_takes_no_generation_of_another_node(how: str) -> None:
+    """Nobody can say that the volume has moved if its former node is lost, too."""
+    leader = await Leader().begin()
+    await leader.store.update(lambda tx: tx.delete(Service, "db"))
+    await leader.set("a", NodeState.DOWN)
+    view, volume, now = leader.store.view(), replace(leader.volume, task_id=""), 1000 * SECOND
+    late = Folder("data", True, owned=volume.generation + 1)
+    if how == "failover":
+        volume = failover.by_hand(view, volume, "b", "ann", now, force=True)
+    else:
+        volume = by_users.replaced(
+            view, volume, Replace("data", ticket="", force=True, commit=True), "b", now
+        )[0]
+    gone = by_users.removed(view, volume, "b", force=True)
+    assert by_users.reported(view, gone, late, "c").node_id == "c"
+    assert by_users.reported(view, gone, Folder("data", True, owned=late.owned - 1), "c").removed
