@@ -146,6 +146,11 @@ class Contents(Storage):
         incoming.chmod(0o755)
         return incoming
 
+    @property
+    def staged(self) -> bool:
+        """Tell whether an unfinished copy or import has left something."""
+        return (self._root / INCOMING).exists()
+
     def unstage(self) -> None:
         """Give the room of an unfinished copy or import back."""
         self._stamps.unlink(missing_ok=True)

@@ -82,6 +82,14 @@ class LocalVolumes:
         await blocking(contents.open, idle=not self.running(name))
         return contents
 
+    async def recover(self, name: str) -> None:
+        """Open a volume at shoald's start, and remove what an interrupted import has left. What a copy has
+        left stays: the next one begins with it. Raises ShoalError, OSError."""
+        contents = await self.open(name)
+        if contents.state.role != "copy" and contents.staged and not self.lock(name).locked():
+            async with self.lock(name):
+                await blocking(contents.unstage)
+
     async def create(
         self, name: str, labels: Mapping[str, str], options: Mapping[str, str] | None = None
     ) -> Contents:

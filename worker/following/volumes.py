@@ -139,7 +139,7 @@ class FollowingVolumes:
                 group.create_task(self._leases.run(), name="volume leases")
                 for volume in self._local.all():
                     let_go(volume.path)
-                    await self._tried(volume.name, self._local.open(volume.name))
+                    await self._tried(volume.name, self._local.recover(volume.name))
                 group.create_task(self._mind_owned(), name="owned volumes")
                 await self._follow_duties()
         finally:

@@ -164,3 +164,13 @@ async def test_folders_of_the_first_release_with_such_volumes_open_whole(node):
     await b.take(a, image=True)
     assert (a.contents.storage, tree(a.data)) == ("folder", before)
     assert (b.contents.storage, tree(b.data), b.contents.set_aside()) == ("image", before, ())
+
+
+@BOTH
+async def test_the_next_start_removes_what_an_interrupted_import_has_left(node, image):
+    a = node("a")
+    fill(await a.own(image=image))
+    (staged := a.contents.stage() / "half").write_text("of an archive")
+    await a.local.recover(a.data.parent.name)
+    assert not staged.exists()
+    assert (a.data / "small").read_text() == "one"
