@@ -36,3 +36,8 @@ def by_token(users: Iterable[User], token: str) -> User | None:
     """Whose token it is."""
     wanted = digest(token)
     return next((user for user in users if user.token == wanted), None)
+
+
+def team_stacks(users: Iterable[User]) -> frozenset[str]:
+    """Return the stacks that are a team's: some deployer is limited to them. Without users there are none."""
+    return frozenset(stack for user in users if user.role == Rights.DEPLOYER.word for stack in user.stacks)
