@@ -30,6 +30,7 @@ from cluster.objects.node import (
     TakenPort,
 )
 from cluster.objects.payloads import Config, Secret
+from cluster.objects.quota import Quota, quota_of
 from cluster.objects.service import Endpoint, JobStatus, Service, UpdateStatus, VirtualIP
 from cluster.objects.task import (
     ContainerStatus,
@@ -79,6 +80,7 @@ __all__ = [
     "NodeTLSInfo",
     "Publication",
     "PublishState",
+    "Quota",
     "Record",
     "RestartHistory",
     "RootCA",
@@ -100,4 +102,5 @@ __all__ = [
     "VolumeInfo",
     "by_certificate",
     "by_token",
+    "quota_of",
 ]

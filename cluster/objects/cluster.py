@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from cluster.defaults import DATA_PATH_PORT
 from cluster.objects.base import Record, StoreObject
+from cluster.objects.quota import Quota
 from cluster.objects.user import User
 from cluster.spec import ClusterSpec
 
@@ -84,3 +85,4 @@ class Cluster(StoreObject, frozen=True):
     users: tuple[User, ...] = ()
     acme: AcmeAccount = AcmeAccount()
     heartbeat_fixed: bool = False  # a user chose the spec's period, also if it is SwarmKit's default
+    quotas: tuple[Quota, ...] = ()

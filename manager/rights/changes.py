@@ -15,9 +15,9 @@ from cluster.objects import (
     Service,
     StoreObject,
 )
-from cluster.priority import priority
 from cluster.rights import Caller, Rights
 from manager.rights.node_power import node_power, same_power
+from manager.rights.quotas import check_quota
 from manager.rights.visible import may_see, stack_of
 from manager.store import Transaction, View
 from manager.store.tables import name_of, references
@@ -28,8 +28,14 @@ def check_changes(tx: Transaction, caller: Caller, begin: int = 0) -> None:
 
     `begin`: how many of the transaction's objects were checked before.
     """
-    if caller.may(Rights.ADMIN):
-        return
+    if not caller.may(Rights.ADMIN):
+        _check_rights(tx, caller, begin)
+    # Quotas bind admins, too. They come last, as a refusal tells what a stack uses.
+    for old, new in tx.written(begin):
+        check_quota(tx, old, new, caller, begin)
+
+
+def _check_rights(tx: Transaction, caller: Caller, begin: int) -> None:
     for old, new in tx.written(begin):
         if isinstance(old, Cluster) and isinstance(new, Cluster):
             _check_cluster(old, new, caller)
@@ -88,8 +94,6 @@ def _check_service(tx: Transaction, old: Service | None, new: Service, caller: C
             f"{caller.name} may not give service {new.spec.name} {' and '.join(asked)}: that takes the role "
             f"{Rights.ADMIN.word}"
         )
-    if priority(new.spec.labels) > max(0, priority(old.spec.labels) if old is not None else 0):
-        caller.require(Rights.OPERATOR)  # it may stop others' tasks
     if caller.stacks:
         _check_names(tx, new, caller)
         _check_references(tx, new, caller)
