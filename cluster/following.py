@@ -20,6 +20,7 @@ from cluster.spec import ContainerSpec, Mount, ServiceSpec
 
 DRIVER = "shoal"
 COPIES, EVERY, MAX_AGE, STORAGE = "copies", "every", "max-age", "storage"
+OPTIONS = (COPIES, EVERY, MAX_AGE, STORAGE)
 IMAGE, FOLDER = "image", "folder"
 """The two ways in which a node keeps a volume."""
 DEFAULT_MAX_AGE = 600 * SECOND
@@ -46,7 +47,7 @@ def options(given: Mapping[str, str] | None) -> Wanted:
     """Read a volume's driver options. Raises InvalidArgument."""
     given = given or {}
     for name in given:
-        if name not in (COPIES, EVERY, MAX_AGE, STORAGE):
+        if name not in OPTIONS:
             raise InvalidArgument(
                 f'invalid option: "{name}" (driver {DRIVER} has {COPIES}, {EVERY}, {MAX_AGE} and {STORAGE})'
             )

@@ -12,6 +12,23 @@ _CAPABILITIES = (
 )
 CAPABILITIES = tuple(f"CAP_{name}" for name in _CAPABILITIES.split())
 """All capabilities, in the kernel's order (linux/capability.h)."""
+DEFAULT_CAPABILITIES = (
+    "CAP_AUDIT_WRITE",
+    "CAP_CHOWN",
+    "CAP_DAC_OVERRIDE",
+    "CAP_FOWNER",
+    "CAP_FSETID",
+    "CAP_KILL",
+    "CAP_MKNOD",
+    "CAP_NET_BIND_SERVICE",
+    "CAP_NET_RAW",
+    "CAP_SETFCAP",
+    "CAP_SETGID",
+    "CAP_SETPCAP",
+    "CAP_SETUID",
+    "CAP_SYS_CHROOT",
+)
+"""Those that a container has unless it asks for others, as with Docker."""
 
 RLIMITS = {
     "cpu": 0,

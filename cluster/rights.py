@@ -15,6 +15,9 @@ STACK = "com.docker.stack.namespace"
 """The label that says to which stack an object belongs."""
 SHARED = "shoal.shared"
 """The label of networks, secrets and configs that every stack may use."""
+CERTIFICATE_OF = "shoal.acme.stack"
+"""The label of a certificate that the cluster has got for a team's host name: that stack may use it. It is
+not `STACK`, by which `docker stack rm` would remove it."""
 _PREFIX = "shoal-"
 _TOKEN_BITS = 160
 

@@ -98,6 +98,10 @@ class NodeDescription(Record, frozen=True):
     """Those that are described by CDI (vendor.com/class=name); None: its version of Shoal tells none."""
     local_volumes: dict[str, int] = {}
     """Its named volumes of the driver `local` that have content: name → when it was made (ns)."""
+    host_volumes: tuple[str, ...] = ()
+    """Its volumes that mount one of its folders or devices, and are not labelled as shared."""
+    volume_stacks: dict[str, str] = {}
+    """The stacks that its volumes are labelled with, where a name could be that of two stacks."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """The driver of that name."""

@@ -8,6 +8,7 @@ from cluster.http_certificates import certificate_of
 from cluster.http_routes import ACME, acme_secret, http_route
 from cluster.objects import Secret, Service
 from cluster.payload import payload_bytes
+from cluster.rights import CERTIFICATE_OF, STACK
 from cluster.seams import SECOND
 from manager.store import View
 
@@ -51,6 +52,23 @@ def renewal(secret: Secret) -> int:
         return 0
     begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
     return int(begin + (end - begin) * 2 / 3) * SECOND
+
+
+def labels_for(secret: Secret | None, team: str, teams: Container[str]) -> dict[str, str]:
+    """Return the labels of a certificate's secret, which no team but this one may read; "" for none."""
+    labels = (secret.spec.labels if secret is not None else None) or {}
+    kept = {
+        key: value
+        for key, value in labels.items()
+        if key != CERTIFICATE_OF and not (key == STACK and value != team and value in teams)
+    }
+    return {**kept, CERTIFICATE_OF: team} if team else kept
+
+
+def exposed(secret: Secret, team: str, teams: Container[str]) -> bool:
+    """Tell whether another team could read a certificate's key, so that the name needs a new one."""
+    labels = secret.spec.labels or {}
+    return any(labels.get(key, team) != team and labels[key] in teams for key in (CERTIFICATE_OF, STACK))
 
 
 def due(view: View, renewals: Mapping[str, int], paused: Container[str], now: int) -> str:

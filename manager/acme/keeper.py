@@ -20,8 +20,9 @@ from cluster.rights import Caller
 from cluster.seams import SECOND, Clock, Random
 from cluster.spec import SecretSpec
 from manager.acme.authority import Unanswered
-from manager.acme.decide import Failure, due, renewal, wanted
+from manager.acme.decide import Failure, due, exposed, labels_for, renewal, wanted
 from manager.rights import record_changes
+from manager.rights.owners import Owners
 from manager.store import Store, Transaction, View, restarting
 from manager.versions.payloads import replaced
 
@@ -79,6 +80,7 @@ class CertificateKeeper:
         while True:
             view = self._store.view()
             self._look(view)
+            await self._follow_owners(view)
             paused = {host for host, each in self._failures.items() if self._clock.monotonic() < each.over}
             host = due(view, self._renewals, paused, self._clock.now())
             if host:
@@ -96,6 +98,21 @@ class CertificateKeeper:
             if secret is not None
         }
         self._failures = {host: failure for host, failure in self._failures.items() if host in names}
+
+    async def _follow_owners(self, view: View) -> None:
+        """Let a team use the certificates of its host names, and renew those that another team has seen."""
+        owners = Owners(view) if self._wanted else None
+        if owners is None or not owners.teams:
+            return
+        teams = owners.teams_of_hosts()
+        for host in self._wanted:
+            if (secret := view.by_name(Secret, acme_secret(host))) is None:
+                continue
+            labels = labels_for(secret, teams.get(host, ""), owners.teams)
+            if exposed(secret, teams.get(host, ""), owners.teams):
+                self._renewals[secret.id] = 1
+            elif labels != (secret.spec.labels or {}):
+                await self._store.update(partial(_relabel, secret=secret, labels=labels))
 
     async def _get(self, view: View, host: str) -> None:
         try:
@@ -131,8 +148,16 @@ class CertificateKeeper:
     def _keep(self, tx: Transaction, host: str, certificate: str) -> None:
         name, data = acme_secret(host), base64.b64encode(certificate.encode()).decode()
         old = tx.by_name(Secret, name)
+        owners = Owners(tx)
+        labels = labels_for(old, owners.teams_of_hosts().get(host, ""), owners.teams)
+        spec = SecretSpec(name=name, labels=labels, data=data)
         if old is None:
-            tx.create(Secret(id=new_id(self._rng), spec=SecretSpec(name=name, labels={}, data=data)))
+            tx.create(Secret(id=new_id(self._rng), spec=spec))
         else:  # services that have it, too, get the new one
-            replaced(tx, old, SecretSpec(name=name, data=data), new_id(self._rng), self._clock.now())
+            replaced(tx, old, spec, new_id(self._rng), self._clock.now())
         record_changes(tx, CALLER, self._rng)
+
+
+def _relabel(tx: Transaction, secret: Secret, labels: dict[str, str]) -> None:
+    if tx.get(Secret, secret.id) == secret:
+        tx.update(replace(secret, spec=replace(secret.spec, labels=labels)))

@@ -53,7 +53,7 @@ def check_conflicts(view: View, spec: EndpointSpec | None, service_id: str = "")
     for service in view.all(Service):
         if service.id == service_id:
             continue
-        for port in _ports_of(service):
+        for port in ports_of(service):
             mode = wanted.get((port.protocol, port.published_port))
             if mode is not None and "ingress" in (mode, port.publish_mode):
                 raise InvalidArgument(_in_use(port.published_port, service, port.publish_mode))
@@ -62,7 +62,7 @@ def check_conflicts(view: View, spec: EndpointSpec | None, service_id: str = "")
 def _check_shoal_ports(view: View, wanted: Set[Port], service_id: str) -> None:
     """What the service has already may stay: the nodes keep their ports all the same."""
     known = view.get(Service, service_id)
-    held = {(port.protocol, port.published_port) for port in _ports_of(known)} if known else set()
+    held = {(port.protocol, port.published_port) for port in ports_of(known)} if known else set()
     needed = shoal_ports(view)
     for protocol, number in sorted(needed.keys() & wanted - held):
         where = needed[protocol, number]
@@ -72,7 +72,8 @@ def _check_shoal_ports(view: View, wanted: Set[Port], service_id: str) -> None:
         )
 
 
-def _ports_of(service: Service) -> Iterable[PortConfig]:
+def ports_of(service: Service) -> Iterable[PortConfig]:
+    """Yield the ports that a service asks for, and those that it has got."""
     spec = service.spec.endpoint_spec
     yield from map(normal, (spec.ports if spec else None) or ())
     yield from service.endpoint.ports if service.endpoint else ()

@@ -12,6 +12,7 @@ from cluster.seams import Random
 from cluster.tracing import TRACEPARENT, Context, Tracer, parse
 from manager.api.access import ACCESS
 from manager.rights import check_changes, record_changes
+from manager.rights.scoped import scoped
 from manager.store import Store, Transaction
 
 R = TypeVar("R")
@@ -53,7 +54,7 @@ class Writes:
 
     def _checked(self, change: Callable[[Transaction], R]) -> Callable[[Transaction], R]:
         def checked(tx: Transaction) -> R:
-            result = change(tx)
+            result = change(scoped(tx, self._caller))
             check_changes(tx, self._caller)
             record_changes(tx, self._caller, self._rng)
             if self._tracer.on:

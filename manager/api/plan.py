@@ -15,8 +15,11 @@ from manager.api.reads import read
 from manager.planning import Outcome, Proposal, Simulation, outcome, propose, refusals
 from manager.planning.proposal import Applied, Refused
 from manager.planning.sentences import sentences
-from manager.planning.volumes import emptied
-from manager.store import View
+from manager.planning.volumes import emptied, not_shared
+from manager.rights import Visible, check_changes
+from manager.rights.scoped import scoped
+from manager.rights.visible import may_see
+from manager.store import Transaction, View
 
 PATIENCE = 10 * SECOND
 """A plan that takes longer is told as far as it has come: the manager has a cluster to look after."""
@@ -39,19 +42,36 @@ async def make_plan(request: web.Request) -> web.Response:
         ids = [service.id for service in made if service is not None and not refused]
         empty = emptied(before, simulation.view, ids)
         return answer({"Refusals": refused, **({"EmptyVolumes": empty} if empty else {})})
-    who.require(Rights.DEPLOYER, everywhere=True)  # a plan tells of others' tasks
+    who.require(Rights.DEPLOYER)
     applied: list[Applied] = []
-    simulation.write([lambda tx: applied.append(propose(tx, proposal, simulation.now, access.rng))])
+
+    def write(tx: Transaction) -> None:
+        applied.append(propose(scoped(tx, who), proposal, simulation.now, access.rng))
+        if who.stacks:  # others may ask what a change would do that takes a higher role
+            check_changes(tx, who)
+
+    simulation.write([write])
     size = simulation.size(applied[0].services)
     if size > MOST_TASKS:
         raise InvalidArgument(f"the services would have {size} tasks, and a plan takes {MOST_TASKS} at most")
-    return answer(await foreseen(access, before, simulation, applied[0]))
+    return answer(await foreseen(access, before, simulation, applied[0], who.stacks))
 
 
-async def foreseen(access: Access, before: View, simulation: Simulation, applied: Applied) -> Outcome:
-    """What becomes of the cluster, now that this was written."""
+async def foreseen(
+    access: Access, before: View, simulation: Simulation, applied: Applied, stacks: tuple[str, ...] = ()
+) -> Outcome:
+    """What becomes of the cluster, now that this was written; with `stacks`, of their services only."""
     deadline = access.clock.monotonic() + PATIENCE
     await simulation.run(set(applied.services), lambda: access.clock.monotonic() < deadline)
     found = outcome(before, simulation, applied)
+    if stacks:
+        own = {
+            each.spec.name
+            for view in (before, simulation.view)
+            for each in view.all(Service)
+            if may_see(each, stacks)
+        }
+        found.services = [each for each in found.services if each.name in own]
+        found.warnings = list(not_shared(Visible().of(simulation.view, stacks), applied.services))
     found.sentences = sentences(found)
     return found

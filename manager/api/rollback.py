@@ -22,6 +22,7 @@ from manager.history.past import past, time_of
 from manager.planning import Simulation
 from manager.planning.proposal import Applied
 from manager.rights import check_changes
+from manager.rights.scoped import scoped
 from manager.rights.visible import stack_of
 from manager.store import Transaction, View
 
@@ -69,8 +70,8 @@ async def plan_rollback(request: web.Request) -> web.Response:
 
     def checked(part: list[Subject]) -> Callable[[Transaction], None]:
         def write(tx: Transaction) -> None:
-            way = way_back(tx, asked.then, part)
-            asked.note(way.lost, go(tx, way, simulation.now, access.rng))
+            way = way_back(seen := scoped(tx, who), asked.then, part)
+            asked.note(way.lost, go(seen, way, simulation.now, access.rng))
             check_changes(tx, who)
 
         return write
@@ -86,8 +87,8 @@ async def plan_rollback(request: web.Request) -> web.Response:
         "Lost": asked.lost,
         "Sentences": [],
     }
-    if not who.stacks and simulation.size(asked.applied.services) <= MOST_TASKS:  # it tells of others' tasks
-        outcome = await foreseen(access, asked.now, simulation, asked.applied)
+    if simulation.size(asked.applied.services) <= MOST_TASKS:
+        outcome = await foreseen(access, asked.now, simulation, asked.applied, who.stacks)
         found["Sentences"] = outcome.sentences
     return answer(found)
 

@@ -45,6 +45,7 @@ from manager.orchestrator.start_first import check_room, replaces_tasks
 from manager.orchestrator.start_order import check_circle
 from manager.orchestrator.update import UNDER_WAY
 from manager.rights import check_changes
+from manager.rights.scoped import with_references
 from manager.store import Transaction, View
 
 log = logging.getLogger("shoal.api")
@@ -169,6 +170,7 @@ async def update_service(request: web.Request) -> web.Response:
 
     def update(tx: Transaction) -> list[str] | None:
         service = find_service(tx, what)
+        tx = with_references(tx, service)
         if service.version != index:
             raise OutOfSequence()
         service = replace(service, allows_empty_volumes=request.headers.get(HEADER) == ALLOW)

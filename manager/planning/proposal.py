@@ -32,6 +32,7 @@ from manager.orchestrator.job import executed
 from manager.orchestrator.start_first import check_room
 from manager.orchestrator.start_order import check_circle
 from manager.rights import check_changes
+from manager.rights.scoped import scoped, with_references
 from manager.store import Transaction
 from manager.versions.payloads import replaced
 
@@ -78,7 +79,7 @@ def refusals(
     """All that the API would refuse the caller of it. Services are looked at when what they may use is in
     order."""
     found: list[Refused] = []
-    for kind, name, write in _writes(tx, proposal, Applied(), now, rng):
+    for kind, name, write in _writes(scoped(tx, caller), proposal, Applied(), now, rng):
         if kind == "service" and any(refused.kind != kind for refused in found):
             break
         before = tx.touched
@@ -151,6 +152,7 @@ def _payload(
 def _service(tx: Transaction, given: ServiceSpec, applied: Applied, now: int, rng: Random) -> None:
     given = named(tx, given, rng)
     old = tx.by_name(Service, given.name)
+    tx = with_references(tx, old) if old is not None else tx
     spec = resolve(tx, stored_service(_with_ids(tx, given)))
     spec = with_scaled_replicas(spec, old.spec if old is not None else None)
     if old is None:

@@ -1,9 +1,11 @@
 """Which changes are a user's to make."""
 
+from collections.abc import Iterator
+
 from msgspec.structs import replace
 
 from cluster.errors import Forbidden, NotFound
-from cluster.http_routes import ACME, http_route, is_acme_secret
+from cluster.http_routes import ACME, http_route
 from cluster.objects import (
     Cluster,
     Config,
@@ -16,11 +18,18 @@ from cluster.objects import (
     StoreObject,
 )
 from cluster.rights import Caller, Rights
-from manager.rights.node_power import node_power, same_power
+from cluster.spec import ServiceSpec
+from manager.rights.allowed import needs_of
+from manager.rights.claims import check_claims
+from manager.rights.needs import Need
+from manager.rights.node_power import same_power
 from manager.rights.quotas import check_quota
-from manager.rights.visible import may_see, stack_of
+from manager.rights.scoped import unscoped
+from manager.rights.visible import is_shared, may_see, stack_of
 from manager.store import Transaction, View
 from manager.store.tables import name_of, references
+
+Specified = Service | Network | Secret | Config
 
 
 def check_changes(tx: Transaction, caller: Caller, begin: int = 0) -> None:
@@ -28,6 +37,7 @@ def check_changes(tx: Transaction, caller: Caller, begin: int = 0) -> None:
 
     `begin`: how many of the transaction's objects were checked before.
     """
+    tx = unscoped(tx)
     if not caller.may(Rights.ADMIN):
         _check_rights(tx, caller, begin)
     # Quotas bind admins, too. They come last, as a refusal tells what a stack uses.
@@ -48,10 +58,10 @@ def _check_rights(tx: Transaction, caller: Caller, begin: int) -> None:
         else:
             caller.require(Rights.DEPLOYER)
             _check_own(old, new, caller)
-            if isinstance(new, Service):
-                _check_service(tx, old if isinstance(old, Service) else None, new, caller)
-            elif isinstance(new, Secret) and old is None:
-                _check_secret_name(new, caller)
+            if caller.stacks:
+                check_claims(tx, old, new, caller)
+            if isinstance(new, Service | Network | Secret | Config):
+                _check_needs(tx, old if isinstance(old, type(new)) else None, new, caller)
 
 
 def _check_cluster(old: Cluster, new: Cluster, caller: Caller) -> None:
@@ -76,54 +86,45 @@ def _check_own(old: StoreObject | None, new: StoreObject | None, caller: Caller)
                 f"{caller.name} may not change {obj.kind} {name_of(obj)}: it belongs to no stack of "
                 f"{', '.join(caller.stacks)}"
             )
+    if old is not None and is_shared(old):
+        raise Forbidden(f"{caller.name} may not change {old.kind} {name_of(old)}: it is shared by all stacks")
 
 
-def _check_secret_name(secret: Secret, caller: Caller) -> None:
-    """The leader puts a host name's certificate and key into the secret of that name, whoever owns it."""
-    if caller.stacks and is_acme_secret(secret.spec.name):
-        raise Forbidden(
-            f"{caller.name} may not use the name {secret.spec.name}: secrets named {ACME}.HOST hold the "
-            "certificates that the cluster gets. Choose another name"
-        )
+def _check_needs(view: View, old: Specified | None, new: Specified, caller: Caller) -> None:
+    """A setting that takes a higher role may stay. A service with more power may be scaled and restarted."""
+    needs = [need for need in needs_of(view, new.spec) if not need.met_by(caller)]
+    if isinstance(new, Service) and caller.stacks:
+        needs += _unseen(view, new.spec, caller)
+    if needs and old is not None:
+        same = isinstance(old, Service) and isinstance(new, Service) and same_power(old.spec, new.spec)
+        had = needs_of(view, old.spec)
+        needs = [need for need in needs if not (same if need.power else need in had)]
+    if not needs:
+        return
+    role = max(need.role for need in needs)
+    takes = "a deployer of all stacks" if role is Rights.DEPLOYER else f"the role {role.word}"
+    scaling = (
+        "; you may scale and restart it" if old is not None and any(each.power for each in needs) else ""
+    )
+    raise Forbidden(
+        f"{caller.name} may not give {new.kind} {new.spec.name} {' and '.join(need.what for need in needs)}: "
+        f"that takes {takes}{scaling}"
+    )
 
 
-def _check_service(tx: Transaction, old: Service | None, new: Service, caller: Caller) -> None:
-    asked = node_power(tx, new.spec)
-    if asked and (old is None or not same_power(old.spec, new.spec)):
-        raise Forbidden(
-            f"{caller.name} may not give service {new.spec.name} {' and '.join(asked)}: that takes the role "
-            f"{Rights.ADMIN.word}"
-        )
-    if caller.stacks:
-        _check_names(tx, new, caller)
-        _check_references(tx, new, caller)
-
-
-def _check_references(view: View, service: Service, caller: Caller) -> None:
-    route = http_route(service.spec)
-    certificates = {route.tls} - {"", ACME} if route is not None else set()
-    for reference in references(service.spec.task_template, service.spec.networks or ()) | certificates:
-        found: StoreObject | None = None
-        for kind in (Network, Secret, Config):
-            found = found or view.get(kind, reference) or view.by_name(kind, reference)
-        if found is not None and not may_see(found, caller.stacks):
-            raise NotFound(f"{found.kind} {name_of(found)} not found")
-
-
-def _check_names(view: View, service: Service, caller: Caller) -> None:
-    """Other stacks' services can't be played by one of the same name, nor their volumes be mounted: names
-    begin with the stack's, as `docker stack deploy` makes them."""
-    container = service.spec.task_template.container_spec
-    volumes = [
-        mount.source
-        for mount in (container.mounts if container else None) or ()
-        if mount.type in ("volume", "cluster")
+def _unseen(view: View, spec: ServiceSpec, caller: Caller) -> Iterator[Need]:
+    """Yield the networks, secrets and configs of others that a service has; no lookup of his finds them."""
+    route = http_route(spec)
+    named: list[Network | Secret | Config | None] = [
+        view.by_name(Secret, route.tls) if route is not None and route.tls not in ("", ACME) else None
     ]
-    stacks = {stack_of(each) for each in view.all(Service)} | set(caller.stacks)
-    for name in (service.spec.name, *filter(None, volumes)):
-        fitting = [stack for stack in stacks if stack and name.startswith(f"{stack}_")]
-        if max(fitting, key=len, default="") not in caller.stacks or "{{" in name:
-            raise Forbidden(
-                f"{caller.name} may not use the name {name}: services and volumes of a stack begin with its "
-                "name, as in STACK_NAME"
-            )
+    for each in sorted(references(spec.task_template, spec.networks or ())):
+        named.append(
+            view.get(Network, each)
+            or view.get(Secret, each)
+            or view.get(Config, each)
+            or view.by_name(Network, each)
+        )
+    for obj in named:
+        if obj is not None and not may_see(obj, caller.stacks):
+            yield Need(f"a {obj.kind} that is neither its stack's nor shared", Rights.DEPLOYER)

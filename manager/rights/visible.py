@@ -2,6 +2,7 @@
 
 from collections import OrderedDict
 
+from cluster.http_routes import ACME, http_route, is_acme_secret
 from cluster.objects import (
     AuditRecord,
     Cluster,
@@ -14,10 +15,11 @@ from cluster.objects import (
     Task,
     Volume,
 )
-from cluster.rights import SHARED, STACK
+from cluster.rights import CERTIFICATE_OF, SHARED, STACK
+from cluster.spec import ServiceSpec
 from cluster.truth import yes_or_no
 from manager.store import View
-from manager.store.tables import KINDS, Table, TableBuilder
+from manager.store.tables import KINDS, Table, TableBuilder, name_key, references
 
 _KEPT = 8
 
@@ -37,9 +39,25 @@ def may_see(obj: StoreObject, stacks: tuple[str, ...]) -> bool:
         return True
     if isinstance(obj, Network) and (obj.spec.ingress or obj.predefined):
         return True
+    if isinstance(obj, Secret) and is_acme_secret(obj.spec.name):
+        return is_shared(obj) or (obj.spec.labels or {}).get(CERTIFICATE_OF) in stacks
+    return is_shared(obj)
+
+
+def is_shared(obj: StoreObject) -> bool:
+    """Tell whether every stack may use the object."""
     return isinstance(obj, Network | Secret | Config) and bool(
         yes_or_no((obj.spec.labels or {}).get(SHARED, ""))
     )
+
+
+def uses(spec: ServiceSpec, obj: Network | Secret | Config) -> bool:
+    """Tell whether a service names the object, also as its certificate."""
+    named = references(spec.task_template, spec.networks or ())
+    if obj.id in named or (isinstance(obj, Network) and obj.spec.name in named):
+        return True
+    route = http_route(spec) if isinstance(obj, Secret) else None
+    return route is not None and route.tls != ACME and name_key(route.tls) == name_key(obj.spec.name)
 
 
 class Visible:

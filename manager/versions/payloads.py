@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, InvalidArgument
 from cluster.objects import Config, Secret, Service, Volume
+from cluster.objects.user import team_stacks
 from cluster.spec import (
     ConfigReference,
     ConfigSpec,
@@ -22,6 +23,7 @@ from cluster.spec import (
     ServiceSpec,
 )
 from manager.api.services import respecified
+from manager.rights.visible import may_see, stack_of
 from manager.store import Transaction, View
 
 NUMBER = "shoal.version"
@@ -82,6 +84,7 @@ def replaced(
     new = _newer(old, new_id, data=given.data, labels=labels, templating=templating)
     versions = {old.id, *(p.id for p in tx.all(type(old)) if (p.spec.labels or {}).get(OF) == name)}
     users = {service.id: service for id in sorted(versions) for service in tx.services_using(id)}
+    users = {id: service for id, service in users.items() if not _loses(tx, service, old, new)}
     if referenced(tx, old):
         _retire(tx, old, f"{name}.{before}", before)
     else:
@@ -90,6 +93,14 @@ def replaced(
     for service in users.values():
         tx.update(respecified(tx, service, _pointed(service.spec, versions, new_id), now))
     return Outcome(new_id, before + 1, tuple(sorted(service.spec.name for service in users.values())))
+
+
+def _loses(view: View, service: Service, old: Secret | Config, new: Secret | Config) -> bool:
+    """Tell whether the name goes from a team's service to others: it keeps the version that it has."""
+    cluster, stack = view.cluster(), stack_of(service)
+    if cluster is None or stack not in team_stacks(cluster.users):
+        return False
+    return may_see(old, (stack,)) and not may_see(new, (stack,))
 
 
 def _newer(old: Secret | Config, id: str, **changes: object) -> Secret | Config:

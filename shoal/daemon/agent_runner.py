@@ -28,7 +28,7 @@ from worker.engine import Engine
 from worker.following.memory import LiveMoves
 from worker.following.volumes import FollowingVolumes
 from worker.usage import by_service, count
-from worker.volumes.inventory import with_content
+from worker.volumes.inventory import host_volumes, volume_stacks, with_content
 
 log = logging.getLogger("shoal.daemon.agent")
 
@@ -55,6 +55,7 @@ class AgentRunner:
         self._volumes = volumes
         self._moves = moves
         self._local_volumes: dict[str, int] = {}
+        self._volume_owners: tuple[tuple[str, ...], dict[str, str]] = (), {}
         self.volume_port: NodePort | None = None
         """Where other nodes reach this one's replicated volumes."""
         self._agent: Agent | None = None
@@ -144,10 +145,11 @@ class AgentRunner:
                 await _tell(agent)
 
     async def _list_volumes(self) -> bool:
-        """Find the local volumes that have content; return whether they are others than before."""
+        """Find the local volumes that have content, and whose they are; return whether that has changed."""
         known, volumes = self._local_volumes, self._engine.volumes.all()
         self._local_volumes = await asyncio.to_thread(with_content, volumes, known) if volumes else {}
-        return self._local_volumes != known
+        owners, self._volume_owners = self._volume_owners, (host_volumes(volumes), volume_stacks(volumes))
+        return (self._local_volumes, self._volume_owners) != (known, owners)
 
     async def subnets(self) -> tuple[NodeSubnet, ...]:
         """Those that this node lives in, as they are now."""
@@ -221,6 +223,8 @@ class AgentRunner:
             http_trouble=self._network.http_trouble,
             devices=tuple(cdi.read(settings.cdi_folders).devices),
             local_volumes=self._local_volumes,
+            host_volumes=self._volume_owners[0],
+            volume_stacks=self._volume_owners[1],
             csi_drivers=self._engine.csi.described,
         )
 

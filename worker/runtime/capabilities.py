@@ -5,24 +5,9 @@ from functools import cache
 from pathlib import Path
 
 from cluster.errors import InvalidArgument
-from cluster.linux import CAPABILITIES, capability
+from cluster.linux import CAPABILITIES, DEFAULT_CAPABILITIES, capability
 
-DEFAULT = [
-    "CAP_AUDIT_WRITE",
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_FOWNER",
-    "CAP_FSETID",
-    "CAP_KILL",
-    "CAP_MKNOD",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_NET_RAW",
-    "CAP_SETFCAP",
-    "CAP_SETGID",
-    "CAP_SETPCAP",
-    "CAP_SETUID",
-    "CAP_SYS_CHROOT",
-]
+DEFAULT = list(DEFAULT_CAPABILITIES)
 
 ALL = CAPABILITIES
 

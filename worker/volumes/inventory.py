@@ -4,6 +4,9 @@ import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from cluster.file_servers import is_file_server
+from cluster.rights import SHARED, STACK
+from cluster.truth import yes_or_no
 from worker.volumes.store import Volume
 
 MAX_REPORTED = 256
@@ -25,6 +28,24 @@ def with_content(volumes: Iterable[Volume], known: Mapping[str, int]) -> dict[st
         if len(found) == MAX_REPORTED:
             break
     return found
+
+
+def host_volumes(volumes: Iterable[Volume]) -> tuple[str, ...]:
+    """Return the names of the volumes that only an administrator's service may mount."""
+    return tuple(
+        volume.name
+        for volume in volumes
+        if volume.mount_options
+        and not is_file_server(volume.mount_options)
+        and not yes_or_no(volume.labels.get(SHARED, ""))
+    )
+
+
+def volume_stacks(volumes: Iterable[Volume]) -> dict[str, str]:
+    """Return name → stack of the newest volumes whose names alone don't say whose they are."""
+    newest = sorted(volumes, key=lambda volume: (-volume.created_at, volume.name))
+    labelled = ((each.name, each.labels.get(STACK, "")) for each in newest if each.name.count("_") > 1)
+    return dict([(name, stack) for name, stack in labelled if name.startswith(f"{stack}_")][:MAX_REPORTED])
 
 
 def _holds_anything(path: Path) -> bool:

@@ -435,7 +435,8 @@ async def test_a_team_travels_in_its_own_stack_only(history: Api) -> None:
         0
     ] == 404
     done = await back(history, there, "all", **ann)
-    assert ([*done["Services"]], done["Sentences"]) == (["shop_web"], [])
+    assert [*done["Services"]] == ["shop_web"]
+    assert {each.split()[1].rstrip(":") for each in done["Sentences"]} == {"shop_web"}
     assert [await image(history, name) for name in ("shop_web", "blog_web")] == ["nginx:1.27", "nginx:2"]
     body = {"To": str(there), "Stack": "blog"}
     assert [*(await history.ok("POST", "/shoal/rollback", body))["Services"]] == ["blog_web"]

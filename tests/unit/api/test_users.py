@@ -146,10 +146,10 @@ REFUSED = {
                 "shoal.http.tls": "eu_key",
             },
         },
-        404,
-        "secret eu_key not found",
+        400,
+        "there is no secret eu_key",
     ),
-    "of another stack": (spec("blog_api"), 403, "belongs to no stack of shop"),
+    "of another stack": ({**spec("blog_api"), "Name": "shop_api"}, 403, "belongs to no stack of shop"),
     "of none": (service_body("shop_x"), 403, "belongs to no stack of shop"),
     "under another's name": ({**spec("shop_x"), "Name": "blog_x"}, 403, "begin with its name"),
     "another's volume": (
@@ -167,8 +167,8 @@ REFUSED = {
             "shop_x",
             {"Secrets": [{"SecretName": "eu_key", "SecretID": "", "File": {"Name": "k", "Mode": 292}}]},
         ),
-        404,
-        "secret eu_key not found",
+        400,
+        "secret not found: eu_key",
     ),
     "another's network": (
         spec("shop_x", TaskTemplate={"ContainerSpec": {"Image": "x"}, "Networks": [{"Target": "back"}]}),
@@ -204,7 +204,7 @@ async def test_a_stack_s_user_can_t_own_the_secret_of_a_certificate(api: Api, na
     await api.ok("POST", "/secrets/create", secret)
 
 
-@pytest.mark.parametrize("name", ["acme", "acme.json", "acme_shop.example"])
+@pytest.mark.parametrize("name", ["acme", "acme.json", "acme-shop.example"])
 async def test_names_that_no_certificate_has_are_free(api: Api, name: str) -> None:
     await api.ok("POST", "/secrets/create", {"Name": name, "Data": "eA==", **SHOP}, **ANN)
     await api.ok("POST", f"/shoal/secrets/{name}/versions", {"Data": "eQ=="}, **ANN)

@@ -1,0 +1,68 @@
+"""The names that a mount's source can come to, and the volumes that are parts of a node. Pure."""
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from cluster import template
+from cluster.file_servers import is_file_server
+from cluster.objects import Node, Service
+from cluster.rights import SHARED
+from cluster.spec import Mount, ServiceSpec
+from cluster.truth import yes_or_no
+from manager.store import View
+
+_ANY = "\0"
+_FIELD = re.compile(r'\{\{\s*((\.\w+)+|index\s+\.Service\.Labels\s+"[^"\\]*")\s*\}\}', re.ASCII)
+
+
+class NamePattern(NamedTuple):
+    """Volumes' names: those with this beginning and end, or just `prefix` if `suffix` is None."""
+
+    prefix: str
+    suffix: str | None = None
+
+    def overlaps(self, other: "NamePattern") -> bool:
+        """Tell whether some name fits both."""
+        if self.suffix is None:
+            if other.suffix is None:
+                return self.prefix == other.prefix
+            return self.prefix.startswith(other.prefix) and self.prefix.endswith(other.suffix)
+        if other.suffix is None:
+            return other.overlaps(self)
+        begins = self.prefix.startswith(other.prefix) or other.prefix.startswith(self.prefix)
+        return begins and (self.suffix.endswith(other.suffix) or other.suffix.endswith(self.suffix))
+
+
+def pattern_of(spec: ServiceSpec, source: str) -> NamePattern | None:
+    """Return what a source can come to; None if its template has more than fields, and so can be anything."""
+    if "{{" in _FIELD.sub("", source):
+        return None
+    fields = template.Fields(_ANY, spec.name, spec.labels, *[_ANY] * 5, f"{spec.name}.{_ANY}", _ANY)
+    try:
+        first, *rest = template.expand(source, fields).split(_ANY)
+    except template.TemplateError:
+        return None
+    return NamePattern(first, rest[-1] if rest else None)
+
+
+def mounts_of(spec: ServiceSpec) -> list[Mount]:
+    """Return a service's mounts."""
+    container = spec.task_template.container_spec
+    return (container.mounts if container else None) or []
+
+
+def host_volumes(view: View) -> Iterator[NamePattern]:
+    """Yield the volumes that mount a folder or device of a node, and that no administrator has shared.
+
+    Whoever names a volume gets what is behind it, whatever options he gives.
+    """
+    for node in view.all(Node):
+        yield from map(NamePattern, node.description.host_volumes)
+    for service in view.all(Service):
+        for mount in mounts_of(service.spec):
+            given = mount.volume_options
+            options = (given.driver_config.options if given and given.driver_config else None) or {}
+            shared = given is not None and yes_or_no((given.labels or {}).get(SHARED, ""))
+            if mount.source and options.get("device") and not is_file_server(options) and not shared:
+                yield from filter(None, [pattern_of(service.spec, mount.source)])

@@ -1,0 +1,201 @@
+"""Every name has one owner, and a refusal tells nothing of other stacks."""
+
+import pytest
+
+from cluster.objects import NodeDescription, Secret, Service
+from cluster.rights import CERTIFICATE_OF, STACK, Rights
+from manager.acme.keeper import CertificateKeeper
+from tests.unit.api.manager import Api
+from tests.unit.api.teams import (
+    ADMIN,
+    ANN,
+    BOB,
+    as_,
+    create,
+    payload,
+    route,
+    scale,
+    secret,
+    service,
+    two_teams,
+    update,
+    volume,
+)
+
+
+@pytest.fixture
+async def teams(api: Api) -> Api:
+    await two_teams(api)
+    return api
+
+
+async def test_no_guess_at_another_stack_s_secret_is_answered(teams: Api) -> None:
+    await create(teams, payload("b_pw", "b", "cmlnaHQ="), BOB, "secrets")
+    for path, body in (
+        ("/shoal/secrets/b_pw/versions", lambda data: {"Data": data}),
+        ("/shoal/plan?check=true", lambda data: {"Secrets": [payload("b_pw", "b", data)]}),
+        ("/shoal/plan", lambda data: {"Secrets": [payload("b_pw", "b", data)]}),
+    ):
+        assert await teams("POST", path, body("cmlnaHQ="), **ANN) == await teams(
+            "POST", path, body("eA=="), **ANN
+        )
+
+
+@pytest.mark.parametrize(
+    ("host", "path", "taken"),
+    [
+        ("shop.b.test", "/api", True),
+        ("pay.shop.b.test", "/", True),
+        ("pay.apps.b.test", "/", True),
+        ("deep.pay.apps.b.test", "/", True),
+        ("*.b.test", "/", True),
+        ("b.test", "/", True),
+        ("blog.b.test", "/", False),
+        ("myshop.b.test", "/", False),
+        ("test", "/", False),
+        ("a.all.test", "/", False),
+        ("all.test", "/a", False),
+        ("all.test", "/", True),
+        ("all.test", "/b/api", True),
+        ("x.b.all.test", "/", True),
+    ],
+)
+async def test_a_host_name_is_one_stack_s_with_all_below_it(
+    teams: Api, host: str, path: str, taken: bool
+) -> None:
+    assert await create(teams, service("root_web", {**route("all.test"), "shoal.shared": "1"}), ADMIN) == ""
+    assert await create(teams, service("b_web", route("shop.b.test,*.apps.b.test,b.all.test")), BOB) == ""
+    assert await create(teams, service("b_part", route("all.test", "/b")), BOB) == ""
+    said = await create(teams, service("a_x", route(host, path)), ANN)
+    assert ("is taken" in said, bool(said), "b_" in said) == (taken, taken, False), said
+
+
+async def test_an_administrator_gives_a_team_a_name_below_another_s(teams: Api) -> None:
+    await create(teams, service("b_web", route("b.test")), BOB)
+    await create(teams, service("a_web", route("a.b.test")), ADMIN)
+    assert await create(teams, service("a_api", route("api.a.b.test")), ANN) == ""
+    assert "is taken" in await create(teams, service("b_api", route("x.a.b.test")), BOB)
+    assert await create(teams, service("b_api", route("b.test", "/api")), BOB) == ""
+
+
+@pytest.mark.parametrize(
+    ("name", "alias", "refused"),
+    [
+        ("a_x", "b_web", True),
+        ("a_b_web", "b_web", True),
+        ("a_x", "c_web", True),
+        ("a_x", "pay.example.test", True),
+        ("a_x", "traefik", True),
+        ("a_db", "db", False),
+        ("a_my_db", "my_db", False),
+        ("a_x", "a_other", False),
+    ],
+)
+async def test_an_alias_in_a_shared_network_is_no_name_of_others(teams: Api, name, alias, refused) -> None:
+    await teams.service("traefik")
+    await create(teams, {"Name": "a_own", "Labels": {STACK: "a"}}, ANN, "networks")
+    for network, expected in (("proxy", refused), ("a_own", False)):
+        attached = {"Networks": [{"Target": network, "Aliases": [alias]}]}
+        assert bool(await create(teams, service(name, task=attached), ANN)) == expected
+        await teams("DELETE", f"/services/{name}")
+
+
+async def test_stacks_whose_names_are_prefixes_keep_their_own(api: Api) -> None:
+    shop, test = as_("ann", Rights.DEPLOYER, "shop"), as_("bob", Rights.DEPLOYER, "shop_test")
+    assert await create(api, service("shop_test_api", Mounts=[volume("shop_test_cache")]), shop) == ""
+    await api.node("n1", "h1", description=NodeDescription(volume_stacks={"shop_test_old": "shop"}))
+    await api.ok("POST", "/shoal/users/create", {"Name": "bob", "Role": "deployer", "Stacks": ["shop_test"]})
+    assert await update(api, "shop_test_api", shop, scale) == ""
+    for name in ("shop_test_data", "shop_{{.Node.Hostname}}_data"):
+        assert "may not use" in await create(api, service("shop_x", Mounts=[volume(name)]), shop)
+    assert "may not use" in await create(api, service("shop_x", {"shoal.depends-on": "test_db"}), shop)
+    for name in ("shop_test_cache", "shop_test_old"):
+        assert "may not use" in await create(
+            api, service("shop_test_x", stack="shop_test", Mounts=[volume(name)]), test
+        )
+    assert (
+        await create(api, service("shop_test_x", stack="shop_test", Mounts=[volume("shop_test_data")]), test)
+        == ""
+    )
+
+
+@pytest.mark.parametrize("theirs", ["host", "ingress"])
+@pytest.mark.parametrize("ours", ["host", "ingress"])
+async def test_a_port_of_either_mode_is_one_stack_s(teams: Api, theirs: str, ours: str) -> None:
+    def port(mode: str) -> list[dict]:
+        return [{"TargetPort": 80, "PublishedPort": 8070, "PublishMode": mode}]
+
+    assert await create(teams, service("b_web", ports=port(theirs)), BOB) == ""
+    said = await create(teams, service("a_x", ports=port(ours)), ANN)
+    assert ("port '8070' is already in use" in said, "b_web" in said) == (True, False)
+
+
+@pytest.mark.parametrize("kind", ["networks", "secrets", "configs"])
+async def test_no_team_takes_the_names_that_another_stack_will_need(teams: Api, kind: str) -> None:
+    assert "may not use the name c_default" in await create(teams, payload("c_default", "a"), ANN, kind)
+    for name in ("a_default", "plain"):
+        assert await create(teams, payload(name, "a"), ANN, kind) == ""
+
+
+async def test_an_earlier_secret_of_any_name_still_gets_versions(teams: Api) -> None:
+    await create(teams, payload("db_password", "a"), ADMIN, "secrets")
+    assert await create(teams, service("a_x", Secrets=[secret("db_password")]), ANN) == ""
+    assert (await teams.ok("POST", "/shoal/secrets/db_password/versions", {"Data": "eQ=="}, **ANN))[
+        "Version"
+    ] == 2
+
+
+async def test_what_is_in_use_does_not_name_its_user(teams: Api) -> None:
+    await create(teams, payload("a_pw", "a"), ANN, "secrets")
+    attached = {"Networks": [{"Target": "proxy"}]}
+    await create(teams, service("b_web", task=attached, Secrets=[secret("a_pw")]), ADMIN)
+    for path in ("/secrets/a_pw", "/networks/proxy"):
+        status, said = await teams("DELETE", path, **ANN)
+        assert (status in (400, 403), "b_web" in said["message"]) == (True, False)
+
+
+async def test_a_subnet_is_taken_without_a_name(teams: Api) -> None:
+    subnet = {"IPAM": {"Config": [{"Subnet": "10.9.0.0/24"}]}}
+    await create(teams, payload("b_net", "b") | subnet, BOB, "networks")
+    said = await create(teams, payload("a_net", "a") | subnet, ANN, "networks")
+    assert ("is taken" in said, "b_net" in said) == (True, False)
+
+
+async def test_a_team_plans_its_own_changes(teams: Api) -> None:
+    await create(teams, service("b_web"), BOB)
+    found = await teams.ok("POST", "/shoal/plan", {"Services": [service("a_x")]}, **ANN)
+    assert "Service a_x would be created." in found["Sentences"]
+    assert "b_web" not in str(found)
+    assert (await teams("POST", "/shoal/plan", {"Remove": ["b_web"]}, **ANN))[0] == 404
+
+
+async def test_a_secret_that_changes_hands_brings_its_new_content_to_no_team(teams: Api) -> None:
+    await create(teams, payload("tls", "a"), ANN, "secrets")
+    await create(teams, service("a_x", Secrets=[secret("tls")]), ANN)
+    made = await teams.ok("POST", "/shoal/secrets/tls/versions", payload("tls", "monitoring", "eQ=="))
+    assert made["Services"] == []
+
+
+async def test_a_certificate_belongs_to_the_team_that_has_its_name(teams: Api) -> None:
+    manager, name = teams.manager, "acme.auto.b.test"
+    keeper = CertificateKeeper(manager.store, manager.clock, manager.rng, None)
+    acme = {**route("auto.b.test"), "shoal.http.tls": "acme"}
+    await create(teams, payload(name, "a"), ADMIN, "secrets")  # as an earlier release let ann
+    await create(teams, service("a_x", Secrets=[secret(name)]), ANN)
+    await create(teams, service("b_web", acme), BOB)
+    squatted = manager.store.view().by_name(Secret, name)
+    await manager.store.update(lambda tx: keeper._keep(tx, "auto.b.test", "the key"))
+    view = manager.store.view()
+    assert view.by_name(Secret, name).spec.labels == {CERTIFICATE_OF: "b", "shoal.version": "2"}
+    assert view.by_name(Service, "a_x").spec.task_template.container_spec.secrets[0].secret_id == squatted.id
+    assert await create(teams, service("b_mail", Secrets=[secret(name)]), BOB) == ""
+    assert "not found" in await create(teams, service("a_y", Secrets=[secret(name)]), ANN)
+    assert (await teams("POST", f"/shoal/secrets/{name}/versions", {"Data": "eA=="}, **BOB))[0] == 403
+
+    await teams.ok("DELETE", "/services/b_web")
+    await create(teams, service("a_web", acme), ANN)
+    keeper._look(view := manager.store.view())
+    keeper._renewals = dict.fromkeys(keeper._renewals, 1 << 62)
+    await keeper._follow_owners(view)
+    assert list(keeper._renewals.values()) == [1], "bob has seen the key"
+    assert "not found" in await create(teams, service("a_y", Secrets=[secret(name)]), ANN)
