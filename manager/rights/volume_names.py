@@ -38,7 +38,12 @@ def pattern_of(spec: ServiceSpec, source: str) -> NamePattern | None:
     """Return what a source can come to; None if its template has more than fields, and so can be anything."""
     if "{{" in _FIELD.sub("", source):
         return None
-    fields = template.Fields(_ANY, spec.name, spec.labels, *[_ANY] * 5, f"{spec.name}.{_ANY}", _ANY)
+    later = dict.fromkeys(
+        ("service_id", "node_id", "node_hostname", "os", "architecture", "task_id", "slot"), _ANY
+    )
+    fields = template.Fields(
+        service_name=spec.name, service_labels=spec.labels, task_name=f"{spec.name}.{_ANY}", **later
+    )
     try:
         first, *rest = template.expand(source, fields).split(_ANY)
     except template.TemplateError:
