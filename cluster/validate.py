@@ -198,8 +198,8 @@ def _check_task(task: TaskSpec, labels: Labels | None) -> None:
 
 def _check_resources(resources: ResourceRequirements) -> None:
     limits, reservations = resources.limits or Limits(), resources.reservations or Resources()
-    _check_amount(limits)
-    _check_amount(reservations)
+    check_amount(limits)
+    check_amount(reservations)
     for resource in reservations.generic_resources or ():
         given = resource.discrete_resource_spec or resource.named_resource_spec
         if given is None or not given.kind:
@@ -217,7 +217,8 @@ def _check_resources(resources: ResourceRequirements) -> None:
         )
 
 
-def _check_amount(amount: Limits | Resources) -> None:
+def check_amount(amount: Limits | Resources) -> None:
+    """Raise InvalidArgument for CPUs or memory that no container can run with."""
     if 0 < amount.nano_cpus < _MIN_CPUS:
         raise InvalidArgument(f"invalid cpu value {amount.nano_cpus / 1e9:g}: Must be at least 0.001")
     if 0 < amount.memory_bytes < _MIN_MEMORY:

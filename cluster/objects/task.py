@@ -4,7 +4,7 @@ from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.service import Endpoint
-from cluster.spec import DriverConfig, GenericResource, PortConfig, TaskSpec
+from cluster.spec import DriverConfig, GenericResource, Limits, PortConfig, TaskSpec
 from cluster.states import TaskState
 
 
@@ -102,6 +102,7 @@ class Task(StoreObject, frozen=True):
     created_because: str = ""  # the orchestrator's and the scheduler's words, for those who ask
     placed_because: str = ""
     stopped_because: str = ""
+    default_limits: Limits | None = None  # those of its stack's quota, when it was made
 
     @property
     def shown_slot(self) -> int | None:

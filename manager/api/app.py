@@ -1,5 +1,6 @@
 """The routes, and what holds for all: version prefix, Docker's error shape, forwarding to the leader."""
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
@@ -23,6 +24,7 @@ from manager.api import (
     nodes,
     overview,
     plan,
+    quotas,
     reads,
     replicated_volumes,
     rollback,
@@ -35,6 +37,7 @@ from manager.api import (
 )
 from manager.api.access import ACCESS, Access, SelfLeads
 from manager.api.answer import answer
+from manager.api.asking import QUOTA_TURN
 from manager.api.encoded import ENCODED, Encoded
 from manager.api.payloads import CONFIGS, SECRETS
 from manager.overview import Overviews
@@ -74,6 +77,7 @@ _READS: list[tuple[str, str, Handler]] = [
     ("GET", "/shoal/volumes", replicated_volumes.list_volumes),
     ("GET", "/shoal/volumes/{name}", replicated_volumes.inspect_volume),
     ("GET", "/shoal/users", users.list_users),
+    ("GET", "/shoal/quotas", quotas.list_quotas),
     ("GET", "/shoal/audit", audit.list_records),
     ("GET", "/shoal/history", history.list_versions),
     ("GET", "/shoal/history/state", history.inspect_state),
@@ -106,6 +110,8 @@ _ON_THE_LEADER: list[tuple[str, str, Handler]] = [
     ("DELETE", "/volumes/{id:.+}", volumes.delete_volume),
     ("POST", "/shoal/volumes/{name}/failover", replicated_volumes.fail_over),
     ("POST", "/shoal/volumes/{name}/acknowledge", replicated_volumes.acknowledge),
+    ("POST", "/shoal/quotas/{stack}", quotas.set_quota),
+    ("DELETE", "/shoal/quotas/{stack}", quotas.delete_quota),
     ("POST", "/shoal/rollback", rollback.roll_back),
     ("POST", "/shoal/users/create", users.create_user),
     ("POST", "/shoal/users/{name:[^/]+}/update", users.update_user),
@@ -124,6 +130,7 @@ def engine_app(access: Access, *extra: web.RouteDef) -> web.Application:
     """The Engine API's cluster part, with and without a version prefix; `extra` routes have no prefix."""
     app = web.Application(middlewares=[errors], client_max_size=MAX_BODY)
     app[ACCESS] = access
+    app[QUOTA_TURN] = asyncio.Lock()
     app[ENCODED] = Encoded(access.store.turns)
     app[reads.VISIBLE] = Visible()
     app[overview.OVERVIEWS] = Overviews()

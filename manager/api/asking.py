@@ -1,21 +1,25 @@
 """For whom a request is made, and what he may write."""
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import Callable, Coroutine
 from typing import TypeVar
 
 from aiohttp import web
 from msgspec.structs import replace
 
+from cluster.cancellation import whole
 from cluster.objects import Service
 from cluster.rights import CALLER, Caller, caller_in
 from cluster.seams import Random
 from cluster.tracing import TRACEPARENT, Context, Tracer, parse
 from manager.api.access import ACCESS
 from manager.rights import check_changes, record_changes
+from manager.rights.quotas import quotas
 from manager.rights.scoped import scoped
 from manager.store import Store, Transaction
 
 R = TypeVar("R")
+QUOTA_TURN: web.AppKey[asyncio.Lock] = web.AppKey("quota_turn", asyncio.Lock)
 
 
 def caller(request: web.Request) -> Caller:
@@ -27,30 +31,47 @@ def writes(request: web.Request) -> "Writes":
     """The store, for a handler's changes."""
     access = request.app[ACCESS]
     trace = parse(request.headers.get(TRACEPARENT, "")) if access.tracer.on else None
-    return Writes(access.store, access.rng, caller(request), access.tracer, trace)
+    return Writes(access.store, access.rng, caller(request), access.tracer, trace, request.app[QUOTA_TURN])
 
 
 class Writes:
     """Commits what the caller may write, and nothing else, with a record of it in the audit log."""
 
     def __init__(
-        self, store: Store, rng: Random, caller: Caller, tracer: Tracer, trace: Context | None
+        self,
+        store: Store,
+        rng: Random,
+        caller: Caller,
+        tracer: Tracer,
+        trace: Context | None,
+        turn: asyncio.Lock,
     ) -> None:
         self._store = store
         self._rng = rng
         self._caller = caller
         self._tracer = tracer
         self._trace = trace
+        self._turn = turn
 
     async def update(self, change: Callable[[Transaction], R]) -> R:
         """As the store's. Raises Forbidden, or NotFound for what the caller does not see."""
         with self._tracer.span("commit", self._trace):
-            return await self._store.update(self._checked(change))
+            return await self._in_turn(lambda: self._store.update(self._checked(change)))
 
     async def update_retrying(self, change: Callable[[Transaction], R]) -> R:
         """The same."""
         with self._tracer.span("commit", self._trace):
-            return await self._store.update_retrying(self._checked(change))
+            return await self._in_turn(lambda: self._store.update_retrying(self._checked(change)))
+
+    async def _in_turn(self, commit: Callable[[], Coroutine[None, None, R]]) -> R:
+        """Commit one write at a time where there are quotas: two at once would both count on the same room.
+
+        A client that goes away does not end its turn before its write is applied.
+        """
+        if not quotas(self._store.view()):
+            return await commit()
+        async with self._turn:
+            return await whole(commit())
 
     def _checked(self, change: Callable[[Transaction], R]) -> Callable[[Transaction], R]:
         def checked(tx: Transaction) -> R:

@@ -5,6 +5,7 @@ import re
 from cluster.objects import Task
 from cluster.seams import SECOND
 from cluster.states import TaskState
+from cluster.task_limits import task_limits
 from manager.explain.words import amount, host
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.situation import age
@@ -87,8 +88,8 @@ def cure(task: Task) -> str:
 
 
 def _limit(task: Task) -> str:
-    limits = task.spec.resources.limits if task.spec.resources else None
-    if OUT_OF_MEMORY not in task.status.error or limits is None or not limits.memory_bytes:
+    limits = task_limits(task)
+    if OUT_OF_MEMORY not in task.status.error or not limits.memory_bytes:
         return ""
     return f", with a limit of {amount(limits.memory_bytes)}"
 

@@ -10,7 +10,18 @@ from cluster.container_options import said
 from cluster.depends_on import depends_on
 from cluster.http_routes import is_routed
 from cluster.ids import new_id
-from cluster.objects import Cluster, Endpoint, Node, RestartHistory, Service, Task, TaskStatus
+from cluster.objects import (
+    Cluster,
+    Endpoint,
+    Node,
+    Quota,
+    RestartHistory,
+    Service,
+    Task,
+    TaskStatus,
+    quota_of,
+)
+from cluster.rights import STACK
 from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, PortConfig, TaskSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
@@ -52,11 +63,14 @@ class TaskFactory:
 
     rng: Random
     log_driver: DriverConfig | None = None
+    quotas: tuple[Quota, ...] = ()
 
     def of(self, cluster: Cluster | None) -> "TaskFactory":
         """The factory with the cluster's defaults for tasks."""
         defaults = cluster.spec.task_defaults if cluster else None
-        return TaskFactory(self.rng, defaults.log_driver if defaults else None)
+        return TaskFactory(
+            self.rng, defaults.log_driver if defaults else None, cluster.quotas if cluster else ()
+        )
 
     def new_task(
         self,
@@ -72,6 +86,7 @@ class TaskFactory:
     ) -> Task:
         """A new task of a service, with copies of all that it needs of it. One that is to `wait` is placed
         and made ready, and started by a later decision. `because` says why it is made."""
+        quota = quota_of(self.quotas, (service.spec.labels or {}).get(STACK, ""))
         allocated = service.endpoint or Endpoint()
         endpoint = msgspec.structs.replace(allocated, spec=service.spec.endpoint_spec or EndpointSpec())
         return Task(
@@ -94,6 +109,7 @@ class TaskFactory:
             restarts=restarts or RestartHistory(),
             trace="" if restarts else service.trace,
             created_because=because,
+            default_limits=quota.default_limits if quota is not None else None,
         )
 
 

@@ -10,6 +10,7 @@ from cluster.objects import Network, Node, Service, Task
 from cluster.rights import STACK
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskState
+from cluster.task_limits import task_limits
 from cluster.usage import Rate
 from cluster.validate import mode_word
 from manager.dispatcher.observed import Observed
@@ -26,6 +27,7 @@ from manager.orchestrator.job import is_job, never_ran, of_iteration
 from manager.orchestrator.replicated import replicas
 from manager.overview.last_lines import LastLines, Logs
 from manager.overview.nodes import node_problems, why_down
+from manager.rights.quotas import quota_problems
 from manager.scheduler.why import Nodes
 from manager.store import View
 
@@ -135,6 +137,7 @@ class Overviews:
         self._explained: dict[str, ServiceExplanation] = {}
         self._last_lines = LastLines()
         self._standings: list[_Standing] = []
+        self._over_quota: tuple[str, ...] = ()
 
     async def make(
         self,
@@ -153,6 +156,7 @@ class Overviews:
         if self._of != (view.index, who):
             self._of, taken = (view.index, who), taken_ports(view)
             self._standings = [_Standing(view, service, taken) for service in seen.all(Service)]
+            self._over_quota = tuple(quota_problems(view, who))
         if now - self._told > _TELL_AGAIN:
             self._told, self._explained = now, {}
         standings = self._standings
@@ -168,7 +172,7 @@ class Overviews:
         )
         return Overview(
             index=view.index,
-            problems=tuple(_problems(view, seen, observed, now, nodes, services)),
+            problems=(*_problems(view, seen, observed, now, nodes, services), *self._over_quota),
             nodes=nodes,
             services=services,
             tasks=tuple(_tasks(view, service, rates)) if seen.get(Service, service) else (),
@@ -288,8 +292,7 @@ def _tasks(view: View, service_id: str, rates: Mapping[str, Rate]) -> Iterator[T
 
 def _memory_limit(task: Task) -> int:
     """In bytes; 0 for none."""
-    limits = task.spec.resources.limits if task.spec.resources else None
-    return limits.memory_bytes if limits else 0
+    return task_limits(task).memory_bytes
 
 
 def _well(view: View, task: Task) -> bool:

@@ -13,6 +13,7 @@ from cluster.stored_form import with_defaults
 from manager.orchestrator.job import is_job
 from manager.orchestrator.situation import dirty
 from manager.planning.proposal import Applied, Refused
+from manager.planning.quotas import QuotaOutcome, quota_outcomes
 from manager.planning.simulation import Simulation
 from manager.planning.volumes import emptied, not_shared
 from manager.store import View
@@ -88,6 +89,7 @@ class Outcome(_Answer):
     empty_volumes: list[Refused] = []
     """Services that would start on an empty volume in place of their data."""
     warnings: list[str] = []
+    quotas: list[QuotaOutcome] = []
     sentences: list[str] = []
 
 
@@ -107,6 +109,7 @@ def outcome(before: View, simulation: Simulation, applied: Applied) -> Outcome:
         complete=simulation.settled,
         empty_volumes=emptied(before, simulation.view, applied.services),
         warnings=list(not_shared(simulation.view, applied.services)),
+        quotas=list(quota_outcomes(before, simulation.view, applied)),
     )
 
 

@@ -2,7 +2,9 @@
 
 from collections.abc import Sequence
 
+from cluster.quota_measures import MEASURES
 from manager.planning.outcome import Misfit, Outcome, Place, ServiceOutcome
+from manager.planning.quotas import QuotaOutcome
 
 _SHOWN = 5
 
@@ -16,8 +18,25 @@ def sentences(outcome: Outcome) -> list[str]:
         found = ["Nothing would change."]
     if not outcome.complete:
         found.append("It would not come to an end within what was looked ahead: the above is the way so far.")
+    found += map(_quota, outcome.quotas)
     warnings = [*(each.message for each in outcome.empty_volumes), *outcome.warnings]
     return found + [f"Warning: {words}." for words in warnings]
+
+
+def _quota(quota: QuotaOutcome) -> str:
+    amounts = [
+        (each, quota.left[each.key], quota.bounds[each.key]) for each in MEASURES if each.key in quota.left
+    ]
+    over = [
+        f"{each.noun} {each.text(most - left)} of {each.text(most)}"
+        for each, left, most in amounts
+        if left < 0
+    ]
+    if not over:
+        rest = (f"{each.noun} {each.text(left)} of {each.text(most)}" for each, left, most in amounts)
+        return f"Stack {quota.stack} would have left of its quota: {', '.join(rest)}."
+    verdict = "exceed its quota, so this would be refused" if quota.refused else "stay over its quota"
+    return f"Stack {quota.stack} would {verdict}: {', '.join(over)}."
 
 
 def _object(kind: str, name: str, action: str) -> str:

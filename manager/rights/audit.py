@@ -20,7 +20,9 @@ from cluster.objects import (
     StoreObject,
     User,
     Volume,
+    quota_of,
 )
+from cluster.quota_measures import quota_text
 from cluster.rights import SHOAL, Caller
 from cluster.seams import Random
 from cluster.stored_form import with_defaults
@@ -164,6 +166,9 @@ def _of_cluster(old: Cluster, new: Cluster) -> Iterator[str]:
     ):
         if changed:
             yield f"{name} changed"
+    for stack in sorted({quota.stack for quota in {*old.quotas} ^ {*new.quotas}}):
+        had, has = quota_of(old.quotas, stack), quota_of(new.quotas, stack)
+        yield f"quota of {stack}: {quota_text(had)} → {quota_text(has)}"
     users = {user.name: user for user in old.users}, {user.name: user for user in new.users}
     for name in sorted(users[0].keys() | users[1].keys()):
         yield from _of_user(users[0].get(name, _NOBODY), users[1].get(name, _NOBODY))

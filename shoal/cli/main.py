@@ -30,6 +30,7 @@ _COMMANDS = {
     "plan": ("shoal.cli.plan", "plan", "What a change would do; nothing changes."),
     "playground": ("shoal.playground.commands", "playground", "A cluster of several hosts on this machine."),
     "ps": ("shoal.cli.system", "ps", "List the containers on this node."),
+    "quota": ("shoal.cli.quota", "quota", "Say how much of the cluster a stack may take."),
     "release": ("shoal.cli.release", "release", "See and steer updates that try a few tasks first."),
     "rollback": ("shoal.cli.rollback", "rollback", "Go back to how it was at an earlier moment."),
     "secret": ("shoal.cli.payloads", "secret", "Manage secrets: passwords, keys and the like for services."),

@@ -38,7 +38,7 @@ _ROUTES = {
         GET /services, GET /services/{}, GET /services/{}/logs, GET /tasks, GET /tasks/{}, GET /tasks/{}/logs,
         GET /secrets, GET /secrets/{}, GET /configs, GET /configs/{},
         GET /shoal/services/{}/explain, GET /shoal/tasks/{}/explain, GET /shoal/cluster/health,
-        GET /shoal/volumes, GET /shoal/volumes/{},
+        GET /shoal/volumes, GET /shoal/volumes/{}, GET /shoal/quotas,
         GET /shoal/overview, GET /shoal/history, GET /shoal/history/state, GET /shoal/history/changes
     """,
     _SEES_NODE: """
@@ -73,7 +73,7 @@ _ROUTES = {
         POST /swarm/init, POST /swarm/join, POST /swarm/leave, POST /swarm/unlock, GET /swarm/unlockkey,
         POST /swarm/update, POST /shoal/cluster/backup, POST /shoal/cluster/restore,
         GET /shoal/users, POST /shoal/users/create, POST /shoal/users/{}/update, POST /shoal/users/{}/token,
-        DELETE /shoal/users/{},
+        DELETE /shoal/users/{}, POST /shoal/quotas/{}, DELETE /shoal/quotas/{},
         POST /containers/create, POST /containers/{}/attach, GET /containers/{}/attach/ws,
         POST /containers/{}/exec, POST /exec/{}/start, POST /exec/{}/resize,
         GET /containers/{}/archive, HEAD /containers/{}/archive, PUT /containers/{}/archive,

@@ -13,6 +13,7 @@ from cluster.generic_resources import environment as resource_variables
 from cluster.linux import MAX_HOSTNAME
 from cluster.objects import Record, Task
 from cluster.spec import ContainerSpec, Mount, Privileges
+from cluster.task_limits import task_limits
 from worker.agent.executor import TaskRejected
 from worker.agent.node_access import Access
 from worker.agent.template import Template
@@ -194,9 +195,9 @@ def task_labels(task: Task) -> dict[str, str]:
 def resources(task: Task) -> ResourceLimits:
     """Limits in the runtime's terms."""
     requirements = task.spec.resources
-    limits = requirements.limits if requirements else None
+    limits = task_limits(task)
     reservations = requirements.reservations if requirements else None
-    memory = limits.memory_bytes if limits else 0
+    memory = limits.memory_bytes
     reserved = reservations.memory_bytes if reservations else 0
     swap = requirements.swap_bytes if requirements else None
     swappiness = requirements.memory_swappiness if requirements else None
@@ -205,8 +206,8 @@ def resources(task: Task) -> ResourceLimits:
         memory_reservation=min(reserved, memory) if memory else reserved,
         memory_swap=0 if swap is None else -1 if swap < 0 else memory + swap,
         memory_swappiness=None if swappiness == -1 else swappiness,  # -1: as the node does
-        nano_cpus=limits.nano_cpus if limits else 0,
-        pids=max(0, limits.pids) if limits else 0,
+        nano_cpus=limits.nano_cpus,
+        pids=max(0, limits.pids),
     )
 
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec import convert
 
 from cluster.objects import Task
-from cluster.spec import ContainerSpec, DriverConfig, ResourceRequirements, TaskSpec
+from cluster.spec import ContainerSpec, DriverConfig, Limits, ResourceRequirements, TaskSpec
 from worker.agent.container import extra_hosts, log_config, resources
 from worker.runtime.model import LogConfig, ResourceLimits
 
@@ -61,3 +61,9 @@ def test_the_log_driver_of_the_task_the_cluster_or_the_node() -> None:
         driver="local", options={"max-file": "2"}
     )
     assert log_config(Task(id="t")).driver == ""
+
+
+def test_a_stack_s_default_limits_stand_in_for_those_that_a_task_lacks() -> None:
+    spec = TaskSpec(resources=convert({"Limits": {"MemoryBytes": MIB, "Pids": -1}}, ResourceRequirements))
+    task = Task(id="t", spec=spec, default_limits=Limits(nano_cpus=10**9, memory_bytes=9 * MIB, pids=50))
+    assert resources(task) == ResourceLimits(memory=MIB, nano_cpus=10**9, pids=50)
