@@ -90,6 +90,7 @@ class NetPlane:
         fast_path: bool = False,
         http_port: int = 0,
         https_port: int = 0,
+        image_port: int = 0,
     ) -> None:
         """Args:
         bridge: the default bridge as the operator wants it.
@@ -103,6 +104,7 @@ class NetPlane:
         fast_path: frames between nodes may go past the VXLAN devices and the host's IP stack, too.
         http_port, https_port: where this node takes HTTP requests for services, without and with TLS; 0:
         nowhere.
+        image_port: where other nodes get layers of images from this one; 0: nowhere.
         """
         self.node_hostname = node_hostname
         self.description_changed = asyncio.Event()
@@ -117,7 +119,7 @@ class NetPlane:
         self._local = LocalNetworks(self._storage, clock, rng or system_random(), bridge)
         self._local.defaults = defaults or NodeDefaults()
         self._host_ports = HostPorts()
-        own_ports = [*metrics_ports, *(port for port in (http_port, https_port) if port)]
+        own_ports = [*metrics_ports, *(port for port in (http_port, https_port, image_port) if port)]
         self._shoal_ports = ShoalPorts(self._host_ports, api_ports, own_ports)
         self.http_ports = http_port, https_port
         self._firewalls = Firewalls(may_open=open_firewalls)
@@ -435,12 +437,14 @@ class NetPlane:
         """
         return await self._cluster.probe(nodes, token)
 
-    def certify(self, certificates: Sequence[str], acme_account: str) -> None:
+    def certify(
+        self, certificates: Mapping[str, str] | Sequence[str], acme_account: str, *, teams: bool = False
+    ) -> None:
         """Take HTTP requests by TLS with these certificates, each with its key, and no others.
 
-        Args: acme_account: what an authority must hear that asks this node for the cluster's account.
+        The arguments are those of `HttpDoor.certify`.
         """
-        self._http.certify(certificates, acme_account)
+        self._http.certify(certificates, acme_account, teams=teams)
 
     # --- what the managers and operators should know ------------------------------------------------------
 

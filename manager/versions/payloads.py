@@ -25,6 +25,7 @@ from cluster.spec import (
 from manager.api.services import respecified
 from manager.rights.visible import may_see, stack_of
 from manager.store import Transaction, View
+from manager.versions.certificates import check_next_certificate
 
 NUMBER = "shoal.version"
 OF = "shoal.version.of"
@@ -80,6 +81,7 @@ def replaced(
         if labels != (spec.labels or {}):
             tx.update(replace(old, spec=replace(spec, labels=labels)))
         return Outcome(old.id, before)
+    check_next_certificate(tx, old, given)
     labels[NUMBER] = str(before + 1)
     new = _newer(old, new_id, data=given.data, labels=labels, templating=templating)
     versions = {old.id, *(p.id for p in tx.all(type(old)) if (p.spec.labels or {}).get(OF) == name)}

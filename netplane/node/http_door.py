@@ -2,16 +2,15 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from cluster.errors import InvalidArgument
-from cluster.http_certificates import certificate_of
 from netplane.errors import NetworkError
 from netplane.model import Requested
 from netplane.node.shared import Shared
 from netplane.relays.http_config import Configuration, configuration
-from netplane.relays.http_proxy import HttpProxy
+from netplane.relays.http_keyring import Keyring
+from netplane.relays.http_proxy import CertificateRefused, HttpProxy
 
 log = logging.getLogger("shoal.netplane")
 
@@ -32,7 +31,7 @@ class HttpDoor:
         self._work = shared.work
         self._proxy = HttpProxy(run_dir)
         self._ports = {name: each for name, each in zip(("HTTP", "HTTPS"), ports, strict=True) if each}
-        self._certificates: tuple[str, ...] = ()
+        self._keyring = Keyring()
         self._acme_account = ""
         self._troubled = troubled
         self._changed = asyncio.Event()
@@ -54,12 +53,19 @@ class HttpDoor:
         if self._known != self._balancers.routing:
             self._changed.set()
 
-    def certify(self, certificates: Sequence[str], acme_account: str) -> None:
+    def certify(
+        self, certificates: Mapping[str, str] | Sequence[str], acme_account: str, *, teams: bool = False
+    ) -> None:
         """Have these for HTTPS, and no others.
 
-        Args: certificates: each with its key; acme_account: what an authority must hear that asks this node.
+        Args:
+            certificates: each with its key, by the name of its secret; one without a name is no route's own.
+            acme_account: what an authority must hear that asks this node.
+            teams: the cluster has teams, so that no service gets the certificate of another.
         """
-        self._certificates = tuple(filter(_is_usable, certificates))
+        if not isinstance(certificates, Mapping):
+            certificates = {f"#{number}": each for number, each in enumerate(certificates)}
+        self._keyring.take(certificates, teams=teams)
         self._acme_account = acme_account
         self._told.set()
         self._changed.set()
@@ -103,18 +109,23 @@ class HttpDoor:
             log.error("this node takes no HTTP requests for services: %s", trouble)
 
     async def _bring_in_line(self, running: Configuration | None) -> Configuration:
-        self._changed.clear()
-        self._known = self._balancers.routing
+        """Run the proxy as it is wanted now, without the certificates that it refuses."""
         https_port = self._ports.get("HTTPS", 0)
-        wanted = configuration(
-            dict(self._balancers.routes),
-            self._certificates if https_port else (),
-            self._acme_account,
-            https_port,
-        )
-        if wanted != running:
-            await self._proxy.run(wanted, self._ports)
-        return wanted
+        while True:
+            self._changed.clear()
+            self._known = self._balancers.routing
+            services = dict(self._balancers.routes)
+            served = self._keyring.served(services.values()) if https_port else {}
+            wanted = configuration(
+                services, list(served), self._acme_account, https_port, list(served.values())
+            )
+            try:
+                if wanted != running:
+                    await self._proxy.run(wanted, self._ports)
+            except CertificateRefused as error:
+                self._keyring.refuse(wanted.certificates[error.number], str(error))
+            else:
+                return wanted
 
     async def _wait(self, event: asyncio.Event) -> bool:
         """Until something happened; False if the proxy ended before."""
@@ -125,13 +136,3 @@ class HttpDoor:
         finally:
             changed.cancel()
             ended.cancel()
-
-
-def _is_usable(certificate: str) -> bool:
-    """One that is not would keep all others from being used."""
-    try:
-        certificate_of(certificate.encode())
-    except InvalidArgument as error:
-        log.error("a certificate for HTTPS is left out: %s", error)
-        return False
-    return True

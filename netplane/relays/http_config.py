@@ -9,6 +9,7 @@ Whoever gives the cluster its certificates asks for a page at each name (RFC 855
 follows from the page's own name and the cluster's account, so every node knows it.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -72,15 +73,20 @@ _H2C = " proto h2 max-reuse 0"  # which would keep its connection to a task othe
 # Each attempt takes as long as the timeout of a connection: a minute for the first task to come.
 _PATIENT = "  retries 30\n"
 _SECURE = "  http-request redirect prefix https://%[var(txn.host)]{port} code 308 if !{{ ssl_fc }}\n"
+_BY_TLS = ' ssl strict-sni alpn h2,http/1.1 crt-list "${CERTIFICATES}"'
+_HOSTS_A_LINE = 100  # HAProxy reads lines of 64 KiB at most
+_PATH = re.compile(r"/proc/self/fd/[0-9]+")
+_LINE = re.compile(r"'crt-list' : error processing line ([0-9]+)")
 
 
 class Configuration(NamedTuple):
     """What a proxy is started with: its configuration, the map of host names and paths that it names, and the
-    certificates, each with its key."""
+    certificates, each with its key. `hosts` has for each of them the host names that it is served for."""
 
     text: str
     routes: str
     certificates: tuple[str, ...] = ()
+    hosts: tuple[tuple[str, ...], ...] = ()
 
 
 def configuration(
@@ -88,13 +94,15 @@ def configuration(
     certificates: Sequence[str] = (),
     acme_account: str = "",
     https_port: int = 443,
+    hosts: Sequence[tuple[str, ...]] = (),
 ) -> Configuration:
     """Args:
     services: by their addresses in the ingress network.
     https_port: where clients find them by TLS.
+    hosts: for each certificate the host names that it is served for; if not given, all that it lists.
     """
     secure = _SECURE.format(port="" if https_port in (0, 443) else f":{https_port}")
-    text, routes = [_FRAME, _binds(len(certificates)), _RULES], []
+    text, routes = [_FRAME, _binds(tls=bool(certificates)), _RULES], []
     answer = _ANSWER.replace("ACCOUNT", acme_account) if acme_account else ""
     if answer:
         text.append(f"{answer} !{{ var(txn.service) -m found }}\n")
@@ -116,17 +124,36 @@ def configuration(
         routes += [f"{host}{route.path} {service.service_id}\n" for host in route.hosts]
         if answer and route.tls == ACME:
             routes += [f"{host}{_ASKED} {_AUTHORITY}\n" for host in route.hosts]
-    return Configuration("".join(text), "".join(sorted(set(routes))), tuple(certificates))
+    return Configuration("".join(text), "".join(sorted(set(routes))), tuple(certificates), tuple(hosts))
 
 
-def _binds(certificates: int) -> str:
+def certificate_list(configuration: Configuration, paths: Sequence[str]) -> list[str]:
+    """Return the lines of HAProxy's crt-list: a certificate's path, then host names that it is served for."""
+    if not configuration.hosts:
+        return list(paths)
+    return [
+        " ".join((path, *hosts[at : at + _HOSTS_A_LINE]))
+        for path, hosts in zip(paths, configuration.hosts, strict=True)
+        for at in range(0, len(hosts), _HOSTS_A_LINE)
+    ]
+
+
+def blamed(complaint: str, paths: Sequence[str], lines: Sequence[str]) -> int | None:
+    """Return which certificate HAProxy complains of, by its path or its line of the crt-list; None: none."""
+    named = _PATH.findall(complaint)
+    named += [
+        lines[int(number) - 1].partition(" ")[0]
+        for number in _LINE.findall(complaint)
+        if 0 < int(number) <= len(lines)
+    ]
+    return next((paths.index(path) for path in named if path in paths), None)
+
+
+def _binds(*, tls: bool) -> str:
     plain = "".join(map(_bind, ("HTTP", "HTTP6")))
-    if not certificates:
+    if not tls:
         return plain
-    files = "".join(f' crt "${{CERTIFICATE_{number}}}"' for number in range(certificates))
-    return plain + "".join(
-        _bind(name, f" ssl strict-sni alpn h2,http/1.1{files}") for name in ("HTTPS", "HTTPS6")
-    )
+    return plain + "".join(_bind(name, _BY_TLS) for name in ("HTTPS", "HTTPS6"))
 
 
 def _bind(name: str, how: str = "") -> str:

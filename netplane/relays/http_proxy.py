@@ -24,7 +24,7 @@ import msgspec
 
 from cluster.children import python
 from netplane.errors import NetworkError
-from netplane.relays.http_config import Configuration
+from netplane.relays.http_config import Configuration, blamed, certificate_list
 from netplane.relays.http_counts import COMMAND, Counts, counts
 from netplane.relays.keeper import ProxyEnd
 
@@ -45,6 +45,14 @@ _libc = ctypes.CDLL(None, use_errno=True)
 def program() -> str | None:
     """Where HAProxy is; None if it is not installed."""
     return shutil.which(PROGRAM, path=f"{os.environ.get('PATH', os.defpath)}:{_FOLDERS}")
+
+
+class CertificateRefused(NetworkError):
+    """HAProxy does not start with one of the certificates; `number` is its place among them."""
+
+    def __init__(self, complaint: str, number: int) -> None:
+        super().__init__(complaint)
+        self.number = number
 
 
 class HttpProxy:
@@ -97,7 +105,8 @@ class HttpProxy:
             raise NetworkError(f"port {port} can't be had for HTTP requests: {error}") from error
 
     async def run(self, configuration: Configuration, ports: Mapping[str, int]) -> None:
-        """Go on with this configuration. Raises NetworkError, and then all is as before."""
+        """Go on with this configuration. Raises NetworkError or its CertificateRefused, and then all is as
+        before."""
         path = program()
         if path is None:
             raise NetworkError(MISSING)
@@ -107,15 +116,17 @@ class HttpProxy:
             self._refuse_tls()
         stats = self._run_dir / f"http-{os.urandom(4).hex()}.sock"
         files = {"CONFIGURATION": configuration.text, "ROUTES": configuration.routes}
-        files |= {f"CERTIFICATE_{number}": each for number, each in enumerate(configuration.certificates)}
+        pems = {f"CERTIFICATE_{number}": each for number, each in enumerate(configuration.certificates)}
         with contextlib.ExitStack() as stack:
             stack.enter_context(_as_network_error())
             handed = {name: each.fileno() for name, each in self._sockets.items()}
             left = _Left(0, str(stats), dict(ports), dict(handed))
             handed["STATS"] = stack.enter_context(contextlib.closing(_control(stats))).fileno()
-            for name, text in {**files, "SAID": ""}.items():
-                handed[name] = _in_memory(name, text)
-                stack.callback(os.close, handed[name])
+            handed |= _all_in_memory(pems, stack)
+            paths = [_path(handed[name]) for name in pems]
+            lines = certificate_list(configuration, paths)
+            files["CERTIFICATES"] = "".join(f"{line}\n" for line in lines)
+            handed |= _all_in_memory({**files, "SAID": ""}, stack)
             pid = await asyncio.to_thread(_start, path, self._mark, handed, files)
             new = _Process(pid, stats)
             try:
@@ -126,6 +137,8 @@ class HttpProxy:
                 new.close()
                 stats.unlink(missing_ok=True)
                 if isinstance(error, NetworkError) and (complaint := _complaint(handed["SAID"])):
+                    if (number := blamed(complaint, paths, lines)) is not None:
+                        raise CertificateRefused(f"{PROGRAM} refuses it: {complaint}", number) from error
                     raise NetworkError(f"{PROGRAM} ended: {complaint}") from error
                 raise
             self._state.write_bytes(msgspec.json.encode(msgspec.structs.replace(left, pid=pid)))
@@ -243,7 +256,7 @@ def _marked(mark: str) -> Iterator[int]:
 def _start(path: str, mark: str, handed: Mapping[str, int], files: Iterable[str]) -> int:
     """Start it with these descriptors, by the names that its configuration has for them."""
     environment = {name: str(number) for name, number in handed.items()}
-    environment |= {name: f"/proc/self/fd/{handed[name]}" for name in files}
+    environment |= {name: _path(handed[name]) for name in files}
     command = python("netplane.relays.unprivileged", str(USER), str(_FILES), path)
     child = subprocess.Popen(
         [*command, "-db", "-L", mark, "-f", environment["CONFIGURATION"]],
@@ -298,6 +311,19 @@ def _control(path: Path) -> socket.socket:
         sock.close()
         raise
     return sock
+
+
+def _path(descriptor: int) -> str:
+    return f"/proc/self/fd/{descriptor}"
+
+
+def _all_in_memory(texts: Mapping[str, str], stack: contextlib.ExitStack) -> dict[str, int]:
+    """Return descriptors of files with these texts, by their names; the stack closes them."""
+    found = {}
+    for name, text in texts.items():
+        found[name] = _in_memory(name, text)
+        stack.callback(os.close, found[name])
+    return found
 
 
 def _in_memory(name: str, text: str) -> int:

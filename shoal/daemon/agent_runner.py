@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -58,6 +58,8 @@ class AgentRunner:
         self._volume_owners: tuple[tuple[str, ...], dict[str, str]] = (), {}
         self.volume_port: NodePort | None = None
         """Where other nodes reach this one's replicated volumes."""
+        self.teams: Callable[[], frozenset[str]] = frozenset
+        """Tells which stacks are a team's."""
         self._agent: Agent | None = None
         self._session: Session | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -107,7 +109,7 @@ class AgentRunner:
             meter=self._count,
             visited=self._network.visited,
             carry_out=engine.csi.carry_out,
-            certify=self._network.certify,
+            certify=lambda pems, account: self._network.certify(pems, account, teams=bool(self.teams())),
             volumes=self._volumes,
             moves=self._moves,
         )

@@ -14,6 +14,7 @@ from aiohttp import web
 
 from cluster import text_file
 from cluster.ids import new_id
+from cluster.objects.user import team_stacks
 from cluster.request import split_version
 from cluster.seams import SystemClock, system_random
 from cluster.tracing import Tracer
@@ -176,6 +177,8 @@ class Daemon:
             member = Member(store, agents, proxy, files, log_as, self._clock, options)
             node = SwarmNode(member, self._clock, self._rng, self._config.advertise_addr)
             node.usual_address = self._config.swarm_default_advertise_addr
+            users = KnownUsers(proxy, store, lambda: node.membership, self._clock)
+            agents.teams = lambda: team_stacks(users.latest)
             stack.push_async_callback(node.stop)
             await node.start()
             guard = Guard(Bounds().within(OPEN_FILES_SHARE))
@@ -189,7 +192,6 @@ class Daemon:
             await builder.open()
             audit = AuditLog(self._config.audit_log, store.root / "audit-written", self._clock)
             stack.callback(audit.close)
-            users = KnownUsers(proxy, store, lambda: node.membership, self._clock)
             callers = Callers(
                 users, addresses(self._config), ask_all=self._config.require_token, told=audit.request
             )
@@ -257,6 +259,7 @@ class Daemon:
             fast_path=config.network_fast_path,
             http_port=config.http_port,
             https_port=config.https_port,
+            image_port=config.image_port,
             bridge=default_bridge(config),
             defaults=network_defaults(config),
         )

@@ -99,8 +99,8 @@ def test_ports_that_shoal_needs_are_refused(cluster: Cluster, tmp_path: Path) ->
     cluster.create("web", "--replicas", "0")
     new = ("service", "create", "--detach", "--no-resolve-image", "busybox")
     stack = tmp_path / "stack.yml"
-    for port, what in ((2377, "2377/tcp"), (4789, "4789/udp"), (4787, "4787/udp"), (4788, "4788/udp")):
-        protocol = what.partition("/")[2]
+    for what in ("2377/tcp", "4789/udp", "4787/udp", "4788/udp", "7946/tcp"):  # the last is `image-port`
+        port, _, protocol = what.partition("/")
         for mode in ("ingress", "host"):
             wanted = f"mode={mode},published={port},target=80,protocol={protocol}"
             said = cluster.refused(*new[:-1], "--publish", wanted, "busybox")

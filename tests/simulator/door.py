@@ -19,7 +19,7 @@ from tests.simulator.numbers import CALM
 from tests.simulator.workload import OwnService
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from tests.simulator.machine import Machine
     from tests.simulator.world import World
@@ -109,9 +109,9 @@ class Door:
         self._counts: dict[str, RequestUsage] = {}
         self._counted = machine.loop.now
 
-    def certify(self, certificates: "Sequence[str]", account: str) -> None:
+    def certify(self, certificates: "Mapping[str, str]", account: str) -> None:
         """What the agent is told."""
-        self.certificates, self.account = certificates, account
+        self.certificates, self.account = list(certificates.values()), account
 
     def hosts(self) -> set[str]:
         """The names that it takes requests for."""

@@ -4,13 +4,20 @@ from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 
-def certificate(host: str, now: int, lifetime: timedelta = timedelta(days=1)) -> str:
-    """One for a name, signed by itself, and its key (PEM); `now` in ns."""
-    key = ec.generate_private_key(ec.SECP256R1())
+def certificate(
+    host: str,
+    now: int,
+    lifetime: timedelta = timedelta(days=1),
+    *,
+    also: tuple[str, ...] = (),
+    key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | None = None,
+) -> str:
+    """One for a name, signed by itself, and its key (PEM); `now` in ns. `also`: more names in it."""
+    key = key or ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, host)])
     begin = datetime.fromtimestamp(now // 10**9, UTC)
     made = (
@@ -21,7 +28,9 @@ def certificate(host: str, now: int, lifetime: timedelta = timedelta(days=1)) ->
         .serial_number(x509.random_serial_number())
         .not_valid_before(begin)
         .not_valid_after(begin + lifetime)
-        .add_extension(x509.SubjectAlternativeName([x509.DNSName(host)]), critical=False)
+        .add_extension(
+            x509.SubjectAlternativeName([x509.DNSName(each) for each in (host, *also)]), critical=False
+        )
         .sign(key, hashes.SHA256())
     )
     private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
@@ -111,15 +111,15 @@ class Agent:
         meter: Meter | None = None,
         visited: Look | None = None,
         carry_out: CarryOut | None = None,
-        certify: Callable[[Sequence[str], str], None] | None = None,
+        certify: Callable[[Mapping[str, str], str], None] | None = None,
         volumes: Volumes | None = None,
         moves: Moves | None = None,
     ) -> None:
         """`trust_root`: the root certificates that this node trusts at present (PEM). `examiner`: who answers
         for `shoal doctor --cluster`. `meter`: who counts what the node uses. `visited`: which services
         clients asked for that may have no tasks. `carry_out`: who has the node's CSI drivers do something.
-        `certify`: takes the certificates for HTTPS, with their keys, and the thumbprint of the cluster's ACME
-        account."""
+        `certify`: takes the certificates for HTTPS, with their keys, by the names of their secrets, and the
+        thumbprint of the cluster's ACME account."""
         self._trust_root = trust_root
         self._executor = executor
         self._network = network
@@ -319,7 +319,7 @@ class Agent:
         keys = message.http or (HttpKeys() if message.full else None)
         if keys is not None and self._certify is not None:
             found = (self.secrets.get(id) for id in keys.secrets)
-            pems = [_text(secret) for secret in found if secret is not None]
+            pems = {secret.spec.name: _text(secret) for secret in found if secret is not None}
             self._certify(pems, keys.acme_account)
         if not message.dataplane.empty:
             self._peers_sure = False

@@ -9,7 +9,7 @@ from cluster.errors import InvalidArgument
 from cluster.http_routes import HttpRoute, check_http, http_route
 from cluster.spec import ServiceSpec
 from netplane.model import Routed
-from netplane.relays.http_config import configuration
+from netplane.relays.http_config import blamed, certificate_list, configuration
 from netplane.rules import routes
 
 
@@ -38,11 +38,26 @@ def test_by_tls_a_request_in_clear_is_sent_on_but_for_the_authority_s() -> None:
     sent_on = "redirect prefix https://%[var(txn.host)]:8443 code 308 if !{ ssl_fc }"
     assert [sent_on in backends[id] for id in ("s1", "s2", "s3")] == [True, True, False]
     assert ["retries 30" in backends[id] for id in ("s1", "s2", "s3")] == [False, False, True]
-    assert 'crt "${CERTIFICATE_0}" crt "${CERTIFICATE_1}"' in found.text
+    assert 'strict-sni alpn h2,http/1.1 crt-list "${CERTIFICATES}"' in found.text
     assert found.certificates == ("one", "two")
     without = configuration(services)
     assert "HTTPS" not in without.text
     assert "acme" not in without.text + without.routes
+
+
+def test_each_certificate_is_listed_with_its_own_names_in_lines_that_haproxy_reads() -> None:
+    many = tuple(f"{number}.example" for number in range(150))
+    paths = ["/proc/self/fd/4", "/proc/self/fd/49"]
+    lines = certificate_list(configuration({}, ("one", "two"), hosts=(many, ("*.b.example",))), paths)
+    assert [line.split() for line in lines] == [
+        [paths[0], *many[:100]],
+        [paths[0], *many[100:]],
+        [paths[1], "*.b.example"],
+    ]
+    listed = "'crt-list' : error processing line {} in file '/proc/self/fd/50' : no"
+    assert blamed("unable to load SSL certificate from '/proc/self/fd/49'", paths, lines) == 1
+    assert [blamed(listed.format(line), paths, lines) for line in (2, 3, 4)] == [0, 1, None]
+    assert blamed("parsing [/proc/self/fd/47:1] : unknown keyword", paths, lines) is None
 
 
 def test_another_task_is_none_of_its_business() -> None:

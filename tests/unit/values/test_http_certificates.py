@@ -3,12 +3,14 @@
 import time
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 from cluster.errors import InvalidArgument
 from cluster.http_certificates import certificate_of, covers
 from tests.support.certificates import certificate
 
 ONE, OTHER = (certificate(host, time.time_ns()) for host in ("shop.example.org", "*.example.net"))
+WEAK = certificate("shop.example.org", time.time_ns(), key=rsa.generate_private_key(65537, 1024))
 KEY = "-----BEGIN PRIVATE KEY-----"
 
 
@@ -32,6 +34,8 @@ def test_the_servers_own_is_the_first_wherever_its_key_stands() -> None:
         ("password", "no certificate with a key that can be read"),
         (ONE.partition(KEY)[0], "it holds no private key: put the certificate and its key into one file"),
         (ONE.partition(KEY)[0] + KEY + OTHER.partition(KEY)[2], "does not belong to its first certificate"),
+        (WEAK, "OpenSSL refuses it (ee key too small): use a chain in PEM whose keys are RSA of 2048 bits"),
+        (ONE + WEAK.partition(KEY)[0], "OpenSSL refuses it (ca key too small)"),
         (ONE.replace("MI", "XX"), "no certificate with a key that can be read"),
     ],
 )

@@ -1,0 +1,64 @@
+"""Holds a node's certificates for HTTPS, and leaves out those that would keep the others from being used."""
+
+import logging
+from collections.abc import Collection, Mapping
+
+from cryptography import x509
+
+from cluster.errors import InvalidArgument
+from cluster.http_certificates import certificate_of
+from netplane.model import Routed
+from netplane.relays.http_served import served_hosts
+
+log = logging.getLogger("shoal.netplane")
+
+
+class Keyring:
+    """Knows the certificates by the names of their secrets, and why some can't be used."""
+
+    def __init__(self) -> None:
+        self._secrets: dict[str, str] = {}
+        self._read: dict[str, x509.Certificate | str] = {}
+        """By the text of a secret: its certificate, or why it is left out."""
+        self._logged: set[tuple[str, str, str]] = set()
+        self._teams = False
+
+    def take(self, secrets: Mapping[str, str], *, teams: bool) -> None:
+        """Have these texts, by the names of their secrets, and no others. `teams`: see `served_hosts`."""
+        self._secrets = {name.lower(): text for name, text in secrets.items()}
+        self._read = {text: self._read.get(text) or _read(text) for text in secrets.values()}
+        self._teams = teams
+
+    def refuse(self, text: str, reason: str) -> None:
+        """Leave a certificate out until its secret has other content."""
+        if text in self._read:
+            self._read[text] = reason
+
+    def served(self, services: Collection[Routed]) -> dict[str, tuple[str, ...]]:
+        """Return the host names of each usable certificate, by its text; log who goes without his."""
+        read = {name: self._read[text] for name, text in self._secrets.items()}
+        self._log({name: each for name, each in read.items() if isinstance(each, str)}, services)
+        usable = {name: each for name, each in read.items() if not isinstance(each, str)}
+        found: dict[str, tuple[str, ...]] = {}
+        for name, hosts in served_hosts((each.route for each in services), usable, teams=self._teams).items():
+            text = self._secrets[name]
+            found[text] = tuple(sorted({*found.get(text, ()), *hosts}))
+        return found
+
+    def _log(self, reasons: Mapping[str, str], services: Collection[Routed]) -> None:
+        left_out = {
+            (secret, service.name or service.service_id, reasons[secret.lower()])
+            for service in services
+            for secret in service.route.secrets
+            if secret.lower() in reasons
+        }
+        for each in sorted(left_out - self._logged):
+            log.error("the certificate in secret %s is left out, and service %s has no HTTPS: %s", *each)
+        self._logged = left_out
+
+
+def _read(text: str) -> x509.Certificate | str:
+    try:
+        return certificate_of(text.encode())
+    except InvalidArgument as error:
+        return str(error)

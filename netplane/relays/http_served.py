@@ -1,0 +1,37 @@
+"""Decides for which host names each certificate is served. Pure.
+
+The names in a certificate don't decide: whoever makes one can list the names of another team in it.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from cryptography import x509
+
+from cluster.http_certificates import covers
+from cluster.http_routes import ACME, HttpRoute, acme_secret
+
+
+def served_hosts(
+    routes: Iterable[HttpRoute], certificates: Mapping[str, x509.Certificate], *, teams: bool
+) -> dict[str, tuple[str, ...]]:
+    """Return the host names of each secret that has some: those of the routes that name it.
+
+    Args:
+        certificates: by the names of their secrets, in lower case.
+        teams: the cluster has teams. Without them, a host name that has no certificate of its own gets the
+            ones that cover it.
+    """
+    served: dict[str, set[str]] = {}
+    bare: set[str] = set()
+    for route in routes:
+        for host in route.hosts:
+            secret = acme_secret(host) if route.tls == ACME else route.tls.lower()
+            if secret in certificates:
+                served.setdefault(secret, set()).add(host)
+            else:
+                bare.add(host)
+    if not teams:
+        bare = bare.difference(*served.values())
+        for secret, certificate in certificates.items():
+            served.setdefault(secret, set()).update(host for host in bare if covers(certificate, host))
+    return {secret: tuple(sorted(hosts)) for secret, hosts in sorted(served.items()) if hosts}

@@ -1,0 +1,34 @@
+"""A certificate that no node could serve is refused when it is written."""
+
+import base64
+import time
+
+from cryptography.hazmat.primitives.asymmetric import rsa
+
+from tests.support.certificates import certificate
+from tests.unit.api.manager import Api, service_body
+
+WEAK = certificate("a.test", time.time_ns(), key=rsa.generate_private_key(65537, 1024))
+WEB = service_body("web") | {
+    "Labels": {"shoal.http.host": "a.test", "shoal.http.port": "80", "shoal.http.tls": "tls"}
+}
+
+
+def secret(text: str) -> dict[str, str]:
+    return {"Name": "tls", "Data": base64.b64encode(text.encode()).decode()}
+
+
+async def test_a_weak_one_is_neither_a_services_first_nor_its_next(api: Api) -> None:
+    await api.ok("POST", "/secrets/create", secret("a password"))
+    await api.ok("POST", "/shoal/secrets/tls/versions", secret(WEAK))  # no route names it
+    status, said = await api("POST", "/services/create", WEB)
+    assert status == 400
+    assert "secret tls: OpenSSL refuses it (ee key too small)" in said["message"]
+
+    await api.ok("POST", "/shoal/secrets/tls/versions", secret(certificate("a.test", time.time_ns())))
+    await api.ok("POST", "/services/create", WEB)
+    status, said = await api("POST", "/shoal/secrets/tls/versions", secret(WEAK))
+    assert status == 400
+    assert "can't take its place: OpenSSL refuses it (ee key too small)" in said["message"]
+    good = secret(certificate("a.test", time.time_ns()))
+    assert (await api.ok("POST", "/shoal/secrets/tls/versions", good))["Version"] == 4
