@@ -246,6 +246,7 @@ class AgentRunner:
             tracer=engine.tracer,
             cluster_volumes=TaskVolumes(engine.csi, self._store, self._clock),
             following=self._volumes,
+            teams=self.teams,
             moves=self._moves,
         )
 

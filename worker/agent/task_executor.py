@@ -1,7 +1,7 @@
 """Runs tasks on this machine: composes images, volumes, network plane and runtime."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -12,7 +12,6 @@ from cluster.following import volumes_of
 from cluster.network_drivers import BRIDGE, HOST, NONE, OVERLAY
 from cluster.objects import Config, ContainerStatus, NodeDescription, Secret, Task
 from cluster.publish_at import places
-from cluster.reference import Reference
 from cluster.seams import Clock
 from cluster.spec import ContainerSpec, PortConfig
 from cluster.tracing import Tracer, of_task
@@ -34,12 +33,11 @@ from worker.agent.executor import Ended, Found, Started, TaskFailed, TaskRejecte
 from worker.agent.files import TaskFiles
 from worker.agent.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.node_access import Access, granted
-from worker.agent.pull_errors import told
 from worker.agent.readiness import readiness_of
+from worker.agent.task_images import TaskImages, credential
 from worker.agent.template import Template
 from worker.following.memory import LiveMoves
 from worker.following.volumes import FollowingVolumes
-from worker.images.auth import RegistryAuth
 from worker.images.model import Image
 from worker.images.store import ImageStore
 from worker.interface_options import interface_options
@@ -49,6 +47,8 @@ from worker.runtime.model import ContainerStatus as RuntimeStatus
 from worker.runtime.runtime import Runtime
 from worker.volumes.mounts import resolve_mounts
 from worker.volumes.store import VolumeStore
+
+__all__ = ["TaskExecutor", "credential"]
 
 _KILLED = 128 + 9
 
@@ -73,8 +73,11 @@ class TaskExecutor:
         following: FollowingVolumes,
         moves: LiveMoves,
         cluster_volumes: ClusterVolumes = no_volumes,
+        teams: Callable[[], Collection[str]] = frozenset,
     ) -> None:
+        """`teams` tells which stacks are a team's."""
         self._images = images
+        self._task_images = TaskImages(images, tracer, teams)
         self._runtime = runtime
         self._network = network
         self._volumes = volumes
@@ -105,7 +108,7 @@ class TaskExecutor:
             cdi_folders=self._cdi_folders(),
         )
         template = Template(task, self._describe())
-        image = await self._image(task, spec.image)
+        image = await self._task_images.get(task, spec.image)
         try:
             await self._following.prepare(task)
         except (ShoalError, OSError) as error:
@@ -246,26 +249,6 @@ class TaskExecutor:
 
     # --- parts --------------------------------------------------------------------------------------------
 
-    async def _image(self, task: Task, name: str) -> Image:
-        """The image, pulled unless it is here.
-
-        A service's image is pinned to a digest by the client when the registry answers, so a plain tag that
-        is here already was meant as it is here; a registry that is away must not stop a failover.
-        """
-        reference = Reference.parse(name)
-        try:
-            return self._images.get(name)
-        except NotFound:
-            pass
-        auth = None
-        try:
-            auth = credential(task, reference)
-            told_as = {"container.image.name": reference.familiar}
-            with self._tracer.span("pull image", of_task(task.trace, task.id), told_as):
-                return await self._images.pull(name, auth=auth)
-        except (ShoalError, OSError) as error:
-            raise TaskRejected(told(error, reference.familiar, auth, task.service_name)) from error
-
     async def _sandbox(self, task: Task, spec: ContainerSpec, template: Template) -> NetworkFiles:
         networks = self._networks()
         drivers = {a.network_id: _driver(networks, a.network_id) for a in task.networks}
@@ -345,7 +328,9 @@ class TaskExecutor:
     ) -> tuple[MountPoint, ...]:
         mounts = [filled_mount(mount, template) for mount in as_binds(spec.mounts or (), volumes)]
         images = {
-            mount.source: await self._image(task, mount.source) for mount in mounts if mount.type == "image"
+            mount.source: await self._task_images.get(task, mount.source)
+            for mount in mounts
+            if mount.type == "image"
         }
         own = volumes_of(task)
         try:
@@ -394,15 +379,6 @@ class TaskExecutor:
                 both = (address, sandbox.addresses6.get(network_id, "")) if sandbox is not None else ()
                 found[network_id] = tuple(each for each in both if each)
         return found
-
-
-def credential(task: Task, reference: Reference) -> RegistryAuth | None:
-    """What to show the image's registry: the service's credential is for the one that its own image is from,
-    and an image that it mounts may be from another. Raises InvalidArgument."""
-    own = task.spec.container_spec.image if task.spec.container_spec else ""
-    if Reference.parse(own).domain not in (reference.domain, reference.other_spelling.domain):
-        return None
-    return RegistryAuth.decode(task.registry_auth)
 
 
 def _driver(networks: Mapping[str, NetworkRecord], network_id: str) -> str:

@@ -12,6 +12,7 @@ from worker.images.digest import hex_of
 from worker.images.errors import NoSuchImage
 from worker.images.layers import write_durably
 from worker.images.origin import Origin
+from worker.images.private import PrivateTo, joined
 
 _HEX = frozenset("0123456789abcdef")
 
@@ -27,6 +28,7 @@ class ImageRecord(msgspec.Struct, frozen=True):
     parent: str = ""  # the image that it was made of here, by a commit
     origin: Origin | None = None  # None: made here, or loaded, or pulled by an earlier version
     step: bool = False  # what a build was like after a step: kept for its files, and shown by no list
+    private_to: PrivateTo = None
 
 
 class Catalog:
@@ -130,11 +132,23 @@ class Catalog:
         """Note the manifest that an image came with the last time."""
         self._set(self._records[image_id], origin=origin)
 
-    def put(self, image_id: str, diff_ids: list[str], *, step: bool = False) -> None:
-        """Add an image unless it is there. One that is more than a step of a build stays so."""
+    def put(
+        self, image_id: str, diff_ids: list[str], *, step: bool = False, private_to: PrivateTo = None
+    ) -> None:
+        """Add an image unless it is there. One that is more than a step of a build stays so, and whose it
+        is."""
         record = self._records.get(image_id)
         if record is None or (record.step and not step):
-            self._records[image_id] = ImageRecord(id=image_id, diff_ids=diff_ids, step=step)
+            self._records[image_id] = ImageRecord(
+                id=image_id, diff_ids=diff_ids, step=step, private_to=private_to
+            )
+        elif not step:
+            self.share(image_id, private_to)
+
+    def share(self, image_id: str, private_to: PrivateTo) -> None:
+        """Make an image theirs, too."""
+        record = self._records[image_id]
+        self._set(record, private_to=joined(record.private_to, private_to))
 
     def name(self, image_id: str, reference: Reference, now: int) -> None:
         """Give an image a tag, taking it from whoever had it, or a digest."""

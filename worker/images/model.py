@@ -7,6 +7,7 @@ from pathlib import Path
 from worker.images.config import ImageConfig
 from worker.images.manifest import Descriptor, Platform
 from worker.images.origin import Origin
+from worker.images.private import PrivateTo
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +31,7 @@ class Image:
     tagged_at: int
     parent: str = ""  # the id of the image that it was made of here
     origin: Origin | None = None  # of one that came from a registry
+    private_to: PrivateTo = None
 
     @property
     def dangling(self) -> bool:

@@ -35,6 +35,7 @@ from worker.images.layout import LaidOut, manifest_descriptor
 from worker.images.manifest import Descriptor
 from worker.images.model import Image
 from worker.images.origin import Origin, Statements
+from worker.images.private import PrivateTo
 from worker.images.query import select
 from worker.images.registry import verify
 from worker.runtime.rootfs import private_directory
@@ -173,6 +174,7 @@ class Stock:
             tagged_at=record.tagged_at,
             parent=record.parent,
             origin=record.origin,
+            private_to=record.private_to,
         )
 
     def laid_out(self, record: ImageRecord, ref: str) -> LaidOut:
@@ -199,14 +201,20 @@ class Stock:
             self.catalog.drop(record.id)
 
     async def add(
-        self, config: bytes, document: ConfigDocument, names: Sequence[Reference], *, step: bool = False
+        self,
+        config: bytes,
+        document: ConfigDocument,
+        names: Sequence[Reference],
+        *,
+        step: bool = False,
+        private_to: PrivateTo = None,
     ) -> None:
         """Record an image whose layers are all here."""
         image_id = digest_of(config)
 
         def change() -> None:
             self.documents[image_id] = document
-            self.catalog.put(image_id, document.rootfs.diff_ids, step=step)
+            self.catalog.put(image_id, document.rootfs.diff_ids, step=step, private_to=private_to)
             self.name(image_id, names)
 
         await self.change(change, first=lambda: write_durably(self.config_path(image_id), config))

@@ -11,6 +11,7 @@ from worker.images.endpoints import Endpoints
 from worker.images.errors import ManifestUnknown
 from worker.images.manifest import Descriptor, Index, Manifest, platform_of, platforms
 from worker.images.model import Image, ResolvedDescriptor
+from worker.images.private import joined, pulled_by
 from worker.images.progress import Progress, ignore
 from worker.images.pull import Found, Puller, check_platform
 from worker.images.push import Tell, connect, send_archive, send_received, to
@@ -45,8 +46,9 @@ class Transfers:
         auth: RegistryAuth | None = None,
         platform: str | None = None,
         progress: Progress | None = None,
+        stack: str = "",
     ) -> Image:
-        """Fetch an image; whatever happens, nothing half-made stays.
+        """Fetch an image; whatever happens, nothing half-made stays. `stack`: whose credentials `auth` are.
 
         Raises ManifestUnknown, AccessDenied, RegistryUnauthorized, RegistryError (also when it can't
         be reached), DigestMismatch, InvalidImage; OSError when the disk is full.
@@ -59,15 +61,24 @@ class Transfers:
         digest = found.document.digest
         names = [reference.with_digest(digest), *([] if reference.digest else [reference])]
         current = known is not None and str(names[-1]) in {*known.tags, *known.digests}
+        private_to = pulled_by(stack, with_credentials=auth is not None)
         if known is None:
             content, document = await self._puller.config(found, platform)
             async with self._stock.lease(document.rootfs.diff_ids):
                 await self._puller.layers(found, document, tell)
-                await self._stock.add(content, document, names)
+                await self._stock.add(content, document, names, private_to=private_to)
         else:
             check_platform(reference, self._stock.documents[image_id], platform)
-            if not {str(name) for name in names} <= {*known.tags, *known.digests}:
-                await self._stock.change(lambda: self._stock.name(image_id, names))
+            widens = joined(known.private_to, private_to) != known.private_to
+            if widens:  # any registry can name the id of an image that it does not have
+                await self._puller.config(found, platform)
+
+            def change() -> None:
+                self._stock.name(image_id, names)
+                self._stock.catalog.share(image_id, private_to)
+
+            if widens or not {str(name) for name in names} <= {*known.tags, *known.digests}:
+                await self._stock.change(change)
         await self._note_origin(image_id, found)
         tell({"status": f"Digest: {digest}"})
         verdict = "Image is up to date for" if current else "Downloaded newer image for"

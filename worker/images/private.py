@@ -1,0 +1,28 @@
+"""Decides whose an image on this node is, as Kubernetes' KEP-2535 does. Pure.
+
+An image that came with credentials is private: it is theirs whose credentials a registry has accepted for it.
+One that was loaded, built or pulled without credentials is everybody's.
+"""
+
+from collections.abc import Callable, Collection
+
+PrivateTo = tuple[str, ...] | None
+"""The stacks that have pulled a private image, which may be none; None for an image that is everybody's."""
+
+
+def pulled_by(stack: str, *, with_credentials: bool) -> PrivateTo:
+    """Return whose a pull makes an image; `stack` is empty for a pull that is no stack's."""
+    if not with_credentials:
+        return None
+    return (stack,) if stack else ()
+
+
+def joined(one: PrivateTo, other: PrivateTo) -> PrivateTo:
+    """Return whose an image is that came in both ways."""
+    return None if one is None or other is None else tuple(sorted({*one, *other}))
+
+
+def may_use(private_to: PrivateTo, stack: str, teams: Callable[[], Collection[str]]) -> bool:
+    """Tell whether a stack's task may use the image without asking its registry; `teams` gives the stacks
+    that are a team's."""
+    return private_to is None or stack in private_to or stack not in teams()
