@@ -5,6 +5,8 @@ from importlib import resources
 from aiohttp import web
 
 from cluster.errors import NotFound
+from cluster.rights import Rights
+from shoal.daemon.rights import ASKS
 from worker.api.http import add_route
 
 _TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
@@ -17,6 +19,12 @@ _HEADERS = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
+
+
+async def _whoami(_: web.Request) -> web.Response:
+    """GET /shoal/whoami tells the caller who he is for this engine; no `Stacks` means all."""
+    caller = ASKS.get()
+    return web.json_response({"Name": caller.name, "Role": Rights(caller.role).word, "Stacks": caller.stacks})
 
 
 def routes(app: web.Application, *, on: bool) -> None:
@@ -37,6 +45,7 @@ def routes(app: web.Application, *, on: bool) -> None:
     async def entry(_: web.Request) -> web.Response:
         raise web.HTTPFound("/ui/")
 
+    add_route(app, "GET", "/shoal/whoami", _whoami)
     add_route(app, "GET", "/ui", entry)
     app.router.add_get("/ui/", page, allow_head=False)
     app.router.add_get("/ui/{file:[a-z]+[.][a-z]+}", page, allow_head=False)

@@ -33,7 +33,7 @@ _ROUTES = {
     _ANYBODY: "GET /_ping, HEAD /_ping, GET /ui, GET /ui/, GET /ui/{}",
     # The manager leaves out what the user does not see.
     _SEES: """
-        GET /version, GET /info, GET /events, POST /auth,
+        GET /shoal/whoami, GET /version, GET /info, GET /events, POST /auth,
         GET /swarm, GET /nodes, GET /nodes/{}, GET /networks, GET /networks/{},
         GET /services, GET /services/{}, GET /services/{}/logs, GET /tasks, GET /tasks/{}, GET /tasks/{}/logs,
         GET /secrets, GET /secrets/{}, GET /configs, GET /configs/{},

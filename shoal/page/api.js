@@ -13,6 +13,12 @@ export function useToken(token) {
   sessionStorage.setItem(KEY, token.trim());
 }
 
+export const hasToken = () => sessionStorage.getItem(KEY) !== null;
+
+export function forgetToken() {
+  sessionStorage.removeItem(KEY);
+}
+
 async function send(path, options = {}) {
   const token = sessionStorage.getItem(KEY);
   const headers = { ...(options.headers ?? {}), ...(token ? { Authorization: `Bearer ${token}` } : {}) };
@@ -58,8 +64,21 @@ export async function* stream(path, signal) {
   }
 }
 
+// A service's log. That of one with a terminal is plain text, without frames.
+export async function* serviceLog(id, signal) {
+  const service = `/services/${encodeURIComponent(id)}`;
+  const { Spec: spec } = await get(service);
+  const lines = spec.TaskTemplate.ContainerSpec?.TTY ? terminalText : logLines;
+  yield* lines(`${service}/logs?stdout=1&stderr=1&follow=1&tail=100`, signal);
+}
+
+async function* terminalText(path, signal) {
+  const decoder = new TextDecoder();
+  for await (const piece of stream(path, signal)) yield decoder.decode(piece, { stream: true }).replaceAll("\r", "");
+}
+
 // Docker's frames: a byte for the stream, three zeros, the length, the text.
-export async function* logLines(path, signal) {
+async function* logLines(path, signal) {
   const decoder = new TextDecoder();
   let rest = new Uint8Array();
   for await (const piece of stream(path, signal)) {

@@ -1,6 +1,6 @@
 // Which view is shown, and the overview that all of them are made of.
 
-import { get, useToken } from "./api.js";
+import { forgetToken, get, hasToken, useToken } from "./api.js";
 import { make } from "./elements.js";
 import { History } from "./history.js";
 import { Paths } from "./paths.js";
@@ -11,6 +11,7 @@ const VIEWS = { "": Overview, nodes: Nodes, node: Node, service: Service, stacks
 
 const main = document.getElementById("main");
 const standing = document.getElementById("standing");
+const who = document.getElementById("who");
 let view = null;
 let timer = null;
 let turn = 0;
@@ -26,6 +27,21 @@ function go() {
     else each.removeAttribute("aria-current");
   }
   look();
+  tellWho();
+}
+
+// Who one is for this engine. Only a token can be put down: a certificate or a socket speaks for itself.
+async function tellWho() {
+  const found = await get("/shoal/whoami").catch(() => null); // the overview tells of a refusal
+  const stacks = found?.Stacks.length ? ` of ${found.Stacks.join(", ")}` : "";
+  const words = found ? [make("span", {}, `${found.Name ? `${found.Name}, ` : ""}${found.Role}${stacks}`)] : [];
+  who.replaceChildren(...words, ...(hasToken() ? [make("button", { type: "button", onclick: logOut }, "Log out")] : []));
+}
+
+// Loading the page anew ends all that was asked with the token, and takes away what it has shown.
+function logOut() {
+  forgetToken();
+  location.reload();
 }
 
 async function look() {

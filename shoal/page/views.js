@@ -1,6 +1,6 @@
 // One class for each view: `element` is shown, `update` gets each overview, `close` ends what goes on.
 
-import { get, jsonLines, logLines } from "./api.js";
+import { get, jsonLines, serviceLog } from "./api.js";
 import { restart, rollBack, scale, setAvailability } from "./actions.js";
 import { ago, make, percent, size, Table } from "./elements.js";
 import { historyOf } from "./history.js";
@@ -150,7 +150,7 @@ export class Service {
     this.log = make("pre", { tabindex: 0, "aria-label": "Log" });
     this.element = make("div", {}, this.title, this.why, make("div", { class: "actions" }, actions), this.load, this.hosts, this.paths, make("h2", {}, "Tasks"), this.tasks.element, make("h2", {}, "Log"), this.log);
     this.ending = new AbortController();
-    follow(this.log, () => logLines(`/services/${id}/logs?stdout=1&stderr=1&follow=1&tail=100`, this.ending.signal));
+    follow(this.log, () => serviceLog(id, this.ending.signal));
   }
 
   update(found) {

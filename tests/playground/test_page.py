@@ -1,6 +1,7 @@
 """The web page in a real browser: from a fault to its cause, and from there to the change that mends it."""
 
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -150,3 +151,28 @@ def test_a_packets_way_as_the_command_tells_it(cluster: Cluster, page: tuple[Chr
     source.clear()
     source.send_keys("nobody" + Keys.ENTER)
     eventually("a mistake is told", lambda: "no container, task or service nobody" in text(driver, "main"))
+
+
+def test_the_log_of_a_service_with_a_terminal(cluster: Cluster, page: tuple[Chrome, str]) -> None:
+    driver, address = page
+    cluster.run("shell", "--tty", "--", "sh", "-c", "echo on a terminal; exec sleep 1000")
+    driver.get(address)
+    eventually("services are listed", lambda: driver.find_elements(By.LINK_TEXT, "shell"))[0].click()
+    eventually("its log is there", lambda: "on a terminal" in text(driver, "pre"))
+
+
+def test_it_says_who_one_is_until_one_logs_out(cluster: Cluster, page: tuple[Chrome, str]) -> None:
+    driver, address = page
+    create = ["shoal", "user", "create", "ann", "--role", "deployer", "--stack", "shop"]
+    (token,) = re.findall(r"shoal-[\w-]{16,}", cluster.playground.run("host1", create).stdout)
+    try:
+        driver.get(address)
+        eventually("the socket's owner is named", lambda: text(driver, "#who") == "root, admin")
+        driver.execute_script("sessionStorage.setItem('shoal-token', arguments[0])", token)
+        driver.refresh()
+        eventually("she is named", lambda: "ann, deployer of shop" in text(driver, "#who"))
+        press(driver, "Log out")
+        eventually("she is gone", lambda: text(driver, "#who") == "root, admin")
+        assert driver.execute_script("return sessionStorage.length") == 0
+    finally:
+        cluster.playground.run("host1", ["shoal", "user", "rm", "ann"])

@@ -15,6 +15,7 @@ from cluster.errors import Forbidden, InvalidArgument
 from worker.api.http import Handler
 
 _FOREIGN = frozenset(("cross-site", "same-site"))
+_PAGE = frozenset(("/ui", "/ui/"))
 
 
 @web.middleware
@@ -23,16 +24,25 @@ async def own_pages_only(request: web.Request, handler: Handler) -> web.StreamRe
     transport = request.transport
     if transport is not None and isinstance(transport.get_extra_info("sockname"), tuple):
         tls = transport.get_extra_info("sslcontext") is not None
-        if is_foreign(request.headers, tls=tls):
+        link = request.method == "GET" and request.path in _PAGE and _is_navigation(request.headers)
+        if is_foreign(request.headers, tls=tls, link=link):
             raise Forbidden("this API does not answer web pages of other sites")
     return await handler(request)
 
 
-def is_foreign(headers: Mapping[str, str], *, tls: bool) -> bool:
-    """Whether a request comes from a page that this server did not serve itself."""
+def _is_navigation(headers: Mapping[str, str]) -> bool:
+    """Tell whether the browser is to show the answer in a window of its own, which no other site can read."""
+    return (headers.get("Sec-Fetch-Mode"), headers.get("Sec-Fetch-Dest")) == ("navigate", "document")
+
+
+def is_foreign(headers: Mapping[str, str], *, tls: bool, link: bool = False) -> bool:
+    """Whether a request comes from a page that this server did not serve itself. `link`: it follows a link
+    to this server's web page, which any site may have."""
     host, origin = headers.get("Host", ""), headers.get("Origin")
     site = headers.get("Sec-Fetch-Site", "")
-    if site in _FOREIGN or (origin is not None and urlsplit(origin).netloc.lower() != host.lower()):
+    if site in _FOREIGN and not link:
+        return True
+    if origin is not None and urlsplit(origin).netloc.lower() != host.lower():
         return True
     browser = site or origin is not None or headers.get("User-Agent", "").startswith("Mozilla/")
     # Any name can be made to lead here (DNS rebinding). By TLS the certificate would tell.

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 from aiohttp import ClientSession, UnixConnector, web
+from aiohttp.test_utils import TestClient, TestServer
 
 from cluster.errors import InvalidArgument
 from worker.api.http import errors_middleware
@@ -86,3 +87,31 @@ async def test_only_tcp_is_open_to_browsers(tmp_path) -> None:
     async with local as client, client.get("http://docker/_ping", headers=page) as answer:
         assert answer.status == 200
     await runner.cleanup()
+
+
+LINK = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Mode": "navigate", "Sec-Fetch-Dest": "document"}
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "headers", "status"),
+    [
+        ("GET", "/ui/", LINK, 200),
+        ("GET", "/ui", LINK, 200),
+        ("GET", "/services", LINK, 403),
+        ("GET", "/ui/api.js", LINK, 403),
+        ("POST", "/ui/", LINK, 403),
+        ("GET", "/ui/", LINK | {"Sec-Fetch-Dest": "iframe"}, 403),
+        ("GET", "/ui/", LINK | {"Sec-Fetch-Mode": "no-cors"}, 403),
+        ("GET", "/ui/", LINK | {"Host": "evil.example:2375"}, 403),
+    ],
+)
+async def test_other_sites_may_link_to_the_page_and_to_nothing_else(
+    method: str, path: str, headers: Mapping[str, str], status: int
+) -> None:
+    async def handler(_: web.Request) -> web.Response:
+        return web.Response(text="OK")
+
+    app = web.Application(middlewares=[errors_middleware, own_pages_only])
+    app.router.add_route("*", path, handler)
+    async with TestClient(TestServer(app)) as browser:
+        assert (await browser.request(method, path, headers=headers)).status == status
