@@ -16,7 +16,7 @@ from cluster.errors import InvalidArgument, Unavailable
 from cluster.seams import MILLISECOND, SECOND
 from shoal.cli.address_options import address_options
 from shoal.cli.client import EngineError, Json
-from shoal.cli.output import print_json, say, size, table
+from shoal.cli.output import print_json, print_line, say, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 
 EXIT = {"healthy": 0, "degraded": 3, "danger": 4}
@@ -49,14 +49,15 @@ def health(session: Session, form: str) -> int:
     quorum = found["Quorum"]
     may_fail = quorum["MayFail"]
     standing = "writes have stopped" if may_fail < 0 else f"{may_fail} more may fail"
-    click.echo(
-        f"\n{found['Status']}: {quorum['Answering']} of {quorum['Managers']} managers take part, "
-        f"{quorum['Needed']} are needed; {standing}"
+    print_line(
+        "",
+        f"{found['Status']}: {quorum['Answering']} of {quorum['Managers']} managers take part, "
+        f"{quorum['Needed']} are needed; {standing}",
     )
     for problem in found["Problems"]:
-        click.echo(f"- {problem}")
+        print_line(f"- {problem}")
     for advice in found["Advice"]:
-        click.echo(f"(advice: {advice})")
+        print_line(f"(advice: {advice})")
     return EXIT[found["Status"]]
 
 
@@ -215,7 +216,7 @@ def restore(
         headers = {"Content-Type": "application/octet-stream"}
         with session.engine.stream("POST", "/shoal/cluster/restore", body=body, headers=headers) as response:
             found = json.loads(response.read())
-    click.echo(f"Cluster {found['ClusterID']} restored: this node ({found['NodeID']}) is its only manager.")
+    print_line(f"Cluster {found['ClusterID']} restored: this node ({found['NodeID']}) is its only manager.")
     try:
         nodes = session.engine.get("/nodes")
     except EngineError as error:

@@ -2,6 +2,7 @@
 
 import click
 
+from shoal.cli.output import print_data
 from shoal.install.shell_files import completion as script
 
 
@@ -10,4 +11,4 @@ from shoal.install.shell_files import completion as script
 @click.pass_context
 def completion(context: click.Context, shell: str) -> None:
     """Print a completion script for SHELL; for bash: `source <(shoal completion bash)`."""
-    click.echo(script(context.find_root().command, shell))
+    print_data(script(context.find_root().command, shell) + "\n")

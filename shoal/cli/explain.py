@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from shoal.cli.client import Json
-from shoal.cli.output import print_json
+from shoal.cli.output import print_json, print_line
 from shoal.cli.session import Session, pass_session
 
 _WIDTH = 100
@@ -34,10 +34,10 @@ def service_explain(session: Session, name: str, as_json: bool) -> None:
     if as_json:
         print_json(told)
         return
-    click.echo(told["Summary"])
+    print_line(told["Summary"])
     _say(told, indent="  ")
     for task in told["Tasks"]:
-        click.echo(f"\n{task['Summary']} ({task['ID']})")
+        print_line("", f"{task['Summary']} ({task['ID']})")
         _say({key: value for key, value in task.items() if key != "Advice"}, indent="  ")
 
 
@@ -59,7 +59,7 @@ def explain(session: Session, name: str, as_json: bool) -> None:
     if as_json:
         print_json(told)
         return
-    click.echo(f"{told['Summary']} ({told['ID']})")
+    print_line(f"{told['Summary']} ({told['ID']})")
     _say(told, indent="  ")
 
 
@@ -72,14 +72,14 @@ def move(session: Session, name: str, node: str) -> None:
 
     The old one stops when the new one runs. `docker service ps` shows how far it is, and why it failed.
     """
-    click.echo(session.engine.post(f"/shoal/tasks/{name}/move", {"Node": node})["ID"])
+    print_line(session.engine.post(f"/shoal/tasks/{name}/move", {"Node": node})["ID"])
 
 
 def _say(told: Json, indent: str) -> None:
     for key, label in _SECTIONS:
         for number, words in enumerate(_sentences(told, key)):
             head = f"{indent}{(label + ':') if not number else '':8}"
-            click.echo(textwrap.fill(words, _WIDTH, initial_indent=head, subsequent_indent=" " * len(head)))
+            print_line(*textwrap.wrap(words, _WIDTH, initial_indent=head, subsequent_indent=" " * len(head)))
 
 
 def _sentences(told: Json, key: str) -> Sequence[str]:

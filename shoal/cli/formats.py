@@ -1,6 +1,5 @@
 """`--format` as docker has it: `table`, `json`, `table TEMPLATE`, or a Go template for each object."""
 
-import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,7 +15,8 @@ from cluster.spec.base import UNKNOWN_FIELDS
 from cluster.template import Record, render
 from cluster.template.docker import FUNCTIONS, Labels, Sourced
 from shoal.cli.client import Json
-from shoal.cli.output import print_json, table
+from shoal.cli.output import print_data, print_json, print_line, table, to_terminal
+from shoal.cli.template_values import fill
 
 TABLE = "table"
 _SOMETIMES = ("UpdateStatus", "PreviousSpec", "ServiceStatus", "JobStatus", "ManagerStatus")
@@ -90,13 +90,12 @@ def show_list(
     tabular = form == TABLE or form.startswith(f"{TABLE} ")
     template = (columns.usual if form == TABLE else form.removeprefix(TABLE) if tabular else form).strip(" ")
     template = _calls(template.replace("\\t", "\t").replace("\\n", "\n"))
-    lines = [render(template, row, FUNCTIONS) for row in rows]
+    lines = [fill(template, row) for row in rows]
     if tabular:
         head = render(template, Record({**columns.headings, "Label": _LabelHeading()}), _HEADING)
         table(head.split("\t"), [line.split("\t") for line in lines])
     else:
-        for line in lines:
-            click.echo(line)
+        print_data("".join(f"{line}\n" for line in lines))
 
 
 def show_objects(
@@ -109,14 +108,15 @@ def show_objects(
     """
     if pretty:
         texts = (yaml.safe_dump(_told(each), allow_unicode=True, sort_keys=False) for each in found)
-        click.echo("\n".join(texts), nl=False)
+        print_line(*"\n".join(texts).split("\n")[:-1])
     elif not form:
         print_json(found)
     elif form == "json":
-        click.echo(json.dumps(found, separators=(",", ":"), ensure_ascii=False))
+        print_json(found, compact=True)
     else:
         for each in found:
-            click.echo(render(form, _object(each, spec), FUNCTIONS))
+            record = _object(each, spec)  # scripts take values out this way, so a pipe gets them exactly
+            print_data((fill(form, record) if to_terminal() else render(form, record, FUNCTIONS)) + "\n")
 
 
 def _told(value: Any) -> Any:

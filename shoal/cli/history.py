@@ -10,7 +10,7 @@ from shoal.cli.client import Json
 from shoal.cli.formats import TABLE, Columns, show_list
 from shoal.cli.forms import Count, value
 from shoal.cli.logs import moment
-from shoal.cli.output import print_json, say
+from shoal.cli.output import print_json, print_line, say
 from shoal.cli.session import Session, pass_session
 
 _COLUMNS = Columns(
@@ -84,7 +84,7 @@ def history(
         if as_json:
             print_json(found)
         else:
-            click.echo("\n".join(differences(found["Changes"])) or "Nothing differs.")
+            print_line(*(list(differences(found["Changes"])) or ["Nothing differs."]))
         return
     found = session.engine.get(
         "/shoal/history", service=service, stack=stack, since=since, until=until, limit=tail

@@ -10,8 +10,9 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TaskID, TextColum
 
 from cluster.errors import ShoalError
 from shoal.cli.client import Json, json_lines
-from shoal.cli.output import ago, print_json, size, table
+from shoal.cli.output import ago, print_json, print_line, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
+from shoal.cli.text import plain
 
 
 @click.group()
@@ -28,7 +29,7 @@ def list_images(session: Session, form: str, quiet: bool) -> None:
     images = session.engine.get("/images/json")
     if quiet:
         for found in images:
-            click.echo(found["Id"])
+            print_line(found["Id"])
     elif form == "json":
         print_json(images)
     else:
@@ -68,14 +69,14 @@ def pull(session: Session, reference: str, quiet: bool) -> None:
     with (
         session.engine.stream("POST", "/images/create", query=query) as response,
         Progress(
-            TextColumn("{task.description}"),
+            TextColumn("{task.description}", markup=False),
             BarColumn(),
             DownloadColumn(),
             console=Console(stderr=True, quiet=quiet),
         ) as progress,
     ):
         show_progress(progress, json_lines(response))
-    click.echo(reference)
+    print_line(reference)
 
 
 def show_progress(progress: Progress, messages: Iterable[Json]) -> None:
@@ -88,7 +89,7 @@ def show_progress(progress: Progress, messages: Iterable[Json]) -> None:
     for message in messages:
         if "error" in message:
             raise ShoalError(f"the pull failed: {message['error']}")
-        text = f"{message.get('id', '')}: {message.get('status', '')}"
+        text = plain(f"{message.get('id', '')}: {message.get('status', '')}")
         detail = message.get("progressDetail") or {}
         layer = message.get("id", "")
         if layer and detail.get("total") and layer not in bars:
@@ -96,7 +97,7 @@ def show_progress(progress: Progress, messages: Iterable[Json]) -> None:
         if layer in bars:
             progress.update(bars[layer], description=text, completed=detail.get("current"))
         elif not layer:
-            progress.console.print(message.get("status", ""))
+            progress.console.print(plain(message.get("status", "")), markup=False)
 
 
 @image.command()
@@ -115,4 +116,4 @@ def load(session: Session, source: Path) -> None:
             if "error" in message:
                 raise ShoalError(f"{source} can't be loaded: {message['error']}")
             if "stream" in message:
-                click.echo(message["stream"], nl=False)
+                print_line(message["stream"].removesuffix("\n"))

@@ -16,6 +16,7 @@ from shoal.cli.client import EngineError, Json, log_frames
 from shoal.cli.forms import value
 from shoal.cli.session import Session
 from shoal.cli.tasks import task_name
+from shoal.cli.text import plain
 
 _DETAILS = re.compile(rb"(?:(?P<time>\d{4}-\S+Z) )?(?P<details>[A-Za-z][^ =]*=\S*) (?P<text>.*)", re.DOTALL)
 _TASK_LABEL = "com.docker.swarm.task.id"
@@ -152,7 +153,7 @@ def _told(line: bytes, names: _Names, details: bool) -> bytes:
     head = f"{names.of(given.get(_TASK_LABEL, ''))}    | "
     if details:
         head += ",".join(f"{key}={given[key]}" for key in sorted(given) if key not in _OWN) + " "
-    return moment + head.encode() + text
+    return moment + plain(head).encode() + text
 
 
 def stream_container_logs(session: Session, container: str, options: Mapping[str, Any]) -> None:

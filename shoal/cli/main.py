@@ -1,6 +1,7 @@
 """The entry point of `shoal`: finds a command's module only when the command is called."""
 
 import importlib
+import io
 import os
 import sys
 from pathlib import Path
@@ -9,6 +10,7 @@ from typing import NoReturn
 import click
 
 from cluster.errors import InvalidArgument, ShoalError
+from shoal.cli.output import say, say_lines
 from shoal.cli.session import Session
 from shoal.version import version_option
 
@@ -120,7 +122,10 @@ def main(arguments: list[str] | None = None) -> NoReturn:
     try:
         status = shoal.main(args=arguments, prog_name="shoal", standalone_mode=False)
     except click.ClickException as error:
-        error.show()
+        shown = io.StringIO()
+        error.show(shown)
+        for line in shown.getvalue().removesuffix("\n").split("\n"):
+            say(line.expandtabs())
         sys.exit(error.exit_code)
     except (click.Abort, KeyboardInterrupt):
         sys.exit(130)
@@ -128,7 +133,7 @@ def main(arguments: list[str] | None = None) -> NoReturn:
         sys.stderr.close()  # the reader, such as `head`, has seen enough
         sys.exit(0)
     except ShoalError as error:
-        click.echo(f"shoal: {error}", err=True)
+        say_lines(f"shoal: {error}")
         sys.exit(2 if isinstance(error, InvalidArgument) else 1)
     sys.exit(status if isinstance(status, int) else 0)
 

@@ -13,7 +13,7 @@ from cluster.errors import InvalidArgument, ShoalError
 from shoal.cli.client import Engine, TLSFiles
 from shoal.cli.credentials import Credentials
 from shoal.cli.docker_context import engine_of
-from shoal.cli.output import say
+from shoal.cli.output import print_line, say
 from shoal.cli.session import Session, pass_session
 from shoal.migrate import folder as files
 from shoal.migrate import order, secret_values
@@ -104,7 +104,7 @@ def read(
     files.save(found, output, force=force)
     if secrets:
         files.save_secrets(secret_values.from_answers(told), secrets)
-    click.echo(f"{output}: {_counted(found)}")
+    print_line(f"{output}: {_counted(found)}")
 
 
 def _counted(swarm: Swarm) -> str:
@@ -160,10 +160,10 @@ def write(
     if plan:
         for step in planned:
             if step.action in (Action.CREATE, Action.CHANGE):
-                click.echo(f"{step}: {step.action.value}")
+                print_line(f"{step}: {step.action.value}")
     else:
         auth = Credentials.usual().header if with_registry_auth else lambda image: ""
-        writer = Writer(session.engine, values, start=start, auth=auth, tell=click.echo)
+        writer = Writer(session.engine, values, start=start, auth=auth, tell=print_line)
         writer.take(planned)
         refused = writer.refused
     status = _report(planned, refused, start or plan)
@@ -176,12 +176,12 @@ def _report(planned: list[Step], refused: list[str], started: bool) -> int:
     for step in planned:
         if step.action is Action.DIFFERS:
             for difference in step.differences:
-                click.echo(f"differs, left alone: {difference}")
+                print_line(f"differs, left alone: {difference}")
     for step in lacking:
-        click.echo(f"{step}: {step.lacks}")
+        print_line(f"{step}: {step.lacks}")
     same = sum(step.action is Action.SAME for step in planned)
     if same:
-        click.echo(f"{same} are there already")
+        print_line(f"{same} are there already")
     made = [step for step in planned if step.kind == "service" and step.action is Action.CREATE]
     if made and not started:
         say("the services don't run yet: `shoal migrate move` changes them over")
@@ -201,9 +201,9 @@ def diff(session: Session, folder: Path | None, source: str | None, from_certs: 
     new = portable(answers(session.engine))
     found = list(between(old, new))
     for difference in found:
-        click.echo(str(difference))
+        print_line(str(difference))
     compared = sum(fields_of(part) for part in vars(old).values())
-    click.echo(f"{_counted(old)}: {compared} fields compared, {len(found) or 'none'} differ")
+    print_line(f"{_counted(old)}: {compared} fields compared, {len(found) or 'none'} differ")
     return 1 if any(not difference.reason for difference in found) else 0
 
 
@@ -258,7 +258,7 @@ def move(
         create=lambda name: writer.service(name, old.services[name]),
         timeout=timeout,
         overlap=overlap,
-        tell=click.echo,
+        tell=print_line,
     )
     gone: list[str] = []
     for group in order.groups(old.services, chosen):
@@ -280,7 +280,7 @@ def stop(services: tuple[str, ...], source: str | None, from_certs: Path | None)
     """
     engine = _engine(source, from_certs)
     for name in _chosen(portable(answers(engine)), services, everything=False):
-        Move(engine, engine, create=lambda name: "", tell=click.echo).stop(name)
+        Move(engine, engine, create=lambda name: "", tell=print_line).stop(name)
 
 
 def _chosen(old: Swarm, services: tuple[str, ...], everything: bool) -> list[str]:

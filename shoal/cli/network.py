@@ -16,7 +16,7 @@ from shoal.cli.client import Json
 from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import format_option, inspect_option, show_list, show_objects
 from shoal.cli.forms import Group, flag, many, one, options, switch, value
-from shoal.cli.output import print_json, say
+from shoal.cli.output import print_json, print_line, print_marked, say
 from shoal.cli.removing import remove_each
 from shoal.cli.rows import NETWORKS, natural, network_row
 from shoal.cli.session import Session, pass_session
@@ -85,7 +85,7 @@ def create(session: Session, /, name: str, **flags: Any) -> None:
         ),
     )
     made = session.engine.post("/networks/create", spec_json(spec))
-    click.echo(made["Id"])
+    print_line(made["Id"])
     if made.get("Warning"):
         say(f"warning: {made['Warning']}")
 
@@ -172,9 +172,9 @@ def prune(session: Session, force: bool, filters: tuple[str, ...]) -> None:
         click.confirm("Remove all networks that no container uses?", abort=True, err=True)
     done = session.engine.request("POST", "/networks/prune", query={"filters": wanted} if wanted else None)
     if removed := done.get("NetworksDeleted"):
-        click.echo("Deleted Networks:")
+        print_line("Deleted Networks:")
         for name in removed:
-            click.echo(name)
+            print_line(name)
 
 
 @network.command(name="rotate-keys", options_metavar="")
@@ -188,7 +188,7 @@ def rotate_keys(session: Session, names: tuple[str, ...]) -> None:
             "and all encrypted networks get new ones"
         )
     epoch = session.engine.post("/shoal/networks/rotate-keys", {})["Epoch"]
-    click.echo(f"keys of epoch {epoch + 1} are being made")
+    print_line(f"keys of epoch {epoch + 1} are being made")
 
 
 @network.command()
@@ -234,10 +234,13 @@ def show_trace(told: Json) -> None:
         if not step.get("Checked", True):  # older daemons say nothing of it
             sign, colour = "?", "yellow"
         head = f"{step['Stage']:<9}"
-        text = textwrap.fill(step["Text"], 100, initial_indent=head, subsequent_indent=" " * 13)
-        click.echo(f"  {click.style(sign, fg=colour)} {text}")
+        first, *rest = textwrap.wrap(step["Text"], 100, initial_indent=head, subsequent_indent=" " * 13) or [
+            ""
+        ]
+        print_marked("  ", sign, f" {first}", colour=colour)
+        print_line(*rest)
         if step["Advice"]:
             advice = f"to do: {step['Advice']}"
-            click.echo(textwrap.fill(advice, 100, initial_indent=" " * 13, subsequent_indent=" " * 20))
+            print_line(*textwrap.wrap(advice, 100, initial_indent=" " * 13, subsequent_indent=" " * 20))
     if told["Arrives"]:
-        click.echo(told["Summary"])
+        print_line(told["Summary"])

@@ -13,6 +13,7 @@ from shoal.cli.client import Json
 from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import format_option, inspect_option, show_list, show_objects
 from shoal.cli.forms import Group
+from shoal.cli.output import print_line
 from shoal.cli.removing import remove_each
 from shoal.cli.rows import NODES, natural, node_row
 from shoal.cli.session import Session, pass_session
@@ -87,7 +88,7 @@ def update(
         del there[key]
     wanted = Availability(availability) if availability else None
     _post(session, found, changed(spec, availability=wanted, role=Role(role) if role else None, labels=there))
-    click.echo(name)
+    print_line(name)
 
 
 @node.command()
@@ -112,10 +113,10 @@ def _set_role(session: Session, name: str, role: str, done: str) -> None:
     found = session.engine.get(f"/nodes/{session.node_id(name)}")
     spec = typed(found["Spec"], NodeSpec)
     if spec.role == role:
-        click.echo(f"Node {name} is already a {role}.")
+        print_line(f"Node {name} is already a {role}.")
         return
     _post(session, found, changed(spec, role=Role(role)))
-    click.echo(done)
+    print_line(done)
 
 
 @node.command()

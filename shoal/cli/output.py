@@ -1,7 +1,11 @@
-"""How the command line shows things: tables and JSON on standard output, remarks on standard error."""
+"""How the command line shows things: tables and JSON on standard output, remarks on standard error.
+
+All text is printed here, and goes through `shoal.cli.text` on its way.
+"""
 
 import json
 import re
+import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
@@ -9,24 +13,61 @@ import click
 
 from cluster.age import in_words
 from cluster.seams import SECOND
+from shoal.cli.text import plain, plain_json
 
 FORMATS = ("table", "json")
 
 
+def print_line(*lines: str) -> None:
+    """Print each text as one line of the output, whatever is in it."""
+    for line in lines:
+        click.echo(plain(line))
+
+
+def print_marked(before: str, mark: str, after: str = "", *, colour: str | None = None) -> None:
+    """Print one line, of which `mark` has the colour on a terminal, or else is bold."""
+    styled = click.style(plain(mark), fg=colour, bold=None if colour else True)
+    click.echo(f"{plain(before)}{styled}{plain(after)}".rstrip())
+
+
 def say(sentence: str) -> None:
     """A remark for the person at the terminal; never part of the output proper."""
-    click.echo(sentence, err=True)
+    click.echo(plain(sentence), err=True)
 
 
-def print_json(value: object) -> None:
-    """A value as JSON, indented."""
-    click.echo(json.dumps(value, indent=2))
+def say_lines(message: str) -> None:
+    """Say a message that may have several lines. The later ones are indented, so none passes for another."""
+    first, *rest = message.split("\n")
+    say(first)
+    for line in rest:
+        say(f"  {line}")
+
+
+def print_json(value: object, *, compact: bool = False) -> None:
+    """A value as JSON, indented or in one line."""
+    if compact:
+        click.echo(plain_json(json.dumps(value, separators=(",", ":"), ensure_ascii=False)))
+    else:
+        click.echo(json.dumps(value, indent=2))
+
+
+def print_data(text: str) -> None:
+    """Print a file's content: exactly for a pipe or a file; for a terminal with only tabs and line ends."""
+    if to_terminal():
+        text = re.sub(r"[^\t\n]+", lambda found: plain(found[0]), text)
+    click.echo(text, nl=False, color=True)  # else click takes colours out of it
+
+
+def to_terminal() -> bool:
+    """Return whether the output goes to a terminal."""
+    return sys.stdout.isatty()
 
 
 def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Columns as wide as their contents and three blanks, but at least ten characters, as docker's."""
-    widths = [max(7, *(len(row[i]) for row in (header, *rows))) + 3 for i in range(len(header))]
-    for row in (header, *rows):
+    cells = [[plain(cell) for cell in row] for row in (header, *rows)]
+    widths = [max(7, *(len(row[i]) for row in cells)) + 3 for i in range(len(header))]
+    for row in cells:
         click.echo("".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
 
 

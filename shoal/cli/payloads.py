@@ -16,11 +16,12 @@ from shoal.cli.client import Json
 from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import format_option, inspect_option, show_list, show_objects
 from shoal.cli.forms import Command, Group
-from shoal.cli.output import say
+from shoal.cli.output import print_data, print_line, say
 from shoal.cli.progress import wait_for_services
 from shoal.cli.removing import remove_each
 from shoal.cli.rows import PAYLOADS, natural, payload_row
 from shoal.cli.session import Session, pass_session
+from shoal.cli.text import plain
 from shoal.cli.typed import changed
 
 
@@ -39,6 +40,7 @@ def _pretty(found: Json) -> str:
     labels = [f" - {key}={value}" for key, value in sorted((spec.get("Labels") or {}).items())]
     lines += ["Labels:", *labels] if labels else ["Labels:"]
     lines += [f"Created at:  {found['CreatedAt']}", f"Updated at:  {found['UpdatedAt']}"]
+    lines = [plain(line) for line in lines]
     if "Data" in spec:
         lines += ["Data:", base64.b64decode(spec["Data"]).decode(errors="replace")]
     return "\n".join(lines)
@@ -71,7 +73,7 @@ def _group(kind: str, words: str) -> click.Group:
         )
         if driver:
             spec = changed(spec, driver=DriverConfig(name=driver))
-        click.echo(session.engine.post(f"{path}/create", spec_json(spec))["ID"])
+        print_line(session.engine.post(f"{path}/create", spec_json(spec))["ID"])
 
     def ls(session: Session, form: str, quiet: bool, filters: tuple[str, ...]) -> None:
         listed = session.engine.get(path, filters=filters_of(filters) or None)
@@ -81,7 +83,7 @@ def _group(kind: str, words: str) -> click.Group:
     def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
         found = [session.engine.get(f"{path}/{name}") for name in names]
         if pretty:
-            click.echo("\n\n".join(_pretty(one) for one in found))
+            print_data("\n\n".join(_pretty(one) for one in found) + "\n")
         else:
             show_objects(form, found, SecretSpec if kind == "secret" else ConfigSpec)
 
@@ -103,7 +105,7 @@ def _group(kind: str, words: str) -> click.Group:
         if template_driver:
             spec["Templating"] = {"Name": template_driver}
         made = session.engine.post(f"/shoal/{kind}s/{name}/versions", spec)
-        click.echo(made["ID"])
+        print_line(made["ID"])
         rolled = made["Services"]
         say(
             f"{name} has version {made['Version']}"

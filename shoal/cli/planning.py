@@ -1,11 +1,9 @@
 """Asking what a change would do, and showing the answer."""
 
-import click
-
 from cluster.empty_volumes import FLAG
 from cluster.errors import Conflict
 from shoal.cli.client import Json
-from shoal.cli.output import print_json
+from shoal.cli.output import print_json, print_line
 from shoal.cli.session import Session
 from shoal.stack.deploy import NEVER, Deployment, Options
 from shoal.stack.stack import Stack
@@ -30,7 +28,7 @@ def show(session: Session, proposal: Json, form: str = "table") -> None:
         print_json(answer)
     else:
         for sentence in answer["Sentences"]:
-            click.echo(sentence)
+            print_line(sentence)
     if answer.get("EmptyVolumes") and not session.allow_empty_volumes:
         names = ", ".join(dict.fromkeys(each["Name"] for each in answer["EmptyVolumes"]))
         raise Conflict(f"this is refused without {FLAG}: {names} would start without the data of a volume")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from cluster.errors import ShoalError
 from shoal.cli.client import Engine, Json
 from shoal.cli.convergence import STEPS, Convergence, combined, measure
+from shoal.cli.text import plain
 
 if TYPE_CHECKING:  # rich takes its time: only who shows something waits for it
     from rich.console import Console, Group
@@ -43,12 +44,12 @@ def render(state: Convergence) -> "Group":
         filled = _BAR * slot.steps // len(STEPS)
         bar = "━" * filled
         line = Text.assemble(
-            f"{slot.name:>12} ",
+            f"{plain(slot.name):>12} ",
             (bar, "green" if slot.state == "running" else "cyan"),
             ("━" * (_BAR - filled), "bright_black"),
-            f" {slot.state:<10}",
-            (f" {slot.node}", "bright_black"),
-            (f"  {slot.error}" if slot.error else "", "red"),
+            f" {plain(slot.state):<10}",
+            (f" {plain(slot.node)}", "bright_black"),
+            (f"  {plain(slot.error)}" if slot.error else "", "red"),
         )
         line.no_wrap, line.overflow = True, "ellipsis"
         lines.append(line)
@@ -108,7 +109,7 @@ def wait(
                 live.update(render(state), refresh=True)
             else:
                 for line in _news(state, told):
-                    console.print(line, markup=False, highlight=False, soft_wrap=True)
+                    console.print(plain(line), markup=False, highlight=False, soft_wrap=True)
             if state.stopped:
                 raise ShoalError(f"the service's update has stopped ({state.stopped})")
             stable_since = (stable_since if stable_since is not None else clock()) if state.done else None

@@ -10,6 +10,7 @@ from cluster.template import Record
 from shoal.cli.client import Json
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
+from shoal.cli.output import print_line
 from shoal.cli.service import post, roll_back
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.typed import typed
@@ -59,7 +60,7 @@ def promote(session: Session, name: str, to: str) -> None:
     found = session.service(name)
     spec = typed(found["Spec"], ServiceSpec)
     post(session, found, spec_json(replace(spec, labels={**(spec.labels or {}), CANARY: to})))
-    click.echo(name)
+    print_line(name)
 
 
 @release.command()

@@ -2,9 +2,8 @@
 
 from collections.abc import Callable, Iterable
 
-import click
-
 from cluster.errors import ShoalError
+from shoal.cli.output import print_line
 
 
 def remove_each(names: Iterable[str], remove: Callable[[str], object], *, may_lack: bool = False) -> None:
@@ -24,6 +23,6 @@ def remove_each(names: Iterable[str], remove: Callable[[str], object], *, may_la
             if not (may_lack and error.status == 404):
                 problems.append(str(error))
         else:
-            click.echo(name)
+            print_line(name)
     if problems:
         raise ShoalError("\n".join(problems))

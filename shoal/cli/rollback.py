@@ -6,7 +6,7 @@ import click
 
 from cluster.errors import InvalidArgument
 from shoal.cli.history import clock_time, differences, point
-from shoal.cli.output import say
+from shoal.cli.output import print_line, say
 from shoal.cli.progress import wait_for_services
 from shoal.cli.session import Session, pass_session
 
@@ -39,9 +39,9 @@ def rollback(
         raise InvalidArgument("say what is to go back: SERVICE, --stack NAME or --all")
     wanted = {"To": to, "Service": service or "", "Stack": stack or "", "All": everything}
     planned = session.engine.post("/shoal/rollback/plan", wanted)
-    click.echo(f"Back to version {planned['Version']}, of {clock_time(planned)}:")
+    print_line(f"Back to version {planned['Version']}, of {clock_time(planned)}:")
     lines = [*differences(planned["Changes"]), *planned["Sentences"], *planned["Lost"]]
-    click.echo("\n".join(f"  {line}" for line in lines or ["Nothing would change."]))
+    print_line(*(f"  {line}" for line in lines or ["Nothing would change."]))
     if dry_run or not planned["Changes"]:
         return
     if not yes:

@@ -19,7 +19,7 @@ from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import format_option, inspect_option, show_list, show_objects
 from shoal.cli.forms import Group
 from shoal.cli.logs import service_log_options, stream_service_logs
-from shoal.cli.output import say
+from shoal.cli.output import print_line, say
 from shoal.cli.pinning import pinned, whole_name
 from shoal.cli.planning import show
 from shoal.cli.progress import wait_for_service
@@ -70,7 +70,7 @@ def create(session: Session, /, image: str, arguments: tuple[str, ...], **flags:
     headers = _headers(session, auth)
     answer = session.engine.request("POST", "/services/create", body=spec_json(spec), headers=headers)
     _warn(answer)
-    click.echo(answer["ID"])
+    print_line(answer["ID"])
     _wait(session, answer["ID"], flags["detach"], flags["quiet"])
 
 
@@ -128,7 +128,7 @@ def update(session: Session, /, name: str, **flags: Any) -> None:
         show(session, {"Services": [spec_json(spec)]})
         return
     post(session, found, spec_json(spec), auth)
-    click.echo(name)
+    print_line(name)
     _wait(session, found["ID"], flags["detach"], flags["quiet"])
 
 
@@ -151,7 +151,7 @@ def roll_back(session: Session, name: str, detach: bool, quiet: bool) -> None:
         show(session, {"Services": [found["PreviousSpec"]]})
         return
     post(session, found, found["Spec"], rollback="previous")
-    click.echo(name)
+    print_line(name)
     _wait(session, found["ID"], detach, quiet, rollback=True)
 
 
@@ -181,7 +181,7 @@ def refresh_auth(session: Session, names: tuple[str, ...]) -> None:
             raise InvalidArgument(f"no credential for the registry of {image}: log in with `docker login`")
         path, query = f"/services/{found['ID']}/update", {"version": found["Version"]["Index"]}
         session.engine.request("POST", path, query=query, body=found["Spec"], headers=_headers(session, auth))
-        click.echo(name)
+        print_line(name)
 
 
 @service.command()
@@ -208,7 +208,7 @@ def scale(session: Session, targets: tuple[str, ...], detach: bool, quiet: bool)
         return
     for name, replicas, found, spec in changes:
         post(session, found, spec)
-        click.echo(f"{name} scaled to {replicas}")
+        print_line(f"{name} scaled to {replicas}")
     for _, _, found, _ in changes:
         _wait(session, found["ID"], detach, quiet)
 

@@ -14,7 +14,7 @@ from shoal.cli.credentials import Credentials
 from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import format_option, show_list
 from shoal.cli.forms import Group
-from shoal.cli.output import say
+from shoal.cli.output import print_data, print_line, say
 from shoal.cli.planning import show_stack
 from shoal.cli.progress import wait_for_services
 from shoal.cli.rows import STACKS, stack_rows
@@ -121,7 +121,7 @@ def deploy(
         auth=credentials.header if with_registry_auth else lambda image: "",
         timeout=timeout,
         allow_empty_volumes=session.allow_empty_volumes,
-        tell=(lambda words: None) if quiet else click.echo,
+        tell=(lambda words: None) if quiet else print_line,
         warn=lambda words: say(f"warning: {words}"),
     )
     deployment = Deployment(session.engine, found, options)
@@ -202,7 +202,7 @@ def ps(session: Session, /, name: str, **options: Any) -> None:
 def rm(session: Session, names: tuple[str, ...], wait: bool, detach: bool) -> None:
     """Remove stacks. Services go before those that they depend on."""
     for name in names:
-        remove(session.engine, Namespace(name), click.echo, wait=wait or not detach)
+        remove(session.engine, Namespace(name), print_line, wait=wait or not detach)
 
 
 @stack.command()
@@ -228,4 +228,4 @@ def config(arguments: tuple[str, ...], files: tuple[str, ...], skip_interpolatio
     for warning in (*remarks.warnings, *(str(mistake) for mistake in remarks.mistakes)):
         say(f"warning: {warning}")
     if not quiet:
-        click.echo(yaml_text(found.config), nl=False)
+        print_data(yaml_text(found.config))

@@ -10,7 +10,7 @@ from cluster.defaults import CLUSTER_PORT
 from cluster.errors import InvalidArgument, Unavailable
 from shoal.cli.address_options import address_options
 from shoal.cli.client import Json
-from shoal.cli.output import say
+from shoal.cli.output import print_line, say
 from shoal.cli.session import Session, pass_session
 from shoal.cli.swarm_ca import ca
 from shoal.cli.swarm_settings import settings_flags, with_settings
@@ -77,7 +77,7 @@ def init(
     if pools:
         body["DefaultAddrPool"] = list(pools)
     node = session.engine.post("/swarm/init", body)
-    click.echo(f"Swarm initialized: current node ({node}) is now a manager.")
+    print_line(f"Swarm initialized: current node ({node}) is now a manager.")
     _print_join(session, "worker")
     say("`shoal swarm join-token manager` shows how a manager joins.")
     if autolock:
@@ -112,7 +112,7 @@ def update(
     if spec == found["Spec"] and autolock is None and not query:
         raise InvalidArgument("nothing to change: `shoal swarm update --help` shows what can be")
     session.engine.post("/swarm/update", spec, version=found["Version"]["Index"], **query)
-    click.echo("Swarm updated.")
+    print_line("Swarm updated.")
     if autolock and not before:
         _print_unlock_key(session)
 
@@ -141,7 +141,7 @@ def unlock_key(session: Session, rotate: bool, quiet: bool) -> None:
         query = {"rotateManagerUnlockKey": True, "version": found["Version"]["Index"]}
         session.engine.post("/swarm/update", found["Spec"], **query)
     if quiet:
-        click.echo(_unlock_key(session))
+        print_line(_unlock_key(session))
     else:
         _print_unlock_key(session)
 
@@ -196,7 +196,7 @@ def join(
     session.engine.post("/swarm/join", body)
     info = session.engine.get("/info")["Swarm"]
     role = "manager" if info.get("ControlAvailable") else "worker"
-    click.echo(f"This node joined a swarm as a {role}.")
+    print_line(f"This node joined a swarm as a {role}.")
 
 
 @swarm.command()
@@ -207,7 +207,7 @@ def join(
 def leave(session: Session, force: bool) -> None:
     """Leave the cluster."""
     session.engine.post("/swarm/leave", force=force)
-    click.echo("Node left the swarm.")
+    print_line("Node left the swarm.")
 
 
 @swarm.command(name="join-token")
@@ -222,7 +222,7 @@ def join_token(session: Session, role: str, rotate: bool, quiet: bool) -> None:
         query = {f"rotate{role.capitalize()}Token": True, "version": found["Version"]["Index"]}
         session.engine.post("/swarm/update", found["Spec"], **query)
     if quiet:
-        click.echo(session.engine.get("/swarm")["JoinTokens"][role.capitalize()])
+        print_line(session.engine.get("/swarm")["JoinTokens"][role.capitalize()])
     else:
         _print_join(session, role)
 
@@ -239,10 +239,12 @@ def _unlock_key(session: Session) -> str:
 
 
 def _print_unlock_key(session: Session) -> None:
-    click.echo(
-        f"To unlock a manager after it restarts, run `shoal swarm unlock` there and give this key:\n\n"
-        f"    {_unlock_key(session)}\n\n"
-        "Keep it in a safe place: without it no restarted manager can be unlocked."
+    print_line(
+        "To unlock a manager after it restarts, run `shoal swarm unlock` there and give this key:",
+        "",
+        f"    {_unlock_key(session)}",
+        "",
+        "Keep it in a safe place: without it no restarted manager can be unlocked.",
     )
 
 
@@ -251,7 +253,9 @@ def _print_join(session: Session, role: str) -> None:
     managers = session.engine.get("/info")["Swarm"].get("RemoteManagers") or []
     if not managers:
         raise Unavailable("this node knows no manager: is it a manager itself? See `shoal info`")
-    click.echo(
-        f"To add a {role} to this swarm, run there:\n\n"
-        f"    shoal swarm join --token {token} {managers[0]['Addr']}\n"
+    print_line(
+        f"To add a {role} to this swarm, run there:",
+        "",
+        f"    shoal swarm join --token {token} {managers[0]['Addr']}",
+        "",
     )

@@ -9,7 +9,7 @@ import click
 from cluster import text_file
 from cluster.errors import InvalidArgument
 from shoal.cli.client import Engine, Json
-from shoal.cli.output import say
+from shoal.cli.output import print_data, say
 from shoal.cli.session import Session, pass_session
 from shoal.cli.swarm_settings import ca_flags, with_settings
 
@@ -40,7 +40,7 @@ def ca(
     if not rotate:
         if ca_cert or ca_key or detach or any(flags.values()):
             raise InvalidArgument("these options are about replacing the root CA: add --rotate")
-        click.echo(found["TLSInfo"]["TrustRoot"], nl=False)
+        print_data(found["TLSInfo"]["TrustRoot"])
         return
     spec = with_settings(found["Spec"], flags)
     config = spec.setdefault("CAConfig", {})
@@ -52,7 +52,7 @@ def ca(
         config["ForceRotate"] = config.get("ForceRotate", 0) + 1
     session.engine.post("/swarm/update", spec, version=found["Version"]["Index"])
     if not detach:
-        click.echo(_wait(session.engine, quiet)["TLSInfo"]["TrustRoot"], nl=False)
+        print_data(_wait(session.engine, quiet)["TLSInfo"]["TrustRoot"])
 
 
 def _wait(engine: Engine, quiet: bool) -> Json:

@@ -9,7 +9,7 @@ from cluster.api_versions import HIGHEST, written
 from cluster.errors import ShoalError
 from shoal.cli.client import Json
 from shoal.cli.logs import log_options, stream_container_logs
-from shoal.cli.output import ago, print_json, size, table
+from shoal.cli.output import ago, print_json, print_line, say, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.version import own_version
 
@@ -46,9 +46,9 @@ def info(session: Session, form: str) -> None:
     if swarm.get("Error"):
         rows.append(("Swarm error", swarm["Error"]))
     for name, value in rows:
-        click.echo(f"{name + ':':<18}{value}")
+        print_line(f"{name + ':':<18}{value}")
     for warning in found.get("Warnings") or ():
-        click.echo(f"WARNING: {warning}", err=True)
+        say(f"WARNING: {warning}")
 
 
 @click.command()
@@ -64,9 +64,9 @@ def version(session: Session, form: str) -> None:
     if form == "json":
         print_json({"Client": client, "Server": server})
     else:
-        click.echo(f"Client: {client['Version']} (API {client['ApiVersion']})")
+        print_line(f"Client: {client['Version']} (API {client['ApiVersion']})")
         if server:
-            click.echo(
+            print_line(
                 f"Server: {server['Version']} (API {server['ApiVersion']}, from {server['MinAPIVersion']})"
             )
     if problem:
@@ -83,7 +83,7 @@ def ps(session: Session, form: str, everything: bool, quiet: bool) -> None:
     containers = session.engine.get("/containers/json", all=everything)
     if quiet:
         for found in containers:
-            click.echo(found["Id"][:ID_WIDTH])
+            print_line(found["Id"][:ID_WIDTH])
     elif form == "json":
         print_json(containers)
     else:

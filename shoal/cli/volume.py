@@ -14,7 +14,7 @@ from shoal.cli.archive_files import archive_source, archive_target, download
 from shoal.cli.client import EngineError, Json
 from shoal.cli.formats import Columns, format_option, inspect_option, show_list, show_objects
 from shoal.cli.forms import Group, flag, many
-from shoal.cli.output import say, size
+from shoal.cli.output import print_line, say, size
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 
@@ -78,7 +78,7 @@ def _post(session: Session, name: str, action: str, body: object, **query: objec
 
 
 def _tell_result(name: str, answer: Json) -> None:
-    click.echo(name)
+    print_line(name)
     say(f"its data is on {answer['Node']}")
     if kept := answer.get("SetAside"):
         say(
@@ -122,7 +122,7 @@ def _row(found: Json) -> Record:
         "SetAside": ", ".join(each["ID"] for each in found["SetAside"]),
         "Status": ", ".join(dict.fromkeys(each["Kind"] for each in found["Problems"])) or "ok",
     }
-    return Record({key: "".join(c if c.isprintable() else " " for c in text) for key, text in fields.items()})
+    return Record(fields)
 
 
 def _copy(copy: Json) -> str:
@@ -224,7 +224,7 @@ def failover(session: Session, name: str, node: str, force: bool) -> None:
     """
     with _served(name):
         done = session.engine.post(_path(name, "failover"), {"Node": _node(session, node), "Force": force})
-    click.echo(f"Volume {name} {done['Message']}.")
+    print_line(f"Volume {name} {done['Message']}.")
     say(f"it counts as a problem until `shoal volume acknowledge {name}`")
 
 

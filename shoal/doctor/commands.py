@@ -10,7 +10,7 @@ from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.seams import MILLISECOND
 from shoal import needs
 from shoal.cli.client import Engine, EngineError, Json
-from shoal.cli.output import print_json, say, table
+from shoal.cli.output import print_json, print_line, print_marked, say, table
 from shoal.cli.session import Session, format_option, pass_session
 from shoal.doctor import cluster
 from shoal.doctor.checks import examine
@@ -23,11 +23,11 @@ _ANSWERS = {"full": "yes", "part": "in part", "silent": "no", "away": "not conne
 
 def _show(level: Level, what: str, cost: str, remedy: str) -> None:
     sign, colour = _SIGNS[level]
-    click.echo(f"  {click.style(sign, fg=colour)} {what}".rstrip())
+    print_marked("  ", sign, f" {what}", colour=colour)
     if cost:
-        click.echo(f"      costs: {cost}")
+        print_line(f"      costs: {cost}")
     if remedy:
-        click.echo(f"      to do: {remedy}")
+        print_line(f"      to do: {remedy}")
 
 
 @click.command()
@@ -54,7 +54,7 @@ def doctor(session: Session, form: str, verbose: bool, whole: bool) -> int:
         _show_machine(findings, tried=machine.may_try, verbose=verbose)
         lacking = [need for need in machine.missing if need.level is needs.Level.REQUIRED]
         if len(lacking) > 1 and (command := needs.install_command(lacking, machine.packages)):
-            click.echo(f"All packages that it needs: `{command}`")
+            print_line(f"All packages that it needs: `{command}`")
     return 0 if fit(findings) else 1
 
 
@@ -79,7 +79,7 @@ def _show_machine(findings: list[Finding], *, tried: bool, verbose: bool) -> Non
             continue
         if finding.area != area:
             area = finding.area
-            click.echo(click.style(area, bold=True))
+            print_marked("", area)
         _show(finding.level, f"{finding.subject:<18}{finding.detail}", finding.cost, finding.remedy)
     counts = {level: sum(finding.level is level for finding in findings) for level in Level}
     verdict = (
@@ -88,7 +88,7 @@ def _show_machine(findings: list[Finding], *, tried: bool, verbose: bool) -> Non
     if not fit(findings):
         verdict = "This machine can't run Shoal yet"
     passed, notes, missing = (counts[level] for level in Level)
-    click.echo(
+    print_line(
         f"{verdict}: {passed} checks passed, {notes} note{'s' if notes != 1 else ''}, {missing} missing."
     )
 
@@ -131,15 +131,16 @@ def _show_cluster(found: ClusterDiagnosis, problems: list[cluster.Problem], *, v
         header = ("NODE", "ADDRESS", "ANSWERS", "HEARS", "CLOCK", "TO DO")
         table(header, [_row(node, found, problems) for node in shown])
     if rest := len(found.nodes) - len(shown):
-        click.echo(f"{rest} {'more ' if shown else ''}node{'s' if rest > 1 else ''}: nothing serious")
+        print_line(f"{rest} {'more ' if shown else ''}node{'s' if rest > 1 else ''}: nothing serious")
     for number, problem in enumerate(problems, 1):
         serious = problem.level is Level.MISSING
-        click.echo(f"\n{number}. {click.style(cluster.names(problem.nodes), bold=True)}")
+        print_line("")
+        print_marked(f"{number}. ", cluster.names(problem.nodes))
         _show(problem.level, problem.what, problem.cost if serious or verbose else "", problem.remedy)
     ways, every = cluster.tried(found)
-    click.echo(f"\n{ways} of {every} ways between nodes were tried.")
+    print_line("", f"{ways} of {every} ways between nodes were tried.")
     if found.only:
-        click.echo("This node is a worker: a manager's `shoal doctor --cluster` has the others' ways, too.")
+        print_line("This node is a worker: a manager's `shoal doctor --cluster` has the others' ways, too.")
 
 
 def _row(node: NodeDiagnosis, found: ClusterDiagnosis, problems: list[cluster.Problem]) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ import time
 import click
 
 from cluster.errors import ShoalError
+from shoal.cli.output import print_line, say_lines
 from shoal.cli.service import logs
 from shoal.cli.session import Session, pass_session
 from shoal.top import keys
@@ -41,19 +42,20 @@ def top(session: Session, once: bool) -> None:
             time.sleep(_SECONDS)
         for line in draw(_ask(session, Choice()), Choice(row=-1), 10_000, 10_000):
             if line.text and line.style is not Style.FAINT:
-                click.echo(line.text)
+                print_line(line.text)
         return
     choice = Choice()
     while (wanted := _live(session, choice)) is not None:
         name, choice = wanted
         click.clear()
-        click.echo("Ctrl-C goes back to the overview.\n")
+        print_line("Ctrl-C goes back to the overview.", "")
         try:
             click.get_current_context().invoke(logs, name=name, follow=True, tail="100")
         except KeyboardInterrupt:
             pass
         except ShoalError as error:  # a worker has no services' logs
-            click.pause(f"{error}\nAny key goes back to the overview.")
+            say_lines(str(error))
+            click.pause("Any key goes back to the overview.")
 
 
 def _ask(session: Session, choice: Choice) -> Json:

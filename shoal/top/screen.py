@@ -6,6 +6,8 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any
 
+from shoal.cli.text import plain
+
 Json = dict[str, Any]
 NODES, SERVICES, TASKS = "nodes", "services", "tasks"
 _UNITS = ("B", "K", "M", "G", "T")
@@ -142,7 +144,7 @@ def draw(found: Json, choice: Choice, width: int, height: int) -> list[Line]:
     foot = [Line(_help(choice), Style.FAINT)]
     body = _table(found, choice, width, height - len(head) - len(foot))
     space = [Line("")] * (height - len(head) - len(body) - len(foot))
-    return [replace(line, text=line.text[:width]) for line in (*head, *body, *space, *foot)][:height]
+    return [replace(line, text=plain(line.text)[:width]) for line in (*head, *body, *space, *foot)][:height]
 
 
 def _summary(found: Json, width: int) -> Iterable[Line]:
@@ -166,7 +168,7 @@ def _problems(problems: Sequence[str], width: int, room: int) -> Iterable[Line]:
 
 
 def _wrapped(words: str, width: int, indent: str = "") -> list[str]:
-    return textwrap.wrap(words, max(width, 20), initial_indent=indent, subsequent_indent="  ")
+    return textwrap.wrap(plain(words), max(width, 20), initial_indent=indent, subsequent_indent="  ")
 
 
 def _table(found: Json, choice: Choice, width: int, height: int) -> list[Line]:
@@ -182,9 +184,9 @@ def _table(found: Json, choice: Choice, width: int, height: int) -> list[Line]:
 def _cells(texts: Iterable[str], columns: Sequence[Column]) -> str:
     cells = []
     for text, column in zip(texts, columns, strict=True):
-        plain = "".join(letter if letter.isprintable() else " " for letter in text)
-        fits = not column.width or len(plain) <= column.width
-        cells.append(plain.ljust(column.width) if fits else plain[: column.width - 1] + "…")
+        shown = plain(text)
+        fits = not column.width or len(shown) <= column.width
+        cells.append(shown.ljust(column.width) if fits else shown[: column.width - 1] + "…")
     return " ".join(cells).rstrip()
 
 

@@ -10,7 +10,7 @@ import click
 
 from cluster.errors import ShoalError
 from shoal.cli.client import Engine
-from shoal.cli.output import say, table
+from shoal.cli.output import print_line, say, table
 from shoal.cli.session import Session, pass_session
 from shoal.upgrade import machine
 from shoal.upgrade.order import Machine, Wait, machines, next_step, of_managers
@@ -40,7 +40,7 @@ def upgrade(session: Session, file: Path, nodes: tuple[str, ...], login: str, dr
         rows = [[each.name, each.address, each.role, each.trouble or "well"] for each in plan.machines]
         table(["HOSTNAME", "ADDRESS", "ROLE", "STATE"], rows)
         if plan.managers:
-            click.echo(f"\n{plan.managers}")
+            print_line("", plan.managers)
         return
     key = session.engine.get("/swarm/unlockkey")["UnlockKey"]
 

@@ -62,7 +62,7 @@ def test_the_list(engine: FakeEngine, run: Run) -> None:
     engine.on("GET", "/shoal/volumes", [VOLUME])
     done = run("volume", "ls")
     row = " ".join(done.out.splitlines()[1].split())
-    assert row == "db host2 45MB host3 (4s), host [2J (not yet, failing) shop_db a1 failover"
+    assert row == "db host2 45MB host3 (4s), host\\x1b[2J (not yet, failing) shop_db a1 failover"
     assert done.err == "warning: volume db failed over. Acknowledge it\n"
     assert run("volume", "ls", "-q").out == "db\n"
     assert run("volume", "list", "--format", "{{.Name}} {{.Storage}}").out == "db image\n"

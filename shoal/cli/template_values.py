@@ -1,0 +1,48 @@
+"""A `--format` template is filled with cleaned values; its own tabs and lines stay, and `json` is exact."""
+
+import copy
+from collections.abc import Callable
+from typing import Any
+
+from cluster.template import Record, render
+from cluster.template.docker import FUNCTIONS
+from shoal.cli.text import plain, plain_json
+
+
+class _Cleaned(str):
+    """A text that the cleaner has changed remembers what it was."""
+
+    __slots__ = ("exact",)
+    exact: str
+
+
+def fill(template: str, record: Record) -> str:
+    """Return what the template makes of the record. Raises TemplateError."""
+    return render(template, _with_texts(record, _cleaned), {**FUNCTIONS, "json": _json})
+
+
+def _cleaned(text: str) -> str:
+    shown = plain(text)
+    if shown == text:
+        return text
+    found = _Cleaned(shown)
+    found.exact = text
+    return found
+
+
+def _json(value: object) -> str:
+    exact = _with_texts(value, lambda text: text.exact if isinstance(text, _Cleaned) else text)
+    return plain_json(str(FUNCTIONS["json"](exact)))
+
+
+def _with_texts(value: Any, change: Callable[[str], str]) -> Any:
+    if isinstance(value, str):
+        return change(value)
+    if isinstance(value, list | tuple):
+        return [_with_texts(item, change) for item in value]
+    if not isinstance(value, dict):
+        return value
+    found = copy.copy(value)  # its class says what a missing key means
+    found.clear()
+    found.update({change(key): _with_texts(item, change) for key, item in value.items()})
+    return found
