@@ -5,6 +5,7 @@ says it: `shoal.depends-on=db:service_healthy,migrate:service_completed_successf
 those of its own services.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -66,8 +67,8 @@ def whole_name(spec: ServiceSpec, name: str) -> str:
 
 def check_depends_on(spec: ServiceSpec) -> None:
     """Refuse a label that means nothing. Raises InvalidArgument."""
-    names = [each.name for each in read((spec.labels or {}).get(LABEL, ""))]
-    if twice := sorted({name for name in names if names.count(name) > 1}):
+    names = Counter(each.name for each in read((spec.labels or {}).get(LABEL, "")))
+    if twice := sorted(name for name, count in names.items() if count > 1):
         raise InvalidArgument(f"label {LABEL} names {twice[0]} twice")
 
 

@@ -29,6 +29,9 @@ _LAST_PORT = 65535
 _MOST_HOSTS = 100
 _MOST_OF_SECRET = 64
 _MOST_CHARACTERS = 253
+_LONGEST_REQUEST = 15 << 10
+"""HAProxy takes no request with a longer head. Earlier releases stored longer paths, which nobody can ask
+for, and whose ends HAProxy would read as lines of their own in its map."""
 _HOST = re.compile(
     r"(\*\.)?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*", re.ASCII
 )
@@ -90,9 +93,10 @@ def http_route(spec: ServiceSpec) -> HttpRoute | None:
     if not is_routed(spec.labels):
         return None
     try:
-        return _route(spec)
+        route = _route(spec)
     except InvalidArgument:
         return None
+    return route if len(route.path) <= _LONGEST_REQUEST else None
 
 
 def _route(spec: ServiceSpec) -> HttpRoute:

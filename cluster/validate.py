@@ -51,6 +51,7 @@ from cluster.stored_form import stored_endpoint
 from cluster.template import check_payload
 from cluster.validate_container import check_container
 from cluster.validate_ipam import check_cluster_subnets, check_nodes_own
+from cluster.validate_size import check_service_size
 
 _INT64 = 1 << 63
 _MIN_CPUS = 1_000_000  # a thousandth of a core
@@ -86,6 +87,12 @@ stored what they were given: an update that leaves it alone is not refused for a
 def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     """A spec for POST /services/create, or for a service that has `stored`. Raises InvalidArgument or
     NotImplementedHere."""
+    check_service_size(spec, stored)  # first: the other checks take longer the more there is
+    check_service_content(spec, stored)
+
+
+def check_service_content(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
+    """Check all but sizes, of which a client can't judge: they depend on what is stored."""
     check_values(spec)
     if not spec.name:
         raise InvalidArgument("meta: name must be provided")

@@ -12,6 +12,7 @@ from cluster.objects import Service
 from cluster.rights import CALLER, Caller, caller_in
 from cluster.seams import Random
 from cluster.tracing import TRACEPARENT, Context, Tracer, parse
+from cluster.validate_size import check_size
 from manager.api.access import ACCESS
 from manager.rights import check_changes, record_changes
 from manager.rights.quotas import quotas
@@ -77,6 +78,8 @@ class Writes:
         def checked(tx: Transaction) -> R:
             result = change(scoped(tx, self._caller))
             check_changes(tx, self._caller)
+            for old, new in tx.written():
+                check_size(old, new)
             record_changes(tx, self._caller, self._rng)
             if self._tracer.on:
                 self._mark(tx)

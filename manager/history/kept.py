@@ -1,6 +1,8 @@
 """What the audit log keeps of a change, so that it can be taken back: the specification before it.
 
-What is in a secret goes with the secret. Of removed configs the latest contents stay.
+What is in a secret goes with the secret. Of removed configs the latest contents stay, and of large
+specifications the latest. Their records stay all the same, so that large changes push nothing out of the
+audit log.
 """
 
 from typing import Any
@@ -11,7 +13,9 @@ from cluster import codec
 from cluster.codec import Codec
 from cluster.objects import AuditRecord, Config, Network, Node, Secret, Service, StoreObject
 from cluster.spec import ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec
+from cluster.validate_size import MAX_SPEC
 from manager.store import Transaction
+from manager.store.entry import MAX_BYTES
 
 VERSIONED: dict[str, type[Service] | type[Network] | type[Config] | type[Secret] | type[Node]] = {
     cls.kind: cls for cls in (Service, Network, Config, Secret, Node)
@@ -21,6 +25,12 @@ MAX_CONTENT = 64 << 10
 """A removed config's content is kept up to this size, in base64."""
 CONTENTS = 200
 """Of so many removed configs."""
+SMALL = 4 << 10
+"""A specification of up to so many bytes stays for as long as its record."""
+LARGE_BYTES = 32 << 20
+"""The larger ones may take so much together."""
+_RECORD = 16 << 10
+"""A record without specification and content is smaller than this."""
 
 _CODECS: dict[str, Codec[Any]] = {
     Service.kind: Codec(ServiceSpec),
@@ -54,3 +64,22 @@ def let_contents_go(tx: Transaction) -> None:
     held = tx.records_with_content()
     for record in held[: max(0, len(held) - CONTENTS)]:
         tx.update(replace(record, content=""))
+
+
+def fitting(tx: Transaction, before: bytes) -> bytes:
+    """Return the specification if its record may keep it.
+
+    One that an earlier release stored above the limit must not make its object impossible to change.
+    """
+    return b"" if len(before) > MAX_SPEC and tx.size + len(before) + _RECORD > MAX_BYTES else before
+
+
+def let_specifications_go(tx: Transaction, most: int) -> None:
+    """Take the oldest large specifications out of at most so many records, if the write has room."""
+    large = [record for record in tx.all(AuditRecord) if len(record.before) > SMALL]
+    surplus = sum(len(record.before) for record in large) - LARGE_BYTES
+    for record in large[: max(0, most)]:
+        if surplus <= 0 or tx.size + len(record.content) + _RECORD > MAX_BYTES:
+            return
+        surplus -= len(record.before)
+        tx.update(replace(record, before=b""))

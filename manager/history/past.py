@@ -98,7 +98,7 @@ def first_version(view: View) -> int:
     first = view.index
     for record in reversed(records):
         if record.object_kind in VERSIONED and record.action != "create" and not record.before:
-            return first  # written by an earlier release
+            return first  # written by an earlier release, or its specification has gone
         first = record.created_version - 1
     return first if len(records) < KEPT else first + 1  # others of the oldest write may have gone
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 from cluster.addresses import is_ip
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, VolumeSpec
-from cluster.validate import check_config, check_network, check_secret, check_service
+from cluster.validate import check_config, check_network, check_secret, check_service_content
 from shoal.stack import cluster_volumes, container_options, networks, payloads, services
 from shoal.stack.blame import Place, blame, refusal
 from shoal.stack.compose_file import ComposeFiles, Source, read, without_collector
@@ -112,7 +112,7 @@ class _Checker:
             self._remark(name, given)
             try:
                 spec = services.spec(name, given, self._config, self._namespace)
-                check_service(spec)
+                check_service_content(spec)
             except ShoalError:
                 for path, words in self._refusals(name, given):
                     self._wrong(words, "services", name, *path)
@@ -124,7 +124,7 @@ class _Checker:
         """What the managers would say of a service, and of which of its keys."""
 
         def make(name: str, part: Config) -> None:
-            check_service(services.spec(name, {"image": "a", **part}, self._config, self._namespace))
+            check_service_content(services.spec(name, {"image": "a", **part}, self._config, self._namespace))
 
         if words := refusal(partial(make, name), {}):
             yield (), words

@@ -138,11 +138,11 @@ async def test_values_of_the_wrong_kind_or_size(api: Api, path: tuple[str, ...],
 
 
 async def test_huge_labels(api: Api) -> None:
-    """As many as fit into one entry of the managers' log are kept; more are refused in a sentence."""
-    many = {f"label-{number}": "x" * 1000 for number in range(500)}
+    """As many as fit into a specification are kept; more are refused in a sentence."""
+    many = {f"label-{number}": "x" * 1000 for number in range(250)}
     id = await api.service("many", Labels=many)
     assert (await api.ok("GET", f"/services/{id}"))["Spec"]["Labels"] == many
-    assert len(await api.ok("GET", '/services?filters={"label":["label-499"]}')) == 1
+    assert len(await api.ok("GET", '/services?filters={"label":["label-249"]}')) == 1
     before = api.index
     for size, refusal in ((3_000_000, 400), (8_000_000, 413)):
         body = io.BytesIO(json.dumps(service_body("huge", Labels={"a": "x" * size})).encode())
