@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from cluster.errors import ShoalError
 from cluster.states import TaskState
 from shoal.cli.client import Engine, Json
+from shoal.cli.output import print_line
 from shoal.cli.progress import STABLE_SECONDS, observe
 from shoal.migrate.pausing import is_job, is_paused, paused, resumed
 
@@ -36,7 +37,7 @@ class Move:
     create: Callable[[str], str]
     timeout: float = 300.0
     overlap: float = 10.0
-    tell: Callable[[str], None] = print
+    tell: Callable[[str], None] = print_line
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
 

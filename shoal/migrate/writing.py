@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from cluster.errors import ShoalError
 from shoal.cli.client import Engine, Json
+from shoal.cli.output import print_line
 from shoal.migrate.pausing import paused
 from shoal.migrate.planning import Action, Step
 from shoal.migrate.swarm import hostname
@@ -21,7 +22,7 @@ class Writer:
     start: bool = False
     """Services run at once; otherwise they are made and paused."""
     auth: Callable[[str], str] = lambda image: ""
-    tell: Callable[[str], None] = print
+    tell: Callable[[str], None] = print_line
     refused: list[str] = field(default_factory=list)
 
     def take(self, steps: Iterable[Step]) -> None:

@@ -13,6 +13,7 @@ from cluster.empty_volumes import ALLOW, GO_ON, HEADER
 from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.spec_json import spec_json
 from shoal.cli.client import Engine, EngineError, Json
+from shoal.cli.output import print_line
 from shoal.cli.pinning import pin
 from shoal.stack.conditions import Progress, progress
 from shoal.stack.namespace import IMAGE
@@ -40,8 +41,8 @@ class Options:
     auth: Callable[[str], str] = lambda image: ""
     timeout: float = 600.0
     allow_empty_volumes: bool = False
-    tell: Callable[[str], None] = print
-    warn: Callable[[str], None] = print
+    tell: Callable[[str], None] = print_line
+    warn: Callable[[str], None] = print_line
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
 
