@@ -97,7 +97,7 @@ def test_every_machine_is_upgraded_in_turn_while_containers_run(reader: Reader) 
 def test_it_stops_at_the_first_machine_that_is_not_well(reader: Reader) -> None:
     status, said = reader.upgrade("broken", "host2 host3")
     assert status == 1
-    assert "the upgrade has stopped at host2: shoald does not start\nnot upgraded: host2" in said
+    assert "the upgrade has stopped at host2: shoald does not start\n  not upgraded: host2" in said
     assert reader.installed() == ["host3 broken", "host2 broken"]
     reader.cluster.playground.stop_daemon("host3")
     status, said = reader.upgrade("new", "host3")
