@@ -211,7 +211,7 @@ PRINTING = (
     "doctor/*.py",
 )
 WAYS_OUT = {"print", "echo", "secho", "echo_via_pager", "Console"}
-HARMLESS = {"click.echo(name)", "click.echo(answer['Token'])"}
+HARMLESS = {"click.echo(name)", "click.echo(stack)", "click.echo(answer['Token'])"}
 """What the user has just typed, and what Shoal has made, needs no cleaning."""
 OWN_WAYS = {
     "cli/archive_files.py": {"sys.stdout.buffer"},
