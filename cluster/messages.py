@@ -15,7 +15,7 @@ from cluster.csi import Order, Outcome
 from cluster.dataplane import DataplaneChanges
 from cluster.diagnosis import NodeReport, TraceQuery
 from cluster.http_routes import HttpKeys
-from cluster.objects import Config, NodeDescription, Secret, Task, TaskStatus
+from cluster.objects import Config, NodeDescription, Secret, Task, TaskStatus, User
 from cluster.usage import NodeUsage
 
 T = TypeVar("T")
@@ -47,6 +47,7 @@ class Hello(Message, frozen=True, tag="hello"):
     usage: bool = False  # it answers UsageRequest
     stays: bool = False  # it answers LeaderChanged
     peer_sums: bytes = b""  # which peers it knows (cluster.peer_sums); empty: it is to be told of all
+    users: bool = False  # it takes UsersChanged
 
 
 class Heartbeat(Message, frozen=True, tag="heartbeat"):
@@ -120,6 +121,12 @@ class Visited(Message, frozen=True, tag="visited"):
     services: tuple[str, ...]
 
 
+class UsersSeen(Message, frozen=True, tag="users_seen"):
+    """Says when these users made their latest requests to this node (Unix time, ns)."""
+
+    times: dict[str, int]
+
+
 class VolumeOutcome(Message, frozen=True, tag="volume_outcome"):
     """Answers VolumeOrder."""
 
@@ -158,6 +165,13 @@ class ManagersChanged(Message, frozen=True, tag="managers"):
     """The managers to fall back to."""
 
     managers: tuple[ManagerAddress, ...]
+
+
+class UsersChanged(Message, frozen=True, tag="users"):
+    """Names all users, removed ones too, as of this version of the cluster object."""
+
+    users: tuple[User, ...] = ()
+    version: int = 0
 
 
 class RoleChanged(Message, frozen=True, tag="role"):
@@ -288,6 +302,7 @@ AgentMessage = (
     | Diagnosis
     | Usage
     | Visited
+    | UsersSeen
     | VolumeOutcome
     | Leaving
 )
@@ -296,6 +311,7 @@ ManagerMessage = (
     | SessionRedirect
     | LeaderChanged
     | ManagersChanged
+    | UsersChanged
     | RoleChanged
     | Assignments
     | HeartbeatAck

@@ -66,6 +66,11 @@ class Caller(msgspec.Struct, frozen=True, omit_defaults=True):
         if everywhere and self.stacks:
             raise Forbidden(f"{self.name} may not do this: it concerns more than {_stacks(self.stacks)}")
 
+    def covers(self, other: "Caller") -> bool:
+        """Return whether this caller may do and see all that the other one may."""
+        sees_all = not self.stacks or (bool(other.stacks) and {*other.stacks} <= {*self.stacks})
+        return self.role >= other.role and sees_all
+
     def header(self) -> str:
         """The value of the header `CALLER`."""
         return json.dumps(msgspec.to_builtins(self))

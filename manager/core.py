@@ -401,6 +401,10 @@ class Core:
         """What a node says of a packet's way."""
         return await self._dispatcher.trace(node_id, query)
 
+    def last_used(self) -> Mapping[str, int]:
+        """Return when each user made the latest request to any node."""
+        return self._dispatcher.last_used()
+
     def observed(self) -> Observed:
         """What the leader knows of the nodes besides the state."""
         return self._dispatcher.observed()._replace(trouble=self.trouble())

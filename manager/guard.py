@@ -12,6 +12,7 @@ import resource
 import select
 import socket
 from asyncio.sslproto import SSLProtocol
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import Any
@@ -43,7 +44,7 @@ class Bounds:
     """Times in seconds, sizes in bytes."""
 
     connections: int = 4096
-    """More are told to try again."""
+    """Of each socket that is listened on. More are told to try again."""
     anonymous: int = 4096
     """Of these, connections that showed no client certificate."""
     head_timeout: float = 30.0
@@ -94,6 +95,8 @@ class Guard:
         self.bounds = bounds
         self.connections: set[object] = set()
         self.anonymous: set[object] = set()
+        self.by_socket: Counter[object] = Counter()
+        """How many connections each path or port has: one for viewers can't crowd out the admin's."""
         self.heads = 0
         self._bodies = 0
         self._freed = asyncio.Condition()
@@ -249,12 +252,13 @@ class _Server(web.Server):
 
 
 class _Connection(RequestHandler):
-    __slots__ = ("_begun", "_body", "_cutter", "_guard", "_head")
+    __slots__ = ("_begun", "_body", "_cutter", "_guard", "_head", "_socket")
 
     def __init__(self, server: web.Server, guard: Guard, **settings: Any) -> None:
         super().__init__(server, **settings)
         self._guard = guard
         self._head = 0
+        self._socket: object = None
         self._cutter: asyncio.TimerHandle | None = None
         self._body: Any = None
         self._begun: bytes | None = b"" if guard.http2 is not None else None
@@ -266,16 +270,21 @@ class _Connection(RequestHandler):
         super().connection_made(transport)
         guard, bounds = self._guard, self._guard.bounds
         tls = transport.get_extra_info("ssl_object")
+        name = transport.get_extra_info("sockname")
+        self._socket = name[1] if isinstance(name, tuple) else name
         guard.connections.add(self)
+        guard.by_socket[self._socket] += 1
         if tls is not None and not tls.getpeercert(binary_form=True):
             guard.anonymous.add(self)
-        if len(guard.connections) > bounds.connections or len(guard.anonymous) > bounds.anonymous:
+        if guard.by_socket[self._socket] > bounds.connections or len(guard.anonymous) > bounds.anonymous:
             guard.complain("too many connections: refusing more")
             self._cut(503, "too many connections: try again shortly")
         else:
             self._wait_for_head()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        if self in self._guard.connections:
+            self._guard.by_socket[self._socket] -= 1
         self._guard.connections.discard(self)
         self._guard.anonymous.discard(self)
         self._head_done()
@@ -325,13 +334,28 @@ class _Connection(RequestHandler):
             if data.startswith(_HTTP2):
                 self._change_to_http2(data)
                 return
-        count = self._request_count
+        # The parser takes a head of any size that ends in what it is given: it gets no more than may be.
+        while self._in_head() and len(data) > (room := self._guard.bounds.head_bytes - self._head):
+            if not room:
+                self._cut(431, f"the request's headers are larger than {self._head} bytes")
+                return
+            self._parse(data[:room])
+            data = data[room:]
+            if self.transport is None:
+                return
+        self._parse(data)
+
+    def _in_head(self) -> bool:
         in_body = self._body is not None and not self._body.is_eof()
+        return not in_body and not self._upgraded and self._payload_parser is None
+
+    def _parse(self, data: bytes) -> None:
+        count, in_head = self._request_count, self._in_head()
         super().data_received(data)
         if self._request_count > count:
             self._head_done()
             self._body = self._messages[-1][1] if self._messages else None
-        elif data and not in_body and not self._upgraded and self._payload_parser is None:
+        elif data and in_head:
             self._head_grew(len(data))
 
     def _change_to_http2(self, data: bytes) -> None:
@@ -346,9 +370,7 @@ class _Connection(RequestHandler):
         self._wait_for_head()
         self._head += size
         guard.heads += size
-        if self._head > bounds.head_bytes:
-            self._cut(431, f"the request's headers are larger than {bounds.head_bytes} bytes")
-        elif guard.heads > bounds.all_heads:
+        if guard.heads > bounds.all_heads:
             guard.complain("too many incomplete requests: ending one")
             self._cut(503, "too many incomplete requests: try again shortly")
 

@@ -83,6 +83,7 @@ class Cluster(StoreObject, frozen=True):
     generation: int = 0  # how many times a new cluster was forced, by the state; Raft counts, too
     key_epochs: KeyEpochs = KeyEpochs()
     users: tuple[User, ...] = ()
+    removed_users: tuple[str, ...] = ()  # names whose certificates count for nothing, the latest last
     acme: AcmeAccount = AcmeAccount()
     heartbeat_fixed: bool = False  # a user chose the spec's period, also if it is SwarmKit's default
     quotas: tuple[Quota, ...] = ()

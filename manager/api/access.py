@@ -1,6 +1,6 @@
 """What the API needs of the manager that serves it: the seam between HTTP and the manager's parts."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from typing import NamedTuple, Protocol
 
 from aiohttp import web
@@ -80,6 +80,9 @@ class Access(Protocol):
 
     async def trace(self, node_id: str, query: TraceQuery) -> NodeReport | None:
         """What a node says of a packet's way; only on the leader. None: it does not answer."""
+
+    def last_used(self) -> Mapping[str, int]:
+        """Return when each user made the latest request to any node (Unix time, ns); only on the leader."""
 
     def observed(self) -> Observed:
         """What is known of the nodes besides the state; only on the leader, who asks them for news."""

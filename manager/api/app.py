@@ -76,7 +76,6 @@ _READS: list[tuple[str, str, Handler]] = [
     ("GET", "/volumes/{id:.+}", volumes.inspect_volume),
     ("GET", "/shoal/volumes", replicated_volumes.list_volumes),
     ("GET", "/shoal/volumes/{name}", replicated_volumes.inspect_volume),
-    ("GET", "/shoal/users", users.list_users),
     ("GET", "/shoal/quotas", quotas.list_quotas),
     ("GET", "/shoal/audit", audit.list_records),
     ("GET", "/shoal/history", history.list_versions),
@@ -145,6 +144,7 @@ def engine_app(access: Access, *extra: web.RouteDef) -> web.Application:
     _route(app, "GET", "/shoal/cluster/health", health.cluster_health)
     _route(app, "POST", "/shoal/cluster/backup", backup.take_backup)
     _route(app, "GET", "/shoal/services/{id}/explain", where_most_is_known(explain.service_explanation))
+    _route(app, "GET", "/shoal/users", where_most_is_known(users.list_users))
     _route(app, "POST", "/shoal/plan", where_it_is_known(plan.make_plan))
     _route(app, "POST", "/shoal/rollback/plan", where_it_is_known(rollback.plan_rollback))
     app.router.add_get("/internal/info", swarm.swarm_info)

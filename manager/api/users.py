@@ -7,12 +7,14 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from cluster.engine_json import Json
-from cluster.errors import Conflict, InvalidArgument, NotFound
+from cluster.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from cluster.objects import User
+from cluster.objects.user import with_removed
+from cluster.quantities import whole
 from cluster.request import body
 from cluster.rights import digest, new_token, role_named
 from cluster.timestamps import rfc3339
-from cluster.validate_user import MAX_USERS, check_user
+from cluster.validate_user import MAX_USERS, WITH_STACKS, check_user, removed_names
 from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
 from manager.api.asking import writes
@@ -25,19 +27,33 @@ class Wanted(msgspec.Struct, frozen=True, rename="pascal"):
 
     name: str = ""
     role: str = "viewer"
-    stacks: tuple[str, ...] = ()
+    stacks: tuple[str, ...] | None = None
+    """Empty: all. An update that leaves them out keeps them."""
     token: bool = False
+    expires_in: int | None = None
+    """How long the token lasts, in ns; 0: for ever. Left out, a new token lasts as long as the one before."""
 
 
 async def list_users(request: web.Request) -> web.Response:
     """GET /shoal/users."""
-    return answer([_shown(user) for user in cluster_of((await read(request)).view).users])
+    users, used = cluster_of((await read(request)).view).users, request.app[ACCESS].last_used()
+    return answer([_shown(user, used.get(user.name, 0)) for user in users])
 
 
 async def known_users(request: web.Request) -> web.Response:
-    """GET /internal/users, for the node daemon: as this manager knows them, with their tokens' digests."""
-    cluster = request.app[ACCESS].store.view().cluster()
-    return answer(cluster.users if cluster is not None else ())
+    """GET /internal/users, for the node daemon: as this manager knows them, with their tokens' digests.
+
+    `since`: the version that the node knows already. Raises Unavailable if this manager is behind that.
+    """
+    access = request.app[ACCESS]
+    cluster = access.store.view().cluster()
+    if (cluster.version if cluster is not None else 0) < (whole(request.query.get("since", "")) or 0):
+        raise Unavailable("this manager knows older users than the node does: ask another one")
+    users = with_removed(cluster.users, cluster.removed_users) if cluster is not None else ()
+    if "node_id" in request.match_info and "since" not in request.query:  # its version knows no expiry
+        now = access.clock.now()
+        users = tuple(replace(user, token="") if user.expired(now) else user for user in users)
+    return answer(users)
 
 
 async def create_user(request: web.Request) -> web.Response:
@@ -48,10 +64,10 @@ async def create_user(request: web.Request) -> web.Response:
     user = User(
         name=wanted.name,
         role=role_named(wanted.role),
-        stacks=wanted.stacks,
-        token=digest(token) if token else "",
+        stacks=wanted.stacks or (),
         created_at=access.clock.now(),
     )
+    user = _with_token(user, token, wanted.expires_in or 0, user.created_at)
     check_user(user)
 
     def create(users: tuple[User, ...]) -> tuple[User, ...]:
@@ -62,7 +78,7 @@ async def create_user(request: web.Request) -> web.Response:
         return (*users, user)
 
     await _change(request, create)
-    return answer({"Name": user.name, "Token": token}, status=201)
+    return answer({"Name": user.name, "Token": token, "ExpiresAt": _time(user.expires_at)}, status=201)
 
 
 async def update_user(request: web.Request) -> web.Response:
@@ -70,7 +86,9 @@ async def update_user(request: web.Request) -> web.Response:
     wanted = await body(request, Wanted)
 
     def update(user: User) -> User:
-        changed = replace(user, role=role_named(wanted.role), stacks=wanted.stacks)
+        role = role_named(wanted.role)
+        kept = user.stacks if role in WITH_STACKS else ()
+        changed = replace(user, role=role, stacks=kept if wanted.stacks is None else wanted.stacks)
         check_user(changed)
         return changed
 
@@ -80,15 +98,25 @@ async def update_user(request: web.Request) -> web.Response:
 
 async def renew_token(request: web.Request) -> web.Response:
     """POST /shoal/users/{name}/token: a new one; the old one is worth nothing from now on."""
-    token = new_token(request.app[ACCESS].rng)
+    access = request.app[ACCESS]
+    wanted = await body(request, Wanted) if await request.read() else Wanted()
+    token, expires_at = new_token(access.rng), 0
 
     def renew(user: User) -> User:
-        changed = replace(user, token=digest(token))
+        nonlocal expires_at
+        lifetime = user.lifetime if wanted.expires_in is None else wanted.expires_in
+        changed = _with_token(user, token, lifetime, access.clock.now())
         check_user(changed)
+        expires_at = changed.expires_at
         return changed
 
     await _change(request, _one(request, renew))
-    return answer({"Name": request.match_info["name"], "Token": token})
+    return answer({"Name": request.match_info["name"], "Token": token, "ExpiresAt": _time(expires_at)})
+
+
+def _with_token(user: User, token: str, lifetime: int, now: int) -> User:
+    expires_at = now + lifetime if lifetime else 0
+    return replace(user, token=digest(token) if token else "", lifetime=lifetime, expires_at=expires_at)
 
 
 async def delete_user(request: web.Request) -> web.Response:
@@ -116,16 +144,25 @@ def _one(request: web.Request, change: Callable[[User], User | None]) -> Users:
 async def _change(request: web.Request, change: Users) -> None:
     def write(tx: Transaction) -> None:
         cluster = cluster_of(tx)
-        tx.update(replace(cluster, users=change(cluster.users)))
+        users = change(cluster.users)
+        removed = removed_names(cluster.removed_users, cluster.users, users)
+        tx.update(replace(cluster, users=users, removed_users=removed))
 
     await writes(request).update_retrying(write)
 
 
-def _shown(user: User) -> Json:
+def _time(nanoseconds: int) -> str | None:
+    return rfc3339(nanoseconds) if nanoseconds else None
+
+
+def _shown(user: User, used: int) -> Json:
+    """A use before the user was created was that of another one with this name."""
     return {
         "Name": user.name,
         "Role": user.role,
         "Stacks": list(user.stacks),
         "Token": bool(user.token),
         "CreatedAt": rfc3339(user.created_at),
+        "ExpiresAt": _time(user.expires_at),
+        "LastUsedAt": _time(used if used >= user.created_at else 0),
     }

@@ -180,6 +180,10 @@ class Dispatcher:
             return None
         return await term.inquiries.diagnoses.trace(session, query)
 
+    def last_used(self) -> Mapping[str, int]:
+        """Return when each user made the latest request to any node (Unix time, ns)."""
+        return self._term.inquiries.users.last_used if self._term is not None else {}
+
     def observed(self) -> Observed:
         """What the leader knows of the nodes besides the state; nothing where this manager does not lead."""
         return self._term.inquiries.observed(self._term.left) if self._term is not None else Observed()

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 
-from cluster.messages import AgentMessage, Diagnosis, LogChunk, LogEnd, Usage, VolumeOutcome
+from cluster.messages import AgentMessage, Diagnosis, LogChunk, LogEnd, Usage, UsersSeen, VolumeOutcome
 from cluster.seams import Clock, Random
 from manager.dispatcher.diagnoses import Diagnoses
 from manager.dispatcher.logs import LogBroker
@@ -13,6 +13,7 @@ from manager.dispatcher.refusals import Refusals
 from manager.dispatcher.session import Session
 from manager.dispatcher.sessions import Sessions
 from manager.dispatcher.usages import Usages, Used
+from manager.dispatcher.users import Users
 from manager.dispatcher.volume_orders import VolumeOrders
 from manager.store import Store
 
@@ -27,6 +28,7 @@ class Inquiries:
         self.diagnoses = Diagnoses(clock, rng)
         self.refusals = Refusals(clock)
         self.volume_orders = VolumeOrders()
+        self.users = Users(store.view(), clock)
         self._usages = Usages(clock)
         self._lost = LostNodes(self.diagnoses, clock)
         self._paths = Paths(self.diagnoses, clock)
@@ -42,6 +44,8 @@ class Inquiries:
                 self.diagnoses.answered(session, message)
             case Usage():
                 self._usages.answered(session.node_id, message.usage)
+            case UsersSeen():
+                self.users.seen(message.times)
             case VolumeOutcome():
                 self.volume_orders.answered(session, message)
 

@@ -28,6 +28,7 @@ class Session:
         self.id = id
         self.diagnosis = hello.diagnosis
         self.usage = hello.usage
+        self.users = hello.users
         self.peer = peer
         self.told = Told(peer.node_id, hello.peer_sums)
         self.applied = 0

@@ -132,6 +132,7 @@ class Term:
         self._withdrawals.opened(session.node_id, session.id)
         self._admissions.opened(session.node_id, session.id)
         self._catch_up()
+        self.inquiries.users.opened(session)
         self.sessions.touch_tasks((session.node_id,))
         self._news.set()
 
@@ -251,6 +252,7 @@ class Term:
         for node_id, session in list(self.sessions.items()):
             if self._view.get(Node, node_id) is None:
                 session.close(Removed(message=REMOVED))
+        self.inquiries.users.follow(self._view, self.sessions.values())
         self._touch(hand_over(old, self._index))
         self.sessions.touch_tasks(self.sessions)
         self._managers_maybe_changed()
@@ -287,6 +289,8 @@ class Term:
                 case Secret() | Config():
                     users = self._view.tasks_using(event.object.id)
                     self.sessions.touch_tasks(task.node_id for task in users)
+                case Cluster():
+                    self.inquiries.users.follow(self._view, self.sessions.values())
                 case Network():
                     self.sessions.touch_tasks(self.sessions)
         if any(_manages(event.old) or _manages(event.new) for event in events):

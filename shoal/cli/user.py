@@ -1,9 +1,17 @@
 """`shoal user …`"""
 
+import time
+
 import click
 
-from cluster.rights import ROLES
+from cluster.age import in_words
+from cluster.errors import InvalidArgument, Unavailable
+from cluster.objects import EVERYBODY
+from cluster.quantities import duration
+from cluster.rights import ROLES, Rights
 from cluster.template import Record
+from cluster.timestamps import parse_timestamp
+from cluster.validate_user import WITH_STACKS
 from shoal.cli.client import Json
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
@@ -12,22 +20,46 @@ from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 
 _COLUMNS = Columns(
-    {"Name": "NAME", "Role": "ROLE", "Stacks": "STACKS", "Token": "TOKEN", "CreatedAt": "CREATED"},
-    "{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Token}}",
+    {
+        "Name": "NAME",
+        "Role": "ROLE",
+        "Stacks": "STACKS",
+        "Token": "TOKEN",
+        "CreatedAt": "CREATED",
+        "Expires": "EXPIRES",
+        "LastUsed": "LAST USED",
+    },
+    "{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Token}}\t{{.Expires}}\t{{.LastUsed}}",
 )
 _role = click.option(
     "--role",
     type=click.Choice(ROLES, case_sensitive=False),
     help="What they may do: see, deploy, operate, or everything.",
 )
-_stacks = click.option(
-    "--stack", "stacks", multiple=True, help="A stack that they see; repeatable. Without it: all stacks."
+_stacks = click.option("--stack", "stacks", multiple=True, help="A stack that they see; repeatable.")
+_expires = click.option(
+    "--expires", metavar="DURATION", help="End the token after this time, such as 720h; 0: never."
 )
 
 
 def _row(found: Json) -> Record:
     stacks, token = ", ".join(found["Stacks"]) or "all", "yes" if found["Token"] else "no"
-    return Record({**found, "Stacks": stacks, "Token": token})
+    now, used = time.time_ns(), found.get("LastUsedAt")
+    expires = _expiry(found.get("ExpiresAt"), now) if found["Token"] else ""
+    last_used = f"{in_words(now - parse_timestamp(used))} ago" if used else ""
+    return Record({**found, "Stacks": stacks, "Token": token, "Expires": expires, "LastUsed": last_used})
+
+
+def _expiry(at: str | None, now: int) -> str:
+    if not at:
+        return "never"
+    left = parse_timestamp(at) - now
+    return f"in {in_words(left).lower()}" if left > 0 else "expired"
+
+
+def _lifetime(expires: str | None) -> Json:
+    """Return the field for `--expires`. Raises InvalidArgument."""
+    return {} if expires is None else {"ExpiresIn": duration(expires)}
 
 
 @click.group(cls=Group)
@@ -35,10 +67,17 @@ def user() -> None:
     """Say who may do what with the cluster."""
 
 
-def _print_token(answer: Json) -> None:
+def _print_token(answer: Json, wanted: Json) -> None:
+    if wanted.get("ExpiresIn") and "ExpiresAt" not in answer:
+        raise Unavailable(
+            "the leader's version of Shoal lets no token expire, so the new one is not shown: upgrade the "
+            f"managers, or run `shoal user token {answer['Name']}` without --expires"
+        )
     if answer["Token"]:
         click.echo(answer["Token"])
         say("this is shown only once: SHOAL_TOKEN=… shoal, or the header `Authorization: Bearer …`")
+    if answer.get("ExpiresAt"):
+        say(f"it expires at {answer['ExpiresAt']}")
 
 
 @user.command()
@@ -46,14 +85,28 @@ def _print_token(answer: Json) -> None:
 @_role
 @_stacks
 @click.option("--no-token", is_flag=True, help="Make no token: they have a client certificate for NAME.")
+@_expires
 @pass_session
-def create(session: Session, name: str, role: str | None, stacks: tuple[str, ...], no_token: bool) -> None:
-    """Add a user, who is a viewer if you name no role, and print the user's token.
+def create(
+    session: Session,
+    name: str,
+    role: str | None,
+    stacks: tuple[str, ...],
+    no_token: bool,
+    expires: str | None,
+) -> None:
+    """Add a user, who is a viewer of all stacks unless you say otherwise, and print the user's token.
 
     `*` stands for every client certificate that names no other user.
     """
-    wanted = {"Name": name, "Role": role or "viewer", "Stacks": stacks, "Token": not no_token and name != "*"}
-    _print_token(session.engine.post("/shoal/users/create", wanted))
+    wanted: Json = {
+        "Name": name,
+        "Role": role or "viewer",
+        "Stacks": stacks,
+        "Token": not no_token and name != "*",
+    }
+    wanted |= _lifetime(expires)
+    _print_token(session.engine.post("/shoal/users/create", wanted), wanted)
 
 
 @user.command(name="ls")
@@ -69,29 +122,46 @@ def list_users(session: Session, form: str) -> None:
 @click.argument("name")
 @_role
 @_stacks
+@click.option("--all-stacks", is_flag=True, help="Let them see every stack.")
 @pass_session
-def update(session: Session, name: str, role: str | None, stacks: tuple[str, ...]) -> None:
-    """Give a user another role or other stacks; what you leave out stays, but a new role has all stacks."""
+def update(session: Session, name: str, role: str | None, stacks: tuple[str, ...], all_stacks: bool) -> None:
+    """Give a user another role or other stacks; what you leave out stays.
+
+    Operators and admins always have all stacks.
+    """
+    if stacks and all_stacks:
+        raise InvalidArgument("--stack and --all-stacks contradict each other: give one of them")
     known = next((each for each in session.engine.get("/shoal/users") if each["Name"] == name), None)
     before = known or {"Role": "viewer", "Stacks": []}
-    kept = before["Stacks"] if role is None else []
-    session.engine.post(
-        f"/shoal/users/{name}/update", {"Role": role or before["Role"], "Stacks": stacks or kept}
-    )
+    wanted: Json = {"Role": role or before["Role"]}
+    if stacks or all_stacks:
+        wanted["Stacks"] = stacks
+    elif wanted["Role"] in WITH_STACKS and wanted["Role"] != Rights.NONE.word:
+        wanted["Stacks"] = before["Stacks"]  # a leader of an earlier release does not keep them by itself
+    session.engine.post(f"/shoal/users/{name}/update", wanted)
     click.echo(name)
 
 
 @user.command()
 @click.argument("name")
+@_expires
 @pass_session
-def token(session: Session, name: str) -> None:
-    """Print a new token for a user; the old one is worth nothing from now on."""
-    _print_token(session.engine.post(f"/shoal/users/{name}/token"))
+def token(session: Session, name: str, expires: str | None) -> None:
+    """Print a new token for a user; the old one is worth nothing from now on.
+
+    Without --expires it lasts as long as the old one did.
+    """
+    wanted = _lifetime(expires)
+    _print_token(session.engine.post(f"/shoal/users/{name}/token", wanted), wanted)
 
 
 @user.command(name="rm")
 @click.argument("names", metavar="NAME…", nargs=-1, required=True)
 @pass_session
 def remove(session: Session, names: tuple[str, ...]) -> None:
-    """Remove users."""
+    """Remove users. Their tokens and certificates count for nothing, and their open streams end."""
     remove_each(names, lambda name: session.engine.delete(f"/shoal/users/{name}"))
+    if EVERYBODY in names:
+        say(
+            "client certificates that name no user may do everything now: `shoal user create '*' --role none`"
+        )

@@ -23,6 +23,7 @@ from worker.agent.session import Session
 from worker.agent.state import AgentState
 from worker.agent.task_executor import TaskExecutor
 from worker.agent.transport import TLSConnector
+from worker.agent.users import Users
 from worker.containers import cdi
 from worker.engine import Engine
 from worker.following.memory import LiveMoves
@@ -60,6 +61,8 @@ class AgentRunner:
         """Where other nodes reach this one's replicated volumes."""
         self.teams: Callable[[], frozenset[str]] = frozenset
         """Tells which stacks are a team's."""
+        self.users: Users | None = None
+        """Who keeps the users that the leader tells of."""
         self._agent: Agent | None = None
         self._session: Session | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -112,6 +115,7 @@ class AgentRunner:
             certify=lambda pems, account: self._network.certify(pems, account, teams=bool(self.teams())),
             volumes=self._volumes,
             moves=self._moves,
+            users=self.users,
         )
         self._agent = agent
         self._volumes.changed()

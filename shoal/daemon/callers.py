@@ -2,6 +2,7 @@
 
 - A token says whose it is, on every socket.
 - A client's certificate bears a name. One that is no user's has all rights, unless user `*` says otherwise.
+  That of a removed user has none.
 - A socket may have a role of its own (`--host unix:///run/shoal/view.sock?role=viewer`).
 - Whoever may open any other unix socket has all rights, as with dockerd.
 """
@@ -13,17 +14,21 @@ import struct
 from base64 import b64decode
 from binascii import Error as NotBase64
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from aiohttp import web
 
 from cluster.errors import ShoalError, Unauthorized
-from cluster.objects import by_certificate
+from cluster.objects.user import Credential
 from cluster.rights import Caller, Rights, is_token
+from cluster.timestamps import rfc3339
 from shoal.daemon.config import Listener
 from shoal.daemon.rights import ASKS, check, is_for_everybody
+from shoal.daemon.streams import Streams
 from shoal.daemon.users import KnownUsers
 from worker.api.http import Handler, failure
+from worker.api.lasting import ends_with_client
 
 _CREDENTIALS = struct.Struct("3i")  # pid, uid, gid: unix(7), SO_PEERCRED
 _NAMING_SECONDS = 1.0
@@ -47,12 +52,14 @@ class Callers:
         self._limited = {each.path or each.port: each for each in listeners if each.role}
         self._ask_all = ask_all
         self._names: dict[int, str] = {0: "root"}
+        self.streams = Streams(users)
+        """To be run for as long as the API is served."""
 
     @web.middleware
     async def known_only(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         """Refuse what the caller may not ask. Raises Forbidden."""
         try:
-            caller = await self._caller(request)
+            caller, credential = await self._caller(request)
         except Unauthorized as error:
             if is_for_everybody(request):
                 return await handler(request)
@@ -63,7 +70,8 @@ class Callers:
         asks, status = ASKS.set(caller), 500
         try:
             check(request, caller)
-            response = await handler(request)
+            with self._watched(request, credential, caller):
+                response = await handler(request)
             status = response.status
             return response
         except ShoalError as error:
@@ -73,37 +81,61 @@ class Callers:
             ASKS.reset(asks)
             self._told(request, caller, status)
 
-    def unlimited(self, transport: asyncio.BaseTransport) -> bool:
+    def _watched(
+        self, request: web.Request, credential: Credential | None, caller: Caller
+    ) -> AbstractContextManager[None]:
+        """Other requests end by themselves, and one that renews its own token is to be answered."""
+        if credential is None or request.transport is None or not ends_with_client(request):
+            return nullcontext()
+        return self.streams.watching(request.transport, credential, caller)
+
+    def unlimited(self, transport: asyncio.Transport) -> bool:
         """Whether all that comes over a connection may be done, whoever asks: HTTP/2 leaves this server's
-        routes."""
+        routes. Such a connection ends when that is no longer so."""
         if self._listener(transport) is not None:
             return False
         name = _certified(transport)
         if name is None:
             return not (self._ask_all and isinstance(transport.get_extra_info("sockname"), tuple))
-        user = by_certificate(self._users.latest, name)
-        return user is None or user.caller("").may(Rights.ADMIN)
+        credential = Credential(name=name)
+        caller = self._users.caller(credential)
+        if caller is None or not caller.may(Rights.ADMIN):
+            return False
+        self._users.used(credential)
+        self.streams.watch(transport, credential, caller)
+        return True
 
-    async def _caller(self, request: web.Request) -> Caller:
+    async def _caller(self, request: web.Request) -> tuple[Caller, Credential | None]:
+        """Who asks, and by which token or certificate, if it is by one. Raises Unauthorized."""
         transport = request.transport
         if transport is None:  # the client has gone: nobody will read the answer
             raise ConnectionResetError
         peer = transport.get_extra_info("peername")
         address = str(peer[0]) if isinstance(peer, tuple) else "unix"
         if token := _token(request.headers):
-            if (user := await self._users.with_token(token)) is None:
-                raise Unauthorized("this token is no user's: `shoal user token NAME` makes a new one")
-            return user.caller(address)
+            user = await self._users.with_token(token)
+            if user is not None and user.expired(self._users.clock.now()):
+                raise Unauthorized(
+                    f"this token expired at {rfc3339(user.expires_at)}: "
+                    f"`shoal user token {user.name}` makes a new one"
+                )
+            return self._by(Credential(token=token), address)
         if (listener := self._listener(transport)) is not None:
-            return Caller(str(listener), Rights[listener.role.upper()], listener.stacks, address)
+            return Caller(str(listener), Rights[listener.role.upper()], listener.stacks, address), None
         if (name := _certified(transport)) is not None:
-            user = by_certificate(await self._users.all(), name)
-            return user.caller(address, name) if user else Caller(name, address=address)
+            await self._users.all()
+            return self._by(Credential(name=name), address)
         if isinstance(transport.get_extra_info("sockname"), tuple):
             if self._ask_all:
                 raise Unauthorized("this engine asks for a token, as `Authorization: Bearer shoal-…`")
-            return Caller(address=address)
-        return Caller(await self._local_name(transport), address=address)
+            return Caller(address=address), None
+        return Caller(await self._local_name(transport), address=address), None
+
+    def _by(self, credential: Credential, address: str) -> tuple[Caller, Credential]:
+        if (caller := self._users.caller(credential, address)) is None:
+            raise Unauthorized("this token is no user's: `shoal user token NAME` makes a new one")
+        self._users.used(credential)
+        return caller, credential
 
     def _listener(self, transport: asyncio.BaseTransport) -> Listener | None:
         name = transport.get_extra_info("sockname")

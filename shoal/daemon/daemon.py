@@ -160,6 +160,7 @@ class Daemon:
             agents.volume_port = ports[self._config.volume_port]
             engine = replace(engine, cluster_networks=lambda: agents.networks)
             proxy = ManagerProxy()
+            agents.users = users = KnownUsers(proxy, store, lambda: node.membership, self._clock)
             files = ManagersFiles(
                 store,
                 Path(self._config.exec_root).absolute() / "manager" / "manager.sock",
@@ -181,7 +182,7 @@ class Daemon:
             agents.teams = lambda: team_stacks(users.latest)
             stack.push_async_callback(node.stop)
             await node.start()
-            guard = Guard(Bounds().within(OPEN_FILES_SHARE))
+            guard = Guard(Bounds().within(OPEN_FILES_SHARE / max(1, len(addresses(self._config)))))
             attachments = Attachments(engine, store, lambda: node.membership, self._clock)
             sharing = Sharing(
                 engine.images, store, lambda: node.membership, ports[self._config.image_port], self._clock
@@ -231,6 +232,7 @@ class Daemon:
                     watch.run(),
                     telling,
                     audit.follow(proxy),
+                    callers.streams.run(),
                     self._reloading.run(engine, tell_others),
                     *([self._collector.run()] if self._collector else []),
                 )

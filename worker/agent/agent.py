@@ -25,6 +25,7 @@ from cluster.messages import (
     StatusAck,
     TaskWanted,
     UsageRequest,
+    UsersChanged,
     VolumeOrder,
     VolumesChanged,
     VolumeWanted,
@@ -42,6 +43,7 @@ from worker.agent.records import DataplaneRecords
 from worker.agent.reporter import Reporter
 from worker.agent.seek import Channel, SessionClosed
 from worker.agent.state import AgentState, Assigned
+from worker.agent.users import Users, tell_uses
 from worker.agent.visits import Look, tell_visits
 from worker.agent.volume_orders import CarryOut, VolumeOrders
 
@@ -114,6 +116,7 @@ class Agent:
         certify: Callable[[Mapping[str, str], str], None] | None = None,
         volumes: Volumes | None = None,
         moves: Moves | None = None,
+        users: Users | None = None,
     ) -> None:
         """`trust_root`: the root certificates that this node trusts at present (PEM). `examiner`: who answers
         for `shoal doctor --cluster`. `meter`: who counts what the node uses. `visited`: which services
@@ -144,6 +147,7 @@ class Agent:
         self._certify = certify
         self._volumes = volumes
         self._moves = moves
+        self._users = users
         self._channel_tasks: list[asyncio.Task[None]] = []
         self._described = NodeDescription()
         self._seeking = self._hellos_differ = False
@@ -230,6 +234,7 @@ class Agent:
             diagnosis=self._diagnosing.possible,
             usage=self._metering.possible,
             stays=True,
+            users=self._users is not None,
             peer_sums=peer_sums.sums(self._records.peers) if self._peers_sure else b"",
         )
 
@@ -244,6 +249,9 @@ class Agent:
         self._channel_tasks = [asyncio.create_task(self._report_until_closed(channel))]
         if self._visited is not None:
             self._channel_tasks.append(asyncio.create_task(tell_visits(channel, self._visited, self._clock)))
+        if self._users is not None:
+            self._users.session_opened()
+            self._channel_tasks.append(asyncio.create_task(tell_uses(channel, self._users, self._clock)))
         if self._volumes is not None:
             self._volumes.reconnected()
         if (
@@ -282,6 +290,8 @@ class Agent:
                 self._volumes.wanted(message.transfer, message.volume, still=message.still, peer=message.peer)
             case TaskWanted() if self._moves is not None:
                 self._moves.wanted(message)
+            case UsersChanged() if self._users is not None:
+                self._users.told(message)
             case RoleChanged(role=role):
                 self._events.role_changed(role)
             case Removed(message=text):

@@ -28,6 +28,11 @@ def while_client_waits(handler: F) -> F:
     return handler
 
 
+def ends_with_client(request: web.Request) -> bool:
+    """Return whether a request only reads, waits or carries a stream."""
+    return request.method in _READING or getattr(request.match_info.handler, _MARK, False)
+
+
 class Lasting:
     """The requests under way that end by themselves."""
 
@@ -39,7 +44,7 @@ class Lasting:
 
         @web.middleware
         async def middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
-            if request.method in _READING or getattr(request.match_info.handler, _MARK, False):
+            if ends_with_client(request):
                 return await handler(request)
             task = asyncio.ensure_future(handler(request))
             self._tasks.add(task)

@@ -90,6 +90,9 @@ class LoneManager:
         self.traced.append((node_id, query))
         return self.report
 
+    def last_used(self) -> dict[str, int]:
+        return {}
+
     def observed(self) -> Observed:
         return self.known
 
