@@ -9,7 +9,7 @@ from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import AuditRecord, Node, Secret, Service, StoreObject
 from cluster.quantities import whole
 from cluster.request import moment
-from cluster.rights import Caller
+from cluster.rights import Caller, Rights
 from cluster.spec_json import spec_json
 from cluster.timestamps import parse_timestamp, rfc3339
 from manager.api.answer import answer
@@ -65,7 +65,7 @@ async def inspect_state(request: web.Request) -> web.Response:
     then = past(view, version_of(view, request.query.get("at", "")))
     covers = covering(service_name(request, view), request.query.get("stack", ""), caller(request))
     found = {
-        f"{kind.capitalize()}s": [_described(each) for each in then.all(cls) if covers(each)]
+        f"{kind.capitalize()}s": [_described(each, caller(request)) for each in then.all(cls) if covers(each)]
         for kind, cls in VERSIONED.items()
     }
     if request.query.get("service") and not found["Services"]:
@@ -73,9 +73,9 @@ async def inspect_state(request: web.Request) -> web.Response:
     return answer({"Version": then.index, "Time": rfc3339(time_of(view, then.index)), **found})
 
 
-def _described(obj: StoreObject) -> Json:
+def _described(obj: StoreObject, who: Caller) -> Json:
     spec = spec_json(getattr(obj, "spec"))  # noqa: B009
-    if isinstance(obj, Secret):
+    if isinstance(obj, Secret) or not who.may(Rights.DEPLOYER):
         spec.pop("Data", None)
     hostname = {"Hostname": obj.description.hostname} if isinstance(obj, Node) else {}
     return {"ID": obj.id, **hostname, "Spec": spec}

@@ -17,11 +17,12 @@ from cluster.http_routes import http_route
 from cluster.ids import new_id
 from cluster.objects import Config, Secret, Service
 from cluster.request import api_version, body, object_version, parse_filters
+from cluster.rights import Rights
 from cluster.spec import ConfigSpec, SecretSpec
 from cluster.validate import check_config, check_labels, check_name_free, check_secret, check_values
 from manager.api.access import ACCESS
 from manager.api.answer import answer
-from manager.api.asking import writes
+from manager.api.asking import caller, writes
 from manager.api.lookup import find
 from manager.api.reads import state
 from manager.api.versions import check_templating
@@ -89,15 +90,24 @@ class Payloads(Generic[_Payload, _Spec]):
     def _named(self, view: View, request: web.Request) -> _Payload:
         return find(view, self.kind, request.match_info["id"])
 
+    def _shown_to(self, request: web.Request, payload: _Payload) -> Json:
+        """Viewers get no content."""
+        found = self.shown(payload)
+        if "Data" in found["Spec"] and not caller(request).may(Rights.DEPLOYER):
+            found["Spec"]["Data"] = ""
+        return found
+
     async def index(self, request: web.Request) -> web.Response:
         """GET /secrets."""
         filters = parse_filters(request, _FILTERS)
         view = await state(request)
-        return answer([self.shown(each) for each in view.all(self.kind) if _listed(each, filters)])
+        return answer(
+            [self._shown_to(request, each) for each in view.all(self.kind) if _listed(each, filters)]
+        )
 
     async def inspect(self, request: web.Request) -> web.Response:
         """GET /secrets/{id}."""
-        return answer(self.shown(self._named(await state(request), request)))
+        return answer(self._shown_to(request, self._named(await state(request), request)))
 
     async def create(self, request: web.Request) -> web.Response:
         """POST /secrets/create."""

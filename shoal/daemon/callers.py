@@ -24,11 +24,12 @@ from cluster.objects.user import Credential
 from cluster.rights import Caller, Rights, is_token
 from cluster.timestamps import rfc3339
 from shoal.daemon.config import Listener
-from shoal.daemon.rights import ASKS, check, is_for_everybody
+from shoal.daemon.rights import ASKS, check, is_for_everybody, stays_outside
 from shoal.daemon.streams import Streams
 from shoal.daemon.users import KnownUsers
 from worker.api.http import Handler, failure
 from worker.api.lasting import ends_with_client
+from worker.images.outside import outside_only
 
 _CREDENTIALS = struct.Struct("3i")  # pid, uid, gid: unix(7), SO_PEERCRED
 _NAMING_SECONDS = 1.0
@@ -70,7 +71,8 @@ class Callers:
         asks, status = ASKS.set(caller), 500
         try:
             check(request, caller)
-            with self._watched(request, credential, caller):
+            reach = outside_only() if stays_outside(request, caller) else nullcontext()
+            with reach, self._watched(request, credential, caller):
                 response = await handler(request)
             status = response.status
             return response

@@ -197,7 +197,7 @@ class Daemon:
                 users, addresses(self._config), ask_all=self._config.require_token, told=audit.request
             )
             own = OwnOverview(engine, agents, self._clock)
-            app = self._app(following, engine, standalone, builder, node, proxy, guard, callers, own)
+            app = self._app(following, engine, standalone, builder, node, proxy, guard, callers, own, agents)
             diagnosis.routes(app, engine.network, proxy, store, lambda: node.membership)
             if self._config.metrics_addr:
                 metrics = Metrics(
@@ -269,7 +269,11 @@ class Daemon:
         stack.push_async_callback(network.stop)
         images = ImageStore(
             data / "images",
-            transport=HttpTransport(f"shoal/{shoal_version()}", CERTIFICATES),
+            transport=HttpTransport(
+                f"shoal/{shoal_version()}",
+                CERTIFICATES,
+                (*config.insecure_registries, *config.registry_mirrors),
+            ),
             clock=self._clock,
             insecure_registries=config.insecure_registries,
             mirrors=config.registry_mirrors,
@@ -322,6 +326,7 @@ class Daemon:
         guard: Guard,
         callers: Callers,
         own: OwnOverview,
+        agents: AgentRunner,
     ) -> web.Application:
         @web.middleware
         async def bodies(request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -363,7 +368,9 @@ class Daemon:
         disk_usage.routes(app, engine, builder, self._clock)
         auth.routes(app, engine)
         unserved.routes(app)
-        NetworksAPI(engine, proxy, standalone, self._clock).routes(app)
+        NetworksAPI(
+            engine, proxy, standalone, self._clock, lambda: [task for task, _ in agents.tasks]
+        ).routes(app)
         trace_api.routes(app, engine.network, proxy)
         sources: list[Source] = [
             ClusterEvents(proxy, engine.id, self._clock),

@@ -1,7 +1,7 @@
 """`/networks`: this node's own networks and the cluster's, as one list."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 from urllib.parse import quote
 
@@ -11,9 +11,11 @@ from aiohttp import web
 from cluster.address_use import STATUS_SINCE
 from cluster.cancellation import whole
 from cluster.consistency import CONSISTENCY, READ, STALE
+from cluster.dataplane import NetworkRecord
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound, ShoalError
 from cluster.filters import Filters
 from cluster.network_drivers import OVERLAY, PREDEFINED
+from cluster.objects import Task
 from cluster.request import api_version, body, flag, parse_filters
 from cluster.rights import Rights
 from cluster.seams import Clock
@@ -22,6 +24,7 @@ from cluster.timestamps import parse_timestamp
 from netplane.errors import NetworkNotFound
 from netplane.model import LocalNetwork
 from shoal.daemon.network_filters import FILTERS, PRUNE_FILTERS, check_filters, kept, listed
+from shoal.daemon.network_sight import own_tasks, sees_network
 from shoal.daemon.networks_json import (
     balancer_json,
     containers_json,
@@ -62,7 +65,16 @@ class DisconnectRequest(msgspec.Struct, frozen=True, rename="pascal"):
 class NetworksAPI:
     """Local networks are answered here, swarm-scoped ones by the manager."""
 
-    def __init__(self, engine: Engine, proxy: ManagerProxy, members: NetworkMembers, clock: Clock) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        proxy: ManagerProxy,
+        members: NetworkMembers,
+        clock: Clock,
+        tasks: Callable[[], Iterable[Task]] = tuple,
+    ) -> None:
+        """`tasks`: those of this node."""
+        self._tasks = tasks
         self._engine = engine
         self._proxy = proxy
         self._members = members
@@ -89,7 +101,7 @@ class NetworksAPI:
             and listed(network, wanted, in_use=bool(self._engine.network.residents(network.id)))
         ]
         if not self._proxy.attached:
-            for record in self._engine.cluster_networks().values():
+            for record in self._records():
                 shown = record_json(record)
                 if kept(shown, wanted, in_use=True):
                     found.append(shown)
@@ -141,11 +153,12 @@ class NetworksAPI:
         if local is None and scope in ("", "swarm"):
             found, headers = await self._cluster_network(request, name)
             if found is not None:
+                tasks, services = self._own(found["Id"])
                 found["Containers"] = {
-                    **containers_json(self._engine, found["Id"]),
+                    **containers_json(self._engine, found["Id"], tasks),
                     **balancer_json(self._engine, found["Id"], found["Name"]),
                 }
-                own = await details_json(self._engine, found["Id"], verbose=verbose)
+                own = await details_json(self._engine, found["Id"], verbose=verbose, services=services)
                 found = {**own, **found}  # a manager knows more
                 response = answer(found)
                 if READ in headers:
@@ -160,6 +173,18 @@ class NetworksAPI:
             own["Status"] = local_status(self._engine, local)
         containers = {} if ASKS.get().stacks else containers_json(self._engine, local.id)
         return answer({**network_json(local), "Containers": containers, **own})
+
+    def _records(self) -> list[NetworkRecord]:
+        """The cluster's networks that this node knows and the caller may know of."""
+        stacks = ASKS.get().stacks
+        return [each for each in self._engine.cluster_networks().values() if sees_network(each, stacks)]
+
+    def _own(self, network_id: str) -> tuple[set[str] | None, set[str] | None]:
+        """The ids of the caller's tasks on this node, and of the caller's services; None: all are."""
+        if not (stacks := ASKS.get().stacks):
+            return None, None
+        tasks = own_tasks(self._tasks(), stacks)
+        return {task.id for task in tasks}, {task.service_id for task in tasks}
 
     def _no_such(self, name: str) -> NotFound:
         """For a network of this node where one of the swarm is asked for, as docker does for a service's,
@@ -300,7 +325,7 @@ class NetworksAPI:
     ) -> tuple[dict[str, Any] | None, Mapping[str, str]]:
         """A network of the cluster's; as far as this node knows it if it has no manager."""
         if not self._proxy.attached:
-            records = self._engine.cluster_networks().values()
+            records = self._records()
             for matches in (
                 [each for each in records if name in (each.id, each.name)],
                 [each for each in records if name and each.id.startswith(name)],

@@ -1,6 +1,6 @@
 """This node's networks, and its part of the cluster's, in the Engine API's JSON."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from cluster.address_use import Range, status_json
@@ -88,11 +88,14 @@ def record_json(record: NetworkRecord) -> dict[str, Any]:
     }
 
 
-def containers_json(engine: Engine, network_id: str) -> dict[str, Any]:
-    """The containers of this node that run in a network, by id."""
+def containers_json(engine: Engine, network_id: str, tasks: Collection[str] | None = None) -> dict[str, Any]:
+    """The containers of this node that run in a network, by id. `tasks`: only those of these, by id."""
     found: dict[str, Any] = {}
     sandboxes: Mapping[str, Any] = engine.network.sandboxes()
+    specs = engine.network.specs() if tasks is not None else {}
     for id, address in engine.network.residents(network_id).items():
+        if tasks is not None and (id not in specs or specs[id].task_id not in tasks):
+            continue
         try:
             name = engine.runtime.get(id)[0].name
         except NotFound:  # it is being made, or taken down
@@ -125,9 +128,13 @@ def balancer_json(engine: Engine, network_id: str, name: str) -> dict[str, Any]:
     }
 
 
-async def details_json(engine: Engine, network_id: str, *, verbose: bool) -> dict[str, Any]:
+async def details_json(
+    engine: Engine, network_id: str, *, verbose: bool, services: Collection[str] | None = None
+) -> dict[str, Any]:
     """What this node itself knows of a network beside its settings: of a cluster network its nodes and, if
-    `verbose`, its services; of every network, if `verbose`, what packets were dropped here."""
+    `verbose`, its services; of every network, if `verbose`, what packets were dropped here.
+
+    `services`: the only ones to be named, by id."""
     known = engine.network.known(network_id)
     found: dict[str, Any] = {}
     if known is not None and known.peers:
@@ -137,8 +144,8 @@ async def details_json(engine: Engine, network_id: str, *, verbose: bool) -> dic
     if known is not None and verbose:
         tasks = {sandbox.task_id: id for id, sandbox in engine.network.specs().items() if sandbox.task_id}
         found["Services"] = services_json(
-            known.services,
-            known.endpoints,
+            [each for each in known.services if services is None or each.service_id in services],
+            [each for each in known.endpoints if services is None or each.service_id in services],
             lambda node_id: known.addresses.get(node_id, ""),
             lambda task_id: tasks.get(task_id, ""),
         )

@@ -1,16 +1,14 @@
 """Which role each route of the API takes. A route that does not stand here answers nobody."""
 
 import re
-from contextvars import ContextVar
 from typing import NamedTuple
 
 from aiohttp import web
 
 from cluster.errors import Forbidden
-from cluster.rights import SHOAL, Caller, Rights
+from cluster.rights import Caller, Rights
+from worker.api.asks import ASKS as ASKS
 
-ASKS: ContextVar[Caller] = ContextVar("asks", default=SHOAL)
-"""For whom this node does what it does right now: its manager is told."""
 _VERSION = re.compile(r"/v\{[^/]*(?=/)")
 _PARAMETER = re.compile(r"\{[^}]*\}")
 
@@ -87,6 +85,12 @@ _ROUTES = {
     """,
 }
 RULES = {route.strip(): rule for rule, routes in _ROUTES.items() for route in routes.split(",")}
+_ASK_REGISTRIES = frozenset({"POST /auth", "GET /distribution/{}/json", "GET /images/search"})
+
+
+def stays_outside(request: web.Request, caller: Caller) -> bool:
+    """Return whether the registry that the caller names must not be on the node's loopback or link."""
+    return not caller.may(Rights.ADMIN) and route_of(request) in _ASK_REGISTRIES
 
 
 def is_for_everybody(request: web.Request) -> bool:

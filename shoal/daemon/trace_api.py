@@ -7,11 +7,14 @@ from urllib.parse import quote
 import msgspec
 from aiohttp import web
 
-from cluster.errors import InvalidArgument, NotFound, ShoalError
+from cluster.addresses import is_node_local
+from cluster.errors import Forbidden, InvalidArgument, NotFound, ShoalError
 from cluster.request import flag
+from cluster.rights import Rights
 from netplane.plane import NetPlane
-from netplane.trace.model import Trace
+from netplane.trace.model import Trace, parse_target
 from shoal.daemon.proxy import ManagerProxy, RemoteError
+from shoal.daemon.rights import ASKS
 from worker.api.http import add_route, answer
 
 _PATIENCE_SECONDS = 50.0
@@ -29,6 +32,8 @@ def routes(app: web.Application, network: NetPlane, proxy: ManagerProxy) -> None
             raise InvalidArgument("say from where and to where: ?from=SRC&to=DST[:PORT]")
         if protocol not in PROTOCOLS:
             raise InvalidArgument(f"protocol {protocol!r} is none of {', '.join(PROTOCOLS)}")
+        if flag(request, "probe"):
+            _check_probe(destination)
         try:
             found = await network.trace(source, destination, protocol, probe=flag(request, "probe"))
         except NotFound as error:
@@ -44,6 +49,16 @@ def routes(app: web.Application, network: NetPlane, proxy: ManagerProxy) -> None
         return answer(await _named(proxy, await _completed(proxy, found, destination, told)))
 
     add_route(app, "GET", "/shoal/network/trace", trace)
+
+
+def _check_probe(destination: str) -> None:
+    """Raise Forbidden unless the caller may have it connected to. Names lead to containers and published
+    ports only."""
+    if not ASKS.get().may(Rights.ADMIN) and is_node_local(parse_target(destination).address):
+        raise Forbidden(
+            f"{ASKS.get().name} may not probe {destination}: loopback and link-local addresses take the role "
+            "admin. Trace without --probe"
+        )
 
 
 async def _by_its_node(proxy: ManagerProxy, query: str) -> Trace:

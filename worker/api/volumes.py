@@ -1,6 +1,8 @@
 """`/volumes`: this node's volumes."""
 
 import asyncio
+import re
+from collections.abc import Mapping
 from typing import Any, Protocol
 
 import msgspec
@@ -10,7 +12,9 @@ from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unav
 from cluster.following import DRIVER
 from cluster.quantities import whole
 from cluster.request import api_version, body, flag, parse_filters
+from cluster.rights import Rights
 from cluster.timestamps import rfc3339
+from worker.api.asks import ASKS
 from worker.api.http import add_route, answer
 from worker.api.lasting import while_client_waits
 from worker.engine import Engine
@@ -22,6 +26,10 @@ _PRUNE_FILTERS = {"all", "label", "label!"}
 _CLUSTER_VOLUMES = (1, 42)
 _ONLY_ANONYMOUS = (1, 42)
 """Older clients expect a prune to remove named volumes, too."""
+_PASSWORD = re.compile(
+    r"((?:^|,)\s*(?:(?:pass|password2?|secret)=|user(?:name)?=[^,%]*%))(?:[^,]|,,)*", re.IGNORECASE
+)
+"""In the options of mount.cifs(8), where two commas are one of the password's, and mount.ceph(8)."""
 
 
 class CreateRequest(msgspec.Struct, frozen=True, rename="pascal"):
@@ -177,14 +185,20 @@ class _Handlers:
         return answer({"VolumesDeleted": removed, "SpaceReclaimed": freed})
 
 
+def without_passwords(options: Mapping[str, str]) -> dict[str, str]:
+    """Return a volume's options with stars in the place of the passwords among its mount options."""
+    return {key: _PASSWORD.sub(r"\1********", text) if key == "o" else text for key, text in options.items()}
+
+
 def volume_json(volume: Volume) -> dict[str, Any]:
-    """A volume in the Engine API's JSON."""
+    """A volume in the Engine API's JSON; only admins see its passwords."""
+    options = volume.options if ASKS.get().may(Rights.ADMIN) else without_passwords(volume.options)
     return {
         "CreatedAt": rfc3339(volume.created_at),
         "Driver": volume.driver,
         "Labels": volume.labels or None,
         "Mountpoint": str(volume.path),
         "Name": volume.name,
-        "Options": volume.options or None,
+        "Options": options or None,
         "Scope": "global" if volume.driver == DRIVER else "local",
     }

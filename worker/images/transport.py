@@ -2,7 +2,7 @@
 
 import os
 import ssl
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Protocol
@@ -12,10 +12,12 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from cluster import tls_files
+from cluster.addresses import is_node_local
 from cluster.connection_errors import reason
-from cluster.errors import InvalidArgument
+from cluster.errors import Forbidden, InvalidArgument
 from cluster.reference import other_spelling
 from worker.images.errors import RegistryError, TLSFailure, TransportError, UnknownHost
+from worker.images.outside import OUTSIDE_ONLY, NodeLocal, outside_socket
 from worker.images.proxies import proxy_for
 
 _CONNECT_SECONDS = 15.0
@@ -63,10 +65,13 @@ class HttpTransport:
     """The real transport. Trusts the system's certificate authorities and, for one registry, what is in
     `certificates/HOST[:PORT]`, as docker does: `*.crt` are authorities, `*.cert` with `*.key` our own."""
 
-    def __init__(self, user_agent: str, certificates: Path | None = None) -> None:
+    def __init__(self, user_agent: str, certificates: Path | None = None, named: Iterable[str] = ()) -> None:
+        """`named`: the registries and mirrors in the daemon's settings, which every user may have asked."""
+        self._named = {each.rpartition("://")[2].partition("/")[0].lower() for each in named}
         self._user_agent = user_agent
         self._certificates = certificates
-        self._session: aiohttp.ClientSession | None = None
+        self._sessions: dict[bool, aiohttp.ClientSession] = {}
+        """By whether they stay outside of the node: those take no connection that the other one made."""
         self._contexts: dict[str, ssl.SSLContext] = {}
 
     @asynccontextmanager
@@ -80,8 +85,11 @@ class HttpTransport:
         body: Body | None = None,
     ) -> AsyncIterator[Response]:
         """Send a request and give its response while the context lasts."""
-        session = self._open_session()
-        target = URL(url, encoded=True)
+        target, proxy = URL(url, encoded=True), proxy_for(url, os.environ)
+        outside = OUTSIDE_ONLY.get() and target.raw_authority.lower() not in self._named
+        if outside and is_node_local(target.host or ""):
+            raise _node_local(target)
+        session = self._open_session(outside=outside and proxy is None)  # the proxy is the admin's choice
         with translated(method, target):
             response = await session.request(
                 method,
@@ -90,20 +98,20 @@ class HttpTransport:
                 data=body,
                 ssl=self._context(target) if verify else False,
                 allow_redirects=False,
-                proxy=proxy_for(url, os.environ),
+                proxy=proxy,
             )
         async with response:
             yield HttpResponse(response)
 
     async def close(self) -> None:
         """Close all connections."""
-        if self._session is not None:
-            await self._session.close()
-            self._session = None
+        while self._sessions:
+            await self._sessions.popitem()[1].close()
 
-    def _open_session(self) -> aiohttp.ClientSession:
-        if self._session is None:
-            self._session = aiohttp.ClientSession(
+    def _open_session(self, *, outside: bool) -> aiohttp.ClientSession:
+        if outside not in self._sessions:
+            self._sessions[outside] = aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(socket_factory=outside_socket) if outside else None,
                 auto_decompress=False,
                 cookie_jar=aiohttp.DummyCookieJar(),
                 headers={"User-Agent": self._user_agent, "Accept-Encoding": "identity"},
@@ -111,7 +119,7 @@ class HttpTransport:
                     total=None, sock_connect=_CONNECT_SECONDS, sock_read=_STALL_SECONDS
                 ),
             )
-        return self._session
+        return self._sessions[outside]
 
     def _context(self, url: URL) -> ssl.SSLContext:
         name = url.authority
@@ -127,6 +135,13 @@ class HttpTransport:
                         tls_files.identify(context, own, own.with_suffix(".key"))
             self._contexts[name] = context
         return self._contexts[name]
+
+
+def _node_local(url: URL) -> Forbidden:
+    return Forbidden(
+        f"{url.raw_authority} is on this node's loopback or link-local: asking it takes the role admin, "
+        "unless an admin names it in `insecure-registries`"
+    )
 
 
 @contextmanager
@@ -147,6 +162,8 @@ def translated(method: str, url: URL) -> Iterator[None]:
     except aiohttp.ClientConnectorDNSError as error:
         raise UnknownHost(f"{method} {url.origin()}: can't resolve {url.host}: {reason(error)}") from error
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
+        if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, NodeLocal):
+            raise _node_local(url) from error
         raise TransportError(f"{method} {url.origin()}: {reason(error)}") from error
 
 

@@ -539,3 +539,27 @@ async def test_a_server_that_stops_ends_what_goes_on_and_on_and_waits_for_the_re
         assert (await (await waiting).text()) == "done"
         with pytest.raises(aiohttp.ClientPayloadError):
             await following.read()
+
+
+# --- exact bounds -----------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("beyond", "status"), [(0, 200), (1, 431), (50_000, 431)])
+async def test_the_last_piece_of_a_head_counts(server: Server, beyond: int, status: int) -> None:
+    begin, end = GET[:-2] + b"X: ", b"\r\n\r\n"
+    reader, writer = await server.connect()
+    writer.write(begin + b"x" * (BOUNDS.head_bytes + beyond - len(begin + end)) + end)
+    assert int((await asyncio.wait_for(reader.readline(), 5)).split()[1]) == status
+
+
+async def test_a_full_socket_leaves_the_others_their_connections(tmp_path: Path) -> None:
+    async with AsyncExitStack() as stack:
+        bounds = replace(BOUNDS, connections=3, head_timeout=30)
+        viewers, admins = Server(tmp_path / "view.sock", stack, bounds), Server(tmp_path / "a.sock", stack)
+        admins.guard = viewers.guard
+        await viewers.start()
+        await admins.start()
+        for _ in range(bounds.connections):
+            await viewers.connect()
+        assert (await farewell((await viewers.connect())[0]))[0] == 503
+        assert await admins.served()

@@ -1,0 +1,126 @@
+"""The manager's part in taking rights away: removed names, kept stacks, expiry; and what viewers read."""
+
+from base64 import b64encode
+from typing import Any
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import make_mocked_request
+
+from cluster.objects import User
+from cluster.rights import Caller, Rights, digest
+from cluster.seams import SECOND
+from cluster.timestamps import parse_timestamp
+from cluster.validate_user import MAX_REMOVED, removed_names
+from manager.api.access import ACCESS
+from manager.api.users import known_users
+from tests.unit.api.manager import Api, knowing
+from tests.unit.api.test_users import ANN, SHOP, as_
+
+HOUR = 3600 * SECOND
+
+
+async def shown(api: Api) -> dict[str, Any]:
+    (user,) = await api.ok("GET", "/shoal/users")
+    return dict(user)
+
+
+async def test_nodes_know_a_removed_user_as_one_who_may_do_nothing(api: Api) -> None:
+    for name in ("carl", "*"):
+        await api.ok("POST", "/shoal/users/create", {"Name": name})
+        await api.ok("DELETE", f"/shoal/users/{name}")
+    assert await api.ok("GET", "/internal/users") == [{"name": "carl", "role": "none", "removed": True}]
+    assert await api.ok("GET", "/shoal/users") == []
+    await api.ok("POST", "/shoal/users/create", {"Name": "carl", "Role": "operator"})
+    assert [user["role"] for user in await api.ok("GET", "/internal/users")] == ["operator"]
+
+
+def test_the_latest_removed_names_are_remembered() -> None:
+    known = tuple(f"u{number}" for number in range(MAX_REMOVED))
+    assert removed_names(known, (User(name="carl"),), ()) == (*known[1:], "carl")
+
+
+async def test_a_manager_that_is_behind_the_node_tells_no_users(api: Api) -> None:
+    await api.ok("POST", "/shoal/users/create", {"Name": "carl"})
+    version = (await api.ok("GET", "/swarm"))["Version"]["Index"]
+    assert (await api("GET", f"/internal/users?since={version}"))[0] == 200
+    assert (await api("GET", f"/internal/users?since={version + 1}"))[0] == 503
+
+
+async def test_another_role_keeps_the_stacks(api: Api) -> None:
+    await api.ok("POST", "/shoal/users/create", {"Name": "ed", "Role": "deployer", "Stacks": ["a"]})
+    for role, stacks in (("none", ["a"]), ("viewer", ["a"]), ("operator", [])):
+        await api.ok("POST", "/shoal/users/ed/update", {"Role": role})
+        assert (await shown(api))["Stacks"] == stacks
+
+
+@pytest.mark.parametrize(
+    ("now", "before", "covers"),
+    [((), ("a",), True), (("a", "b"), ("a",), True), (("a",), (), False), (("b",), ("a",), False)],
+)
+def test_whose_stacks_cover_whose(now: tuple[str, ...], before: tuple[str, ...], covers: bool) -> None:
+    assert Caller(stacks=now).covers(Caller(stacks=before)) is covers
+
+
+async def test_a_new_token_lasts_as_long_as_the_old_one(api: Api) -> None:
+    made = await api.ok("POST", "/shoal/users/create", {"Name": "ci", "Token": True, "ExpiresIn": HOUR})
+    user = await shown(api)
+    assert made["ExpiresAt"] == user["ExpiresAt"]
+    assert parse_timestamp(user["ExpiresAt"]) - parse_timestamp(user["CreatedAt"]) == HOUR
+    renewed = await api.ok("POST", "/shoal/users/ci/token")
+    assert 0 <= parse_timestamp(renewed["ExpiresAt"]) - parse_timestamp(made["ExpiresAt"]) < HOUR
+    await api.ok("POST", "/shoal/users/ci/token", {"ExpiresIn": 0})
+    assert (await shown(api))["ExpiresAt"] is None
+
+
+@pytest.mark.parametrize(
+    ("wanted", "words"),
+    [
+        ({"Token": True, "ExpiresIn": -1}, "invalid expiry"),
+        ({"Token": True, "ExpiresIn": 2**63 - 1}, "at most 100 years"),
+        ({"ExpiresIn": HOUR}, "only tokens expire"),
+    ],
+)
+async def test_expiries_that_can_t_be(api: Api, wanted: dict[str, Any], words: str) -> None:
+    status, said = await api("POST", "/shoal/users/create", {"Name": "ci", **wanted})
+    assert status == 400
+    assert words in said["message"]
+
+
+async def test_a_node_that_knows_no_expiry_gets_no_expired_token(
+    api: Api, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    made = await api.ok("POST", "/shoal/users/create", {"Name": "ci", "Token": True, "ExpiresIn": HOUR})
+    app = web.Application()
+    app[ACCESS] = api.manager
+
+    async def told(path: str) -> bool:
+        said = await known_users(make_mocked_request("POST", path, match_info={"node_id": "n"}, app=app))
+        assert isinstance(said.body, bytes)
+        return digest(made["Token"]).encode() in said.body
+
+    assert await told("/users/n")
+    monkeypatch.setattr(api.manager.clock, "now", lambda: parse_timestamp(made["ExpiresAt"]))
+    assert not await told("/users/n")
+    assert await told("/users/n?since=0")
+
+
+async def test_the_list_has_the_last_use(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    await api.ok("POST", "/shoal/users/create", {"Name": "ci"})
+    created = parse_timestamp((await shown(api))["CreatedAt"])
+    monkeypatch.setattr(api.manager, "last_used", lambda: {"ci": created - 1})
+    assert (await shown(api))["LastUsedAt"] is None, "that was an earlier user of this name"
+    monkeypatch.setattr(api.manager, "last_used", lambda: {"ci": created + 1})
+    assert parse_timestamp((await shown(api))["LastUsedAt"]) == created + 1
+
+
+async def test_viewers_read_no_config_s_content(api: Api) -> None:
+    await knowing(api)
+    data = b64encode(b"password=marker").decode()
+    await api.ok("POST", "/configs/create", {"Name": "shop_conf", "Data": data, **SHOP})
+    version = (await api.ok("GET", "/configs/shop_conf"))["Version"]["Index"]
+    for path in ("/configs", "/configs/shop_conf", f"/shoal/history/state?at={version}"):
+        assert data in str(await api.ok("GET", path, **ANN))
+        seen = str(await api.ok("GET", path, **as_(Rights.VIEWER)))
+        assert "shop_conf" in seen
+        assert data not in seen
