@@ -178,7 +178,6 @@ class Daemon:
             member = Member(store, agents, proxy, files, log_as, self._clock, options)
             node = SwarmNode(member, self._clock, self._rng, self._config.advertise_addr)
             node.usual_address = self._config.swarm_default_advertise_addr
-            users = KnownUsers(proxy, store, lambda: node.membership, self._clock)
             agents.teams = lambda: team_stacks(users.latest)
             stack.push_async_callback(node.stop)
             await node.start()
