@@ -20,12 +20,12 @@ from cluster.objects import (
 from cluster.rights import Caller, Rights
 from cluster.spec import ServiceSpec
 from manager.rights.allowed import needs_of
-from manager.rights.claims import check_claims
+from manager.rights.claims import check_claims, check_stack
 from manager.rights.needs import Need
 from manager.rights.node_power import same_power
 from manager.rights.quotas import check_quota
 from manager.rights.scoped import unscoped
-from manager.rights.visible import is_shared, may_see, stack_of
+from manager.rights.visible import is_shared, may_see
 from manager.store import Transaction, View
 from manager.store.tables import name_of, references
 
@@ -80,12 +80,8 @@ def _check_own(old: StoreObject | None, new: StoreObject | None, caller: Caller)
         return
     if old is not None and not may_see(old, caller.stacks):
         raise NotFound(f"{old.kind} {name_of(old) or old.id} not found")
-    for obj in (old, new):
-        if obj is not None and stack_of(obj) not in caller.stacks:
-            raise Forbidden(
-                f"{caller.name} may not change {obj.kind} {name_of(obj)}: it belongs to no stack of "
-                f"{', '.join(caller.stacks)}"
-            )
+    for obj in filter(None, (old, new)):
+        check_stack(obj, caller)
     if old is not None and is_shared(old):
         raise Forbidden(f"{caller.name} may not change {old.kind} {name_of(old)}: it is shared by all stacks")
 

@@ -149,7 +149,7 @@ REFUSED = {
         400,
         "there is no secret eu_key",
     ),
-    "of another stack": ({**spec("blog_api"), "Name": "shop_api"}, 403, "belongs to no stack of shop"),
+    "of another stack": (spec("blog_api"), 403, "belongs to no stack of shop"),
     "of none": (service_body("shop_x"), 403, "belongs to no stack of shop"),
     "under another's name": ({**spec("shop_x"), "Name": "blog_x"}, 403, "begin with its name"),
     "another's volume": (
