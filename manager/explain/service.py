@@ -84,7 +84,7 @@ def explain_service(
         words = note.replace(nobody, "a new task")
         if subject == "update" and not update_paused(service):
             told.why.append(f"the update: {words}")
-        elif subject == "release":
+        elif subject in ("release", "backlog"):
             told.why.append(words)
         elif subject.startswith("node ") and (is_global(service) or is_global_job(service)):
             _about_node(told, view, subject.removeprefix("node "), words)

@@ -1,6 +1,7 @@
 """The situation of a service as its orchestrator would see it now, for decisions that are only told."""
 
 from cluster.objects import Node, Service
+from manager.orchestrator.backlog import is_limited
 from manager.orchestrator.situation import Situation, TaskFactory
 from manager.store import View
 
@@ -30,4 +31,5 @@ def situation_of(view: View, service: Service, now: int) -> Situation:
         version=view.index,
         now=now,
         factory=TaskFactory(NoChance()),
+        limited=is_limited(view.cluster(), service),
     )

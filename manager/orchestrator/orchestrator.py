@@ -1,9 +1,12 @@
 """The orchestrator as a controller: which services an event concerns, and what to decide about them."""
 
-from cluster.objects import Node, Service, Task
+from cluster.objects import Cluster, Node, Service, Task
+from cluster.objects.user import team_stacks
+from cluster.rights import STACK
 from cluster.seams import Clock, Random
 from cluster.states import TaskState
 from manager.orchestrator import global_, global_job, replicated, replicated_job
+from manager.orchestrator.backlog import LEAST, is_limited
 from manager.orchestrator.controller import Controller
 from manager.orchestrator.job import never_ran
 from manager.orchestrator.plan import Plan
@@ -16,7 +19,7 @@ class Orchestrator(Controller):
     """Keeps services as their specs ask: replicated and global ones, and jobs of both kinds."""
 
     name = "services"
-    watches = (Service, Task, Node)
+    watches = (Service, Task, Node, Cluster)
 
     def __init__(self, store: Store, clock: Clock, rng: Random) -> None:
         super().__init__(store, clock)
@@ -30,7 +33,8 @@ class Orchestrator(Controller):
         return {service.id for service in view.all(Service)}
 
     def touched(self, view: View, event: Event) -> set[str]:
-        """The changed service, or a changed task's; those with tasks on a node."""
+        """The changed service, or a changed task's; those with tasks on a node; those of a stack that is no
+        team's any more."""
         match event.object:
             case Service() as service:
                 return {service.id}
@@ -42,6 +46,10 @@ class Orchestrator(Controller):
             case Node() as node if node_matters(event):
                 on_node = {task.service_id for task in view.tasks_on_node(node.id)}
                 return on_node | self._on_node_change(view) | self._awaiting
+            case Cluster() as cluster if isinstance(event.old, Cluster):
+                freed = team_stacks(event.old.users) - team_stacks(cluster.users)
+                services = view.all(Service) if freed else ()
+                return {each.id for each in services if (each.spec.labels or {}).get(STACK) in freed}
         return set()
 
     def _on_node_change(self, view: View) -> frozenset[str]:
@@ -70,7 +78,8 @@ class Orchestrator(Controller):
             nodes=view.by_id(Node),
             version=view.index,
             now=self.now(subject),
-            factory=self._factory.of(view.cluster()),
+            factory=self._factory.at(view),
+            limited=is_limited(view.cluster(), service),
         )
         constrained = service.spec.task_template.placement is not None
         if constrained and any(map(situation.waiting.awaited, situation.tasks)):
@@ -123,7 +132,7 @@ def _matters(view: View, event: Event, service: Service) -> bool:
     if not isinstance(old, Task):
         as_asked = new.spec_version == service.spec_version and new.desired_state is TaskState.RUNNING
         return not (as_asked and not new.moves and _alone(view, service))
-    if old.given_up != new.given_up:
+    if old.given_up != new.given_up or (old.node_id != new.node_id and _may_have_deferred(view, service)):
         return True
     begins = old.status.state < TaskState.RUNNING and new.status.state is TaskState.RUNNING
     if begins and old.desired_state == new.desired_state and _alone(view, service):
@@ -134,6 +143,13 @@ def _matters(view: View, event: Event, service: Service) -> bool:
         or (old.node_id != new.node_id and not _well_placed(view, old, new, service))
         or (bool(new.moves) and old.status.state < TaskState.READY <= new.status.state)
     )
+
+
+def _may_have_deferred(view: View, service: Service) -> bool:
+    """Return whether slots of the service may get their tasks only as others get nodes."""
+    job = replicated_job.is_replicated_job(service)
+    wanted = replicated_job.max_concurrent(service) if job else replicated.replicas(service)
+    return wanted > LEAST and is_limited(view.cluster(), service)
 
 
 def _alone(view: View, service: Service) -> bool:

@@ -177,12 +177,13 @@ class Plan:
 
     `steps` are each written as a whole; `waits` say when the same view would decide otherwise: wall-clock
     time and the longest that it can be until then, in ns; `notes` are the sentences that say why it acted or
-    did not, by subject ("slot 3").
+    did not, by subject ("slot 3"); `deferred` counts the slots whose first tasks are made later (`backlog`).
     """
 
     steps: list[Step] = field(default_factory=list)
     waits: list[tuple[int, int]] = field(default_factory=list)
     notes: dict[str, str] = field(default_factory=dict)
+    deferred: int = 0
 
     def do(self, *changes: Change) -> None:
         """Add one step."""
@@ -203,6 +204,7 @@ class Plan:
         self.steps.extend(other.steps)
         self.waits.extend(other.waits)
         self.notes.update(other.notes)
+        self.deferred += other.deferred
 
     def writes(self) -> Sequence[Callable[[Transaction], None]]:
         """One callable per step, for `Store.batch`."""

@@ -71,7 +71,7 @@ class Rebalancer:
             service, task, node_id = found
             here, there = (_name(view.get(Node, id)) for id in (task.node_id, node_id))
             reason = f"node {there} has less to do than {here}"
-            factory = self._factory.of(view.cluster())
+            factory = self._factory.at(view)
             plan.do(Move.of(task, service, factory, self._clock.now(), reason))
             log.info("a task moves", extra={"service": service.spec.name, "task": task.id, "reason": reason})
         self._took = self._clock.monotonic() - begun

@@ -5,6 +5,7 @@ from collections import Counter
 from cluster import scaling
 from cluster.objects import Service
 from cluster.states import TaskState
+from manager.orchestrator.backlog import admit
 from manager.orchestrator.budget import kept_until_replaced
 from manager.orchestrator.plan import Create, Desire, Plan
 from manager.orchestrator.restart import supervise
@@ -37,7 +38,7 @@ def reconcile(situation: Situation) -> Plan:
             plan.do(*(Desire(task, TaskState.REMOVE, reason) for task in slots[number].tasks))
             plan.notes[slots[number].name] = f"scaled down to {wanted}: its tasks are removed"
     number = 0
-    for _ in range(wanted - len(slots)):
+    for _ in range(admit(plan, situation, slots.values(), wanted - len(slots))):
         number += 1
         while number in slots:
             number += 1

@@ -7,6 +7,7 @@ that are still stopping included.
 """
 
 from cluster.objects import Service
+from manager.orchestrator.backlog import admit
 from manager.orchestrator.job import (
     completed,
     earlier,
@@ -62,6 +63,7 @@ def reconcile(situation: Situation) -> Plan:
     held = {number for number, _ in still_held(situation)}
     free = [number for number in range(1, total + 1) if number not in slots]
     room = max(0, max_concurrent(situation.service) - busy)
+    room = admit(plan, situation, slots.values(), min(room, len(free)))
     for number in sorted(free, key=lambda number: number in held)[:room]:
         because = f"the job needs {total} completions, {max_concurrent(situation.service)} at a time"
         new = situation.factory.new_task(

@@ -1,7 +1,7 @@
 """What a decision about one service may look at, and the words for it: slot, dirty, stopped, lost."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 import msgspec
@@ -29,6 +29,8 @@ from cluster.stored_form import task_with_defaults
 from manager.failover.awaited import NodesById, Waiting
 from manager.failover.data_node import LocalData
 from manager.orchestrator.constraint_enforcer import unfit, violation
+from manager.orchestrator.task_labels import task_labels
+from manager.store import View
 
 
 def task_spec(service: Service) -> TaskSpec:
@@ -59,11 +61,16 @@ def goal(service: Service) -> TaskState:
 
 @dataclass(frozen=True)
 class TaskFactory:
-    """Makes tasks; `rng` gives their ids. `log_driver` is the cluster's, for specs that name none."""
+    """Makes tasks; `rng` gives their ids. `log_driver` is the cluster's, for specs that name none.
+    `view` has the secrets and configs; without it any of them may be a template that reads labels."""
 
     rng: Random
     log_driver: DriverConfig | None = None
     quotas: tuple[Quota, ...] = ()
+    view: View | None = field(default=None, compare=False, repr=False)
+    _labels: dict[str, tuple[Service, dict[str, str]]] = field(
+        default_factory=dict, init=False, compare=False, repr=False
+    )
 
     def of(self, cluster: Cluster | None) -> "TaskFactory":
         """The factory with the cluster's defaults for tasks."""
@@ -71,6 +78,17 @@ class TaskFactory:
         return TaskFactory(
             self.rng, defaults.log_driver if defaults else None, cluster.quotas if cluster else ()
         )
+
+    def at(self, view: View) -> "TaskFactory":
+        """Return the factory for decisions on a view."""
+        return replace(self.of(view.cluster()), view=view)
+
+    def _labels_of(self, service: Service) -> dict[str, str]:
+        """Return the labels of the service's tasks, found once for all that a decision makes."""
+        known = self._labels.get(service.id)
+        if known is None or known[0] is not service:
+            known = self._labels[service.id] = service, task_labels(service.spec, self.view)
+        return known[1]
 
     def new_task(
         self,
@@ -93,7 +111,7 @@ class TaskFactory:
             id=new_id(self.rng),
             service_id=service.id,
             service_name=service.spec.name,
-            service_labels=service.spec.labels or {},
+            service_labels=self._labels_of(service),
             slot=slot,
             node_id=node_id,
             spec=task_spec(service),
@@ -116,7 +134,7 @@ class TaskFactory:
 @dataclass(frozen=True)
 class Situation:
     """A service, its tasks in the order of their creation, the nodes, the version of the state that these are
-    of, and the time (wall clock, ns)."""
+    of, and the time (wall clock, ns). `limited`: only so many of its tasks may wait (`backlog`)."""
 
     service: Service
     tasks: tuple[Task, ...]
@@ -124,6 +142,7 @@ class Situation:
     version: int
     now: int
     factory: TaskFactory
+    limited: bool = False
 
     @cached_property
     def waiting(self) -> Waiting:

@@ -1,6 +1,7 @@
 """Two states compared: what of each service starts, stops, moves, is replaced, stays, or fits nowhere."""
 
 from collections.abc import Sequence
+from itertools import count, islice
 
 import msgspec
 
@@ -140,9 +141,19 @@ def _service(before: View, simulation: Simulation, id: str, action: str) -> Serv
     had, has = _slots(before, id), _slots(after, id)
     for key in sorted({*had, *has}):
         _slot(result, key[0], had.get(key, []), has.get(key, []), simulation)
+    result.unplaced += _deferred(simulation, id, result.unplaced)
     if new is not None and is_job(new):
         result.starts += _done(before, after, id)
     return result
+
+
+def _deferred(simulation: Simulation, id: str, unplaced: Sequence[Misfit]) -> list[Misfit]:
+    """Return the slots that would get no task yet: they wait for the same as the last one that is made."""
+    if not unplaced or not (deferred := simulation.deferred.get(id)):
+        return []
+    taken = {slot for slot, _ in _slots(simulation.view, id)}
+    free = islice((slot for slot in count(1) if slot not in taken), deferred)
+    return [Misfit(slot=slot, reason=unplaced[-1].reason, waits=unplaced[-1].waits) for slot in free]
 
 
 def _slots(view: View, id: str) -> dict[tuple[int, str], list[Task]]:

@@ -17,6 +17,7 @@ from manager.allocator.claims import Allocations
 from manager.allocator.plan import Key, to_allocate
 from manager.allocator.plan import Plan as AllocatorPlan
 from manager.failover.give_up import give_up
+from manager.orchestrator.backlog import is_limited
 from manager.orchestrator.orchestrator import reconcile
 from manager.orchestrator.reaper import reap
 from manager.orchestrator.replicated import replicas
@@ -41,7 +42,9 @@ class Simulation:
         self.settled = False
         self.reasons: dict[str, str] = {}
         """Why the tasks that have no node have none, by task id."""
-        self._factory = TaskFactory(rng).of(view.cluster())
+        self.deferred: dict[str, int] = {}
+        """How many slots get their tasks only as others get nodes, by service id."""
+        self._factory = TaskFactory(rng)
         self._wakes: list[int] = []
         self._down: list[Node] = []
         self._table = NodeTable.of(view)
@@ -115,9 +118,11 @@ class Simulation:
             nodes=self.view.by_id(Node),
             version=self.view.index,
             now=self.now,
-            factory=self._factory,
+            factory=self._factory.at(self.view),
+            limited=is_limited(self.view.cluster(), service),
         )
         plan = reconcile(situation)
+        self.deferred[id] = plan.deferred
         if self._down:
             downtimes = {node.id: max(0, self.now - node.status.down_at) for node in self._down}
             failover = give_up(self.view, service, downtimes, self._table, self.now, poll=False)
