@@ -4,12 +4,12 @@ from collections.abc import Iterator
 
 from cluster.errors import Forbidden
 from cluster.following import mounts
-from cluster.objects import FollowingVolume, Quota, Service, StoreObject, quota_of
+from cluster.objects import FollowingVolume, Quota, Service, StoreObject
 from cluster.quota_measures import CPUS, MEMORY, VOLUME_SIZE, bounds
 from cluster.rights import Caller
 from manager.following.users import volume_names
 from manager.rights.priorities import check_claim
-from manager.rights.stack_use import Use, most_tasks, object_use, stack_use, task_use
+from manager.rights.stack_use import Use, belongs, most_tasks, object_use, stack_use, task_use
 from manager.rights.visible import stack_of
 from manager.store import Transaction, View
 
@@ -31,7 +31,7 @@ def check_quota(
     """
     if new is None:
         return
-    quota = quota_of(quotas(view), stack_of(new))
+    quota = next((each for each in quotas(view) if belongs(view, new, each.stack)), None)
     before = old if isinstance(old, Service) else None
     if isinstance(new, Service):
         check_claim(view, before, new, caller, quota.priority if quota is not None else 0)

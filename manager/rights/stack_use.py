@@ -16,6 +16,7 @@ from cluster.states import UpdateState
 from cluster.task_limits import limits_with
 from cluster.truth import yes_or_no
 from manager.allocator.ports import ingress_ports
+from manager.rights.owners import Owners
 from manager.rights.visible import stack_of
 from manager.scheduler import constraint
 from manager.store import View
@@ -27,14 +28,14 @@ def stack_use(view: View, quota: Quota) -> Use:
     """Count all that the quota's stack takes."""
     found = Use({VOLUME_SIZE: sum(volume.size for volume in _replicated_volumes(view, quota.stack))})
     for obj in chain[StoreObject](view.all(Service), view.all(Network), view.all(Volume)):
-        if stack_of(obj) == quota.stack:
+        if belongs(view, obj, quota.stack):
             found += object_use(view, quota, obj)
     return found
 
 
 def object_use(view: View, quota: Quota, obj: StoreObject | None) -> Use:
     """Count what one object takes of the quota: nothing if it belongs to another stack."""
-    if obj is None or stack_of(obj) != quota.stack:
+    if obj is None or not belongs(view, obj, quota.stack):
         return Use()
     if isinstance(obj, Service):
         found = _spec_use(view, quota, obj.spec)
@@ -48,6 +49,13 @@ def object_use(view: View, quota: Quota, obj: StoreObject | None) -> Use:
         made = obj.info.capacity_bytes if obj.info is not None else 0
         return Use({VOLUME_SIZE: made or max(asked.required_bytes, asked.limit_bytes)})
     return Use()
+
+
+def belongs(view: View, obj: StoreObject, stack: str) -> bool:
+    """Tell whether an object is a stack's: by its label, or a cluster volume without one by its name."""
+    if isinstance(obj, Volume) and not stack_of(obj):
+        return _named_after(obj.spec.name, stack) and Owners(view, (stack,)).of_name(obj.spec.name) == stack
+    return stack_of(obj) == stack
 
 
 def most_tasks(view: View, spec: ServiceSpec) -> int:
@@ -121,16 +129,19 @@ def _subnets(network: Network, prefix: int) -> int:
 
 
 def _replicated_volumes(view: View, stack: str) -> list[FollowingVolume]:
-    """Return the volumes that a service of the stack used last, and those without a service that have the
-    stack's name."""
+    """Return the volumes that a service of the stack used last, and those of its name without a service."""
     if not view.count(FollowingVolume):
         return []
-    cluster = view.cluster() or Cluster(id="")
-    stacks = {stack, *map(stack_of, view.all(Service)), *(quota.stack for quota in cluster.quotas)}
+    owners = Owners(view, (stack,))
 
-    def owner(volume: FollowingVolume) -> str:
+    def is_its(volume: FollowingVolume) -> bool:
         if (service := view.by_name(Service, volume.service_name)) is not None:
-            return stack_of(service)
-        return max((each for each in stacks if volume.id.startswith(f"{each}_")), key=len, default="")
+            return stack_of(service) == stack
+        return _named_after(volume.id, stack) and owners.of_volume(volume.id) == stack
 
-    return [each for each in view.all(FollowingVolume) if not each.removed and owner(each) == stack]
+    return [each for each in view.all(FollowingVolume) if not each.removed and is_its(each)]
+
+
+def _named_after(name: str, stack: str) -> bool:
+    """Tell quickly whether a name can be the stack's at all."""
+    return name.lower().startswith(f"{stack.lower()}_")

@@ -283,6 +283,20 @@ async def test_volumes_over_their_size_are_a_problem_and_get_no_company(api: Api
     assert not await refusal(api, service("shop_web", task=local), {})
 
 
+async def test_a_cluster_volume_needs_room_for_its_capacity(api: Api) -> None:
+    def volume(name: str) -> Json:
+        access = {"Scope": "single", "Sharing": "all", "MountVolume": {}}
+        spec = {"AccessMode": access, "CapacityRange": {"RequiredBytes": 6 * MIB}}
+        return {"Name": name, "Driver": "disks", "ClusterVolumeSpec": spec}
+
+    await knowing(api)
+    await bound(api, VolumeBytes=10 * MIB)
+    await api.ok("POST", "/volumes/create", volume("shop_a"))
+    await api.ok("POST", "/volumes/create", volume("blog_a"))
+    status, said = await api("POST", "/volumes/create", volume("shop_b"))
+    assert (status, "volume size: 6MiB more needed, 4MiB of 10MiB left" in said["message"]) == (403, True)
+
+
 def urgent(replicas: int = 2, task: Json | None = None, priority: int = 10, **more: Any) -> Json:
     labels = {"shoal.priority": str(priority), **more.pop("labels", {})}
     return service("shop_prio", replicas, memory("Reservations", 64) | (task or {}), labels, **more)
