@@ -50,6 +50,7 @@ class NetworkRecord(Record, frozen=True):
     labels: dict[str, str] = {}
     config_from: str = ""  # whose settings each node takes: of its own network of that name
     key_epochs: tuple[int, ...] = ()  # of an encrypted network: the epochs in force, oldest first
+    teams: tuple[str, ...] = ()  # the cluster's stacks that are a team's, the same in every network
 
     @property
     def encrypted(self) -> bool:
@@ -113,6 +114,8 @@ class ServiceRecord(Record, frozen=True):
     ports: tuple[PublishedPort, ...] = ()  # only in the ingress network's record
     awaited: bool = False  # its clients wait while it has no tasks (cluster.scaling)
     http: HttpRoute | None = None  # only there, too
+    stack: str = ""
+    allow: str = ""  # its network policy (cluster.network_policy)
 
 
 AnyDataplaneRecord = NetworkRecord | PeerRecord | EndpointRecord | ServiceRecord

@@ -22,6 +22,7 @@ from cluster.live_moves import check_live_moves
 from cluster.log_options import check_log_options
 from cluster.min_running import check_min_running
 from cluster.network_drivers import NODES_OWN, OVERLAY, PREDEFINED
+from cluster.network_policy import check_network_policy
 from cluster.objects import Service
 from cluster.payload import GO_TEMPLATE, is_template, payload_bytes
 from cluster.priority import check_priority
@@ -74,6 +75,7 @@ _LABEL_CHECKS: dict[str, Callable[[ServiceSpec], object]] = {
     "shoal.scale.": check_scaling,
     "shoal.container.": check_container_options,
     "shoal.depends-on": check_depends_on,
+    "shoal.allow": check_network_policy,
     "shoal.http.": check_http,
     "shoal.ready.": lambda spec: readiness(spec.labels),
 }

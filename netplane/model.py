@@ -83,6 +83,9 @@ class SandboxSpec(msgspec.Struct, frozen=True):
     """Whose root rules the network namespace; None: this machine's."""
     silent: bool = False
     """It sends nothing until it may (`NetPlane.speak`): somebody else has its addresses still."""
+    stack: str = ""
+    allow: str = ""
+    """A task's stack and network policy are these as long as no record of its service says otherwise."""
 
 
 class Sandbox(msgspec.Struct, frozen=True):

@@ -121,6 +121,7 @@ class NetPlane:
         self._host_ports = HostPorts()
         own_ports = [*metrics_ports, *(port for port in (http_port, https_port, image_port) if port)]
         self._shoal_ports = ShoalPorts(self._host_ports, api_ports, own_ports)
+        self._metrics_ports = tuple(metrics_ports)
         self.http_ports = http_port, https_port
         self._firewalls = Firewalls(may_open=open_firewalls)
         self._may_shorten = shortcuts
@@ -185,6 +186,7 @@ class NetPlane:
             self._mesh_ports,
             self._cgroup,
         )
+        self._balancers.host.metrics_ports = self._metrics_ports
         self._local.open()
 
     def _compose(self) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from cluster.following import DRIVER
 from cluster.log_drivers import DRIVERS
+from cluster.network_policy import FEATURE as NETWORK_POLICY
 from cluster.objects import LATER_KINDS, VOLUME_LEASES, EngineDescription, NodeDescription
 from cluster.spec import GenericResource, Platform, Resources
 from netplane.networks import drivers
@@ -98,7 +99,10 @@ class Machine:
                 generic_resources=list(generic_resources) or None,
             ),
             engine=EngineDescription(
-                version=shoal_version(), labels=labels, plugins=plugins, knows=(*LATER_KINDS, VOLUME_LEASES)
+                version=shoal_version(),
+                labels=labels,
+                plugins=plugins,
+                knows=(*LATER_KINDS, VOLUME_LEASES, NETWORK_POLICY),
             ),
         )
 

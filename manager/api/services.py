@@ -28,6 +28,7 @@ from cluster.states import TaskState, UpdateState
 from cluster.stored_form import stored_service, with_defaults
 from cluster.validate import check_service, check_service_update, mode_word
 from manager.allocator import check_conflicts, check_routes
+from manager.allocator.network_policy import check_enforced
 from manager.api.access import ACCESS
 from manager.api.answer import answer, encoded_answer
 from manager.api.asking import caller, writes
@@ -127,6 +128,7 @@ async def create_service(request: web.Request) -> web.Response:
         check_conflicts(tx, resolved.endpoint_spec)
         check_routes(tx, resolved)
         check_circle(tx, resolved)
+        check_enforced(tx, resolved)
         service = Service(id=id, spec=resolved, endpoint=_ready_endpoint(resolved), registry_auth=auth)
         service = replace(service, allows_empty_volumes=request.headers.get(HEADER) == ALLOW)
         tx.create(executed(service, access.clock.now()))
@@ -190,6 +192,7 @@ async def update_service(request: web.Request) -> web.Response:
             changed = respecified(tx, service, new, access.clock.now())
             check_room(tx, service, changed)
         check_circle(tx, changed.spec)
+        check_enforced(tx, changed.spec, service.spec)
         check_conflicts(tx, changed.spec.endpoint_spec, service.id)
         check_routes(tx, changed.spec, service.id)
         tx.update(replace(changed, registry_auth=auth or service.registry_auth))

@@ -29,6 +29,7 @@ from manager.dispatcher.records import (
     peer_record,
     peers,
     service_records,
+    teams,
 )
 from manager.store import Event, View
 
@@ -89,6 +90,7 @@ class DataplaneIndex:
         self._of_node: dict[str, dict[tuple[str, str], EndpointRecord]] = {}
         self._with_tls: dict[str, HttpRoute] = {}
         self.http_keys = HttpKeys()
+        self._teams = teams(view)
         delta = Delta()
         for network in view.all(Network):
             self._network(view, network.id, delta)
@@ -160,8 +162,9 @@ class DataplaneIndex:
                     with_vip = self.networks[network.id].services if network.id in self.networks else {}
                     services.update((service_id, None) for service_id in with_vip)
                 case Cluster():
+                    before, self._teams = self._teams, teams(view)
                     for known in [*self.networks.values()]:
-                        if known.network is not None and known.network.encrypted:
+                        if known.network is not None and (known.network.encrypted or before != self._teams):
                             self._network(view, known.network.id, delta)
         for service_id in services:
             self._service(view, service_id, delta)
@@ -177,7 +180,7 @@ class DataplaneIndex:
 
     def _network(self, view: View, network_id: str, delta: Delta) -> None:
         network = view.get(Network, network_id)
-        record = network_record(network, epochs(view)) if network is not None else None
+        record = network_record(network, epochs(view), self._teams) if network is not None else None
         known = self.networks.get(network_id)
         if record is None and known is None:
             return

@@ -14,9 +14,12 @@ from cluster.dataplane import (
     overhead,
 )
 from cluster.http_routes import HttpKeys, HttpRoute, http_route
+from cluster.network_policy import policy as network_policy
 from cluster.objects import Network, Node, Secret, Service, Task
+from cluster.objects.user import team_stacks
 from cluster.publish_at import places, policy, proxy_protocol
 from cluster.quantities import whole
+from cluster.rights import STACK
 from cluster.scaling import scaling
 from cluster.states import NodeState, TaskState
 from cluster.validate_ipam import MIN_MTU, MIN_MTU6, MTU_OPTION
@@ -32,7 +35,9 @@ class NetworkRecords:
     services: dict[str, ServiceRecord] = field(default_factory=dict)
 
 
-def network_record(network: Network, epochs: tuple[int, ...] = ()) -> NetworkRecord:
+def network_record(
+    network: Network, epochs: tuple[int, ...] = (), teams: tuple[str, ...] = ()
+) -> NetworkRecord:
     """A network as its nodes need it. `epochs`: those of the keys that are in force, for encrypted ones."""
     options = network.spec.options or {}
     return NetworkRecord(
@@ -49,6 +54,7 @@ def network_record(network: Network, epochs: tuple[int, ...] = ()) -> NetworkRec
         options=options,
         labels=network.spec.labels or {},
         key_epochs=epochs if network.encrypted else (),
+        teams=teams,
         config_from=network.spec.config_from.network if network.spec.config_from is not None else "",
     )
 
@@ -173,6 +179,8 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             ports=ports if ingress else (),
             awaited=awaited,
             http=http_route(service.spec) if ingress else None,
+            stack=(service.spec.labels or {}).get(STACK, ""),
+            allow=network_policy(service.spec.labels),
         )
     return found
 
@@ -191,7 +199,9 @@ def http_keys(view: View, routes: Iterable[HttpRoute]) -> HttpKeys:
 def records(view: View, network_id: str) -> NetworkRecords:
     """All records of one network, computed from scratch."""
     network = view.get(Network, network_id)
-    found = NetworkRecords(network_record(network, epochs(view)) if network is not None else None)
+    found = NetworkRecords(
+        network_record(network, epochs(view), teams(view)) if network is not None else None
+    )
     for task in view.tasks_using(network_id):
         endpoint = endpoint_records(view, task).get(network_id)
         if endpoint is not None:
@@ -211,6 +221,12 @@ def epochs(view: View) -> tuple[int, ...]:
     """The epochs of keys that are in force."""
     cluster = view.cluster()
     return cluster.key_epochs.in_force if cluster is not None else ()
+
+
+def teams(view: View) -> tuple[str, ...]:
+    """Return the stacks that are a team's, in order."""
+    cluster = view.cluster()
+    return tuple(sorted(team_stacks(cluster.users))) if cluster is not None else ()
 
 
 def peers(view: View) -> dict[str, PeerRecord]:

@@ -25,6 +25,7 @@ from cluster.validate import (
 )
 from cluster.validate_ipam import check_nodes_apart, check_subnets_free
 from manager.allocator import check_conflicts, check_routes
+from manager.allocator.network_policy import check_enforced
 from manager.api.lookup import find_service
 from manager.api.references import named, resolve
 from manager.api.services import respecified, same_image, same_order, unchanged
@@ -160,6 +161,7 @@ def _service(tx: Transaction, given: ServiceSpec, applied: Applied, now: int, rn
         check_conflicts(tx, spec.endpoint_spec)
         check_routes(tx, spec)
         check_circle(tx, spec)
+        check_enforced(tx, spec)
         made = Service(id=new_id(rng), spec=spec)
         tx.create(executed(made, now))
         applied.services[made.id] = "create"
@@ -174,6 +176,7 @@ def _service(tx: Transaction, given: ServiceSpec, applied: Applied, now: int, rn
     changed = respecified(tx, old, spec, now)
     check_room(tx, old, changed)
     check_circle(tx, spec)
+    check_enforced(tx, spec, old.spec)
     tx.update(changed)
     applied.services[old.id] = "update"
 

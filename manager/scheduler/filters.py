@@ -6,6 +6,7 @@ from textwrap import shorten
 
 from msgspec import Struct
 
+from cluster import network_policy
 from cluster.container_options import ContainerOptions, container_options
 from cluster.objects import Node, Task
 from cluster.spec import Platform
@@ -17,6 +18,7 @@ from manager.scheduler.volumes import Volumes, WantedVolumes
 READY, RESOURCES, PLUGINS, ENCRYPTION, DEVICES, CONSTRAINTS, PLATFORM, HOST_PORTS, MAX_REPLICAS, VOLUMES = (
     range(10)
 )
+NETWORK_POLICY = 10
 
 _NAMES = (
     "ready",
@@ -29,6 +31,7 @@ _NAMES = (
     "host-ports",
     "max-replicas",
     "volumes",
+    "network-policy",
 )
 _WORDS = {
     READY: ("1 node not available for new tasks", "{} nodes not available for new tasks"),
@@ -47,6 +50,7 @@ _WORDS = {
         "cannot fulfill requested CSI volume mounts on 1 node",
         "cannot fulfill requested CSI volume mounts on {} nodes",
     ),
+    NETWORK_POLICY: ("network policy not possible on 1 node", "network policy not possible on {} nodes"),
 }
 _MOST_TROUBLES, _LONGEST_TROUBLE = 2, 160
 """How much of what nodes say is in a task's error, and how long each may be."""
@@ -68,6 +72,7 @@ class Requirements(Struct, frozen=True):
     ports: frozenset[HostPort]
     max_replicas: int
     volumes: WantedVolumes | None = None
+    network_policy: bool = False
 
     @classmethod
     def of(
@@ -102,6 +107,7 @@ class Requirements(Struct, frozen=True):
             ports=host_ports(task),
             max_replicas=placement.max_replicas if placement else 0,
             volumes=(volumes or Volumes()).wanted(task),
+            network_policy=bool(network_policy.policy(task.service_labels)),
         )
 
 
@@ -147,6 +153,8 @@ def refusal(info: NodeInfo, needs: Requirements, already: int = 0) -> int | None
         return MAX_REPLICAS
     if needs.volumes is not None and needs.volumes.on(node) is None:
         return VOLUMES
+    if needs.network_policy and not enforces(node):
+        return NETWORK_POLICY
     return None
 
 
@@ -189,6 +197,11 @@ def _matches(node: Platform, wanted: Platform) -> bool:
 
 def _architecture(platform: Platform) -> str:
     return constraint.architecture(platform.architecture)
+
+
+def enforces(node: Node) -> bool:
+    """Return whether the node's version enforces network policies."""
+    return network_policy.FEATURE in node.description.engine.knows
 
 
 def unencrypted(node: Node) -> str:

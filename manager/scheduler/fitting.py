@@ -104,6 +104,10 @@ def _volumes(index: NodeIndex, needs: Requirements, running: Levels, among: Bits
     return among
 
 
+def _network_policy(index: NodeIndex, needs: Requirements, running: Levels, among: Bits) -> Bits:
+    return among & index.kinds.where(lambda kind: kind.enforces) if needs.network_policy else among
+
+
 _FILTERS: Sequence[tuple[int, Callable[[NodeIndex, Requirements, Levels, Bits], Bits]]] = (
     (filters.READY, _ready),
     (filters.RESOURCES, _resources),
@@ -115,5 +119,6 @@ _FILTERS: Sequence[tuple[int, Callable[[NodeIndex, Requirements, Levels, Bits], 
     (filters.HOST_PORTS, _host_ports),
     (filters.MAX_REPLICAS, _max_replicas),
     (filters.VOLUMES, _volumes),
+    (filters.NETWORK_POLICY, _network_policy),
 )
 """In the order in which they refuse."""

@@ -32,6 +32,7 @@ class Kind(NamedTuple):
     unencrypted: str
     devices: tuple[str, ...] | None
     platform: Platform
+    enforces: bool
 
 
 class NodeIndex:
@@ -174,6 +175,7 @@ def _kind(node: Node) -> Kind:
         unencrypted=unencrypted,
         devices=description.devices,
         platform=description.platform,
+        enforces=filters.enforces(node),
     )
 
 

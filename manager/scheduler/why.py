@@ -86,6 +86,8 @@ def _reason(info: NodeInfo, needs: Requirements, refused: int) -> str:
             return f"it lacks the driver for {missing}"
         case filters.ENCRYPTION:
             return f"it can't encrypt networks: {filters.unencrypted(info.node)}"
+        case filters.NETWORK_POLICY:
+            return "its version of Shoal knows no network policies"
         case filters.DEVICES:
             return f"it has no {', '.join(needs.options.lacking(info.node.description.devices))}"
         case filters.CONSTRAINTS:
@@ -171,6 +173,7 @@ _ADVICE = {
     "there are nodes.",
     "volumes": "Look at the volume (`docker volume inspect NAME`): nodes need its driver, and its scope and "
     "sharing say how many tasks may have it at a time.",
+    "network-policy": "Upgrade Shoal on the nodes: older versions would not enforce the label shoal.allow.",
     "max-replicas": "Add a node, scale the service down, or raise `--replicas-max-per-node`.",
 }
 

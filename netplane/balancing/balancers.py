@@ -21,6 +21,7 @@ from netplane.kernel.netlink import conntrack, nft
 from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket
 from netplane.model import Routed, SandboxRecord, Segment
 from netplane.networks.records import ClusterRecords, Touched
+from netplane.policy.enforcing import Enforcer
 from netplane.relays.keeper import ProxyKeeper
 from netplane.rules import ports as port_rules
 from netplane.rules import sandbox as sandbox_rules
@@ -69,6 +70,7 @@ class Balancers:
         self.keeper = keeper
         self._mesh_ports = mesh_ports
         self.host = HostTable(rules, flows, self._balanced.ports, self._balanced.routes)
+        self._enforcer = Enforcer(records, self.host)
         self.connecting = Connecting(cgroup)
         self._visits = Visits(records, flows)
         self._inside: dict[str, _Inside] = {}
@@ -93,6 +95,7 @@ class Balancers:
         failure: NetworkError | None = None
         # The change is told this once: what fails of it keeps nothing else back.
         for step in (
+            lambda: self._enforcer.apply(touched),
             self.ensure_proxy,
             lambda: self.host.leave(self._mesh_ports.taken),
             lambda: self.host.apply(segments, change.ports, change.routes),
@@ -168,6 +171,7 @@ class Balancers:
         if not sandbox_id:
             self.host.restore()
         elif (inside := self._inside.get(sandbox_id)) is not None:
+            self._enforcer.restore(sandbox_id)
             inside.whole = False
             self._write_whole(inside)
 
@@ -218,6 +222,7 @@ class Balancers:
 
     def add(self, record: SandboxRecord, handles: Handles) -> None:
         """Write a new sandbox's table and lead its host ports to it."""
+        self._enforcer.put(record, handles.rules)
         if handles.rules is not None:
             inside = _Inside(record, handles.rules, whole=False)
             self._write_whole(inside)
@@ -230,6 +235,7 @@ class Balancers:
 
         At once if its name server `moved` to another port.
         """
+        self._enforcer.adopt(record, handles.rules)
         if handles.rules is not None:
             inside = self._inside[record.sandbox.id] = _Inside(record, handles.rules, whole=False)
             self.connecting.enter(record, handles.rules)
@@ -241,6 +247,7 @@ class Balancers:
         self._inside.pop(record.sandbox.id, None)
         self.connecting.forget(record.sandbox.id)
         try:
+            self._enforcer.remove(record.sandbox.id)
             self.host.remove(record)
         except NetworkError as error:
             log.warning("forgetting %s in the host's rules: %s", record.sandbox.id, error)
@@ -249,6 +256,7 @@ class Balancers:
 
     def change(self, before: SandboxRecord, after: SandboxRecord, handles: Handles) -> None:
         """A sandbox is in other networks now: its table follows, and its host ports lead to its way out."""
+        self._enforcer.put(after, handles.rules)
         inside = self._inside.get(after.sandbox.id)
         if inside is not None:
             inside.record = after

@@ -18,8 +18,8 @@ log = logging.getLogger("shoal.netplane")
 HOST = ""
 """Stands for the host's own tables among the sandboxes' ids."""
 
-_TABLES = frozenset({"shoal", "shoal_encryption"})
-"""Ours: in a sandbox there is the first alone."""
+_TABLES = frozenset({"shoal", "shoal_encryption", "shoal_policy"})
+"""Ours: in a sandbox there are the first and the last."""
 _LOOK = 1.0  # seconds until others' rules are looked at, so that who changes them all the time costs little
 _ADVICE = (
     "find the service or script that loads its rules again and again, and have it leave tables called shoal"

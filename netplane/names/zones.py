@@ -7,7 +7,7 @@ import ipaddress
 import logging
 import socket
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from cluster.dataplane import EndpointRecord, PublishedPort
 from netplane.kernel import netns
@@ -18,11 +18,13 @@ from netplane.names.dns.services import build_services
 from netplane.names.dns.upstream import Servers
 from netplane.names.dns.zone import (
     Resident,
+    Tiers,
     Zone,
     by_service,
     containers_part,
     merge,
     prefix_of,
+    real_names,
     service_part,
 )
 from netplane.networks.records import ClusterRecords, Touched, bare
@@ -57,6 +59,8 @@ class Names:
         self._parts: defaultdict[str, dict[str, Zone]] = defaultdict(
             dict
         )  # network id → service id → its part
+        # By network id: its parts by (stack, real names only), for as long as its zone is the same.
+        self._chosen: dict[str, dict[tuple[str | None, bool], Zone]] = {}
         self.generation = 0
         """Rises whenever an answer may have become another one."""
 
@@ -68,6 +72,7 @@ class Names:
         self.generation += 1
         for network_id in networks:
             self._zones.pop(network_id, None)
+            self._chosen.pop(network_id, None)
         if touched is None:
             return
         for network_id in touched.whole:
@@ -77,23 +82,47 @@ class Names:
             for network_id, parts in self._parts.items():
                 if parts.pop(service_id, None) is not None:
                     self._zones.pop(network_id, None)
+                    self._chosen.pop(network_id, None)
 
     def zone(self, network_id: str) -> Zone:
         """The zone of a network."""
         zone = self._zones.get(network_id)
         if zone is None:
-            residents = [
-                Resident(interface.address, _names_in(record, network_id), interface.address6)
-                for record in self._sandboxes.values()
-                for interface in record.interfaces
-                if interface.network_id == network_id
-            ]
+            residents = _residents(self._sandboxes.values(), network_id)
             name, prefix6 = self._network_name(network_id), prefix_of(self._subnet6(network_id))
             tasks = by_service(self._records.endpoints(network_id))
             alone = containers_part(name, tasks.pop("", ()), residents, prefix6)
             parts = self._brought_up(network_id, name, prefix6, tasks)
             zone = self._zones[network_id] = merge((alone, *parts))
         return zone
+
+    def preferred(self, networks: Sequence[str], stack: str) -> Tiers:
+        """Return what comes first for an asker of a stack, in a cluster with teams: the real names of its
+        stack's services, all else that its stack is called, and the real names of all services."""
+        if not self._records.teams:
+            return ()
+        own: list[tuple[str | None, bool]] = [(stack, True), (stack, False)] if stack else []
+        return [
+            [self._choose(each, whose, real=real) for each in networks]
+            for whose, real in (*own, (None, True))
+        ]
+
+    def _choose(self, network_id: str, stack: str | None, *, real: bool) -> Zone:
+        """Return the part of a network's zone that is a stack's; None: that of all services."""
+        chosen = self._chosen.setdefault(network_id, {})
+        if (stack, real) not in chosen:
+            self.zone(network_id)  # which brings the parts up
+            name, parts = self._network_name(network_id), self._parts[network_id]
+            services = [each for each in self._records.services(network_id) if stack in (None, each.stack)]
+            if real:
+                found = [real_names(parts[each.service_id], each.name, name) for each in services]
+            else:
+                tasks = (each for each in self._sandboxes.values() if self._records.stack_of(each) == stack)
+                prefix6 = prefix_of(self._subnet6(network_id))
+                found = [containers_part(name, (), _residents(tasks, network_id), prefix6)]
+                found += [parts[each.service_id] for each in services]
+            chosen[stack, real] = merge(found)
+        return chosen[stack, real]
 
     def _brought_up(
         self, network_id: str, name: str, prefix6: bytes, tasks: Mapping[str, list[EndpointRecord]]
@@ -141,6 +170,7 @@ class Names:
         return Sight(
             networks=served_networks(record),
             links=links_of(record),
+            preferred=lambda: self.preferred(served_networks(record), self._records.stack_of(record)),
             servers=lambda: chosen(self._host_servers()),
             make_socket=functools.partial(self._socket_towards, record),
         )
@@ -249,6 +279,15 @@ def _address(server: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | Non
         return ipaddress.ip_address(server.partition("%")[0])
     except ValueError:
         return None
+
+
+def _residents(records: Iterable[SandboxRecord], network_id: str) -> list[Resident]:
+    return [
+        Resident(interface.address, _names_in(record, network_id), interface.address6)
+        for record in records
+        for interface in record.interfaces
+        if interface.network_id == network_id
+    ]
 
 
 def _names_in(record: SandboxRecord, network_id: str) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from typing import TypeVar
 from cluster.dataplane import DataplaneChanges, EndpointRecord, NetworkRecord, PeerRecord, ServiceRecord
 from cluster.encryption import tunnel_address
 from cluster.publish_at import Policy
-from netplane.model import PortKey, Published, Routed
+from netplane.model import PortKey, Published, Routed, SandboxRecord
 
 K = TypeVar("K")
 V = TypeVar("V", bound=Sized)
@@ -72,6 +72,8 @@ class ClusterRecords:
         self._at: defaultdict[tuple[str, str], dict[str, None]] = defaultdict(dict)
         self.awaited: dict[ServiceKey, ServiceRecord] = {}
         """The services whose clients wait while they have no tasks."""
+        self.teams: frozenset[str] = frozenset()
+        """These stacks are a team's."""
 
     def apply(self, changes: DataplaneChanges) -> Touched:
         """Take a batch in."""
@@ -85,8 +87,10 @@ class ClusterRecords:
             self.awaited.clear()
             self._members.clear()
             self._at.clear()
+            self.teams = frozenset()
         for network in changes.networks:
             self.networks[network.id] = network
+            self.teams = frozenset(network.teams)
             touched.add_whole((network.id,))
         for peer in changes.peers:
             before = self.peers.get(peer.node_id)
@@ -158,6 +162,20 @@ class ClusterRecords:
     def service(self, key: ServiceKey) -> ServiceRecord | None:
         """A service, if its network is known too."""
         return self._services.get(key[0], {}).get(key[1]) if key[0] in self.networks else None
+
+    def service_of(self, sandbox: SandboxRecord) -> ServiceRecord | None:
+        """Return the service that a sandbox is a task of, as one of its networks has it."""
+        found = (self.service((each, sandbox.spec.service_id)) for each in sandbox.networks)
+        return next(filter(None, found), None)
+
+    def stack_of(self, sandbox: SandboxRecord) -> str:
+        """Return the stack that a sandbox is a task of; "" if there is none."""
+        service = self.service_of(sandbox)
+        return service.stack if service is not None else sandbox.spec.stack
+
+    def addresses(self, key: ServiceKey) -> list[str]:
+        """Return the addresses of a service's tasks, serving or not."""
+        return [bare(self._endpoints[key[0]][task].address) for task in self._members.get(key, ())]
 
     def services_of(self, tasks: Iterable[str]) -> Iterator[ServiceKey]:
         """The services that these tasks are of, in every network."""

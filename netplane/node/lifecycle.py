@@ -8,6 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from cluster.network_policy import NOT_ENFORCED
 from netplane.balancing.host_ports import HostPorts
 from netplane.errors import InvalidNetwork, NetworkError, PortUnavailable
 from netplane.kernel import links, netns
@@ -94,11 +95,15 @@ class Lifecycle:
             raise InvalidNetwork(f"invalid sandbox id {spec.id!r}")
         host_dns = resolv.host_dns()
         async with contextlib.AsyncExitStack() as undo:
+            if spec.allow and spec.mode is Mode.HOST:
+                raise InvalidNetwork(NOT_ENFORCED)
             if spec.mode is not Mode.PRIVATE:
                 return await self._create_plain(spec, undo)
             segments = [await self._cluster.segment(each.network_id) for each in spec.attachments]
             interfaces = plan(spec, segments, self._local, undo)
             embedded = any(segment.resolves_names for segment in segments)
+            if spec.allow and not embedded:
+                raise InvalidNetwork(NOT_ENFORCED)
             by_id = {segment.network_id: segment for segment in segments}
             path = self._storage.netns(spec.id)
             handles = builder.Handles()
@@ -123,7 +128,7 @@ class Lifecycle:
                 interfaces=interfaces,
                 dns_port=builder.port_of(handles),
             )
-            if embedded or ports:
+            if embedded or ports or spec.stack:
                 async with self._work.lock:
                     undo.push_async_callback(self._work.run, self._balancers.remove, record)
                     await self._work.run(self._balancers.add, record, handles)
@@ -207,7 +212,7 @@ class Lifecycle:
         except NetworkError as error:  # another sandbox's rules, say: this one goes all the same
             log.warning("sandbox %s is removed before it was withdrawn: %s", sandbox.id, error)
         self._sandboxes.let_go(sandbox.id)
-        if record.dns_port or sandbox.ports:
+        if record.dns_port or sandbox.ports or record.spec.service_id:
             async with self._work.lock:
                 await self._work.run(self._balancers.remove, record)
         self._sandboxes.close(sandbox.id)

@@ -67,6 +67,8 @@ class Tracing:
             device_names=device_names,
             fast_path=self._fast_path.leads,
             taken_ports=self._taken_ports.ports,
+            metrics_ports=shared.balancers.host.metrics_ports,
+            preferred=shared.names.preferred,
         )
         return await trace(scene, SystemKernel(shared.backends), source, target, protocol, probe=probe)
 

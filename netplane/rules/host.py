@@ -22,7 +22,7 @@ from netplane.relays.proxy_protocol import MARK, VERSIONS
 
 TABLE = "shoal"
 # Raised when the tables' frame changes, so that a newer daemon does not adopt an older one's.
-LAYOUT = "layout_12"
+LAYOUT = "layout_13"
 FAMILIES = ("ip", "ip6")
 Place = tuple[str, str]
 """Family and name of a set or a map."""
@@ -124,6 +124,7 @@ def _frame(family: str) -> str:
     }
     http = {"ip": "ip daddr vmap @http", "ip6": ""}[family]
     control = f"{family} daddr @nodes tcp dport @control_ports"
+    metrics = f"{family} saddr @teams tcp dport @metrics_ports"
     protocols = f"{{ {', '.join(str(each.number) for each in Protocol)} }}"
     return f"""table {family} {TABLE} {{
   set bridges {{ type ifname; }}
@@ -131,6 +132,8 @@ def _frame(family: str) -> str:
   set masqueraded {{ type {address}; flags interval; }}
   set gateways {{ type {address}; }}
   set control_ports {{ type inet_service; }}
+  set metrics_ports {{ type inet_service; }}
+  set teams {{ type {address}; }}
   set nodes {{ type {address}; }}
   set shoal_ports {{ type inet_proto . inet_service; }}
   set taken {{ type inet_proto . inet_service; }}
@@ -183,6 +186,7 @@ def _frame(family: str) -> str:
     {family} daddr {_LOOPBACK[family]} counter name iifname map @to_host drop
     {family} daddr @gateways fib daddr . iif type != local counter name iifname map @to_host drop
     tcp dport @control_ports counter name iifname map @to_host reject with tcp reset
+    {metrics} counter name iifname map @to_host reject with tcp reset
   }}
   chain input {{
     type filter hook input priority 0
@@ -196,6 +200,7 @@ def _frame(family: str) -> str:
     counter name iifname map @internal drop
     counter name oifname map @internal drop
     iifname @bridges {control} counter name iifname map @to_host reject with tcp reset
+    {family} daddr @nodes {metrics} counter name iifname map @to_host reject with tcp reset
     oifname @bridges ct status dnat accept
     {gateway_modes.rules(family)}
     counter name oifname map @isolated drop
@@ -340,6 +345,17 @@ def control(ports: Iterable[int]) -> Contents:
     """Ports of this host, and of the nodes, that no container may connect to."""
     known = {str(port): "" for port in ports}
     return Contents({(family, "control_ports"): known for family in FAMILIES})
+
+
+def teams(addresses: Collection[str], metrics_ports: Iterable[int]) -> Contents:
+    """Return what keeps teams' tasks, by their addresses, from the metrics of this host and of the nodes."""
+    if not addresses:
+        return NOTHING
+    ports = {str(port): "" for port in metrics_ports}
+    elements = {(family, "metrics_ports"): ports for family in FAMILIES}
+    for address in addresses:
+        elements.setdefault((FAMILIES[":" in address], "teams"), {})[address] = ""
+    return Contents(elements)
 
 
 def taken(ports: Iterable[TakenPort]) -> Contents:

@@ -65,6 +65,9 @@ class HostTable:
         self._nodes: tuple[frozenset[str], int] = frozenset(), 0
         self._control = NOTHING
         self._taken = NOTHING
+        self._teams = NOTHING
+        self.metrics_ports: Collection[int] = ()
+        """Teams' tasks are refused at these ports of the nodes."""
         self._shoal_ports: frozenset[tuple[str, int]] = frozenset()
         self._proxies: dict[str, int] = {}
         self._relay: Mapping[str, int] | None = None  # an earlier run's may be in the kernel
@@ -145,6 +148,12 @@ class HostTable:
         """Ports of this host, and of the nodes, that no container may connect to."""
         before, self._control = self._control, host_rules.control(control_ports)
         self._change(before, self._control)
+
+    def tell_teams(self, addresses: Collection[str]) -> None:
+        """Keep the tasks that have these addresses from the nodes' metrics."""
+        before, self._teams = self._teams, host_rules.teams(addresses, self.metrics_ports)
+        if before != self._teams:
+            self._change(before, self._teams)
 
     def leave(self, taken: Iterable[TakenPort]) -> None:
         """Ports of the mesh that are somebody else's on this host."""
@@ -293,7 +302,7 @@ class HostTable:
             port_rules.relay(self._relay or {}),
             host_rules.shoal_ports(self._shoal_ports),
         ]
-        for contents in (self._networks, self._cluster, self._control, self._taken, guests):
+        for contents in (self._networks, self._cluster, self._control, self._taken, self._teams, guests):
             commands.append(host_rules.change(NOTHING, contents))
         commands += [self._open(record) for record in self._sandboxes.values()]
         commands.append(port_rules.publish({}, self._ports))

@@ -17,7 +17,7 @@ from netplane.errors import InvalidNetwork
 from netplane.firewalls.ruleset import Table
 from netplane.kernel.links import Link
 from netplane.model import LocalNetwork, SandboxRecord, Segment
-from netplane.names.dns.zone import Zone
+from netplane.names.dns.zone import Tiers, Zone
 from netplane.networks.records import ClusterRecords, bare
 
 
@@ -142,6 +142,8 @@ class Scene:
     device_names: Callable[[str], tuple[str, str]] = field(default=lambda network_id: ("", ""))
     fast_path: Callable[[str, str], str] = field(default=lambda network_id, address: "")  # FastPath.leads
     taken_ports: Sequence[TakenPort] = ()  # the mesh's ports that somebody else has on this host
+    metrics_ports: Collection[int] = ()
+    preferred: Callable[[Sequence[str], str], Tiers] = field(default=lambda networks, stack: ())  # Names
 
     def holder(self, port: PublishedPort, address: str) -> str:
         """Who has a port of the mesh at an address of this host; "" if the mesh has it."""

@@ -27,6 +27,13 @@ class Source:
         return self.sandbox is None and self.elsewhere is None and not self.outside
 
     @property
+    def service_id(self) -> str:
+        """Return the service that the sender is a task of; "" if there is none."""
+        if self.sandbox is not None:
+            return self.sandbox.spec.service_id
+        return self.elsewhere.service_id if self.elsewhere is not None else ""
+
+    @property
     def resolvable(self) -> tuple[str, ...]:
         """The networks that names come from."""
         return served_networks(self.sandbox) if self.sandbox is not None else self.networks

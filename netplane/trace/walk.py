@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from cluster.dataplane import ServiceRecord
 from netplane.names.zones import links_of
+from netplane.trace import policy
 from netplane.trace.model import Kernel, Scene, Target, Trace, listens
 from netplane.trace.progress import Walk
 from netplane.trace.published import to_this_node
@@ -98,8 +99,11 @@ def _resolve(walk: Walk, sender: Source) -> list[str]:
     if sender.sandbox is not None:
         name = links_of(sender.sandbox).get(name.encode(), name.encode()).decode()
     asked = [each for each in sender.resolvable if each not in scene.local or each != "bridge"]
-    for network_id in asked:
-        zone = scene.zone_of(network_id)
+    services = (scene.records.service((each, sender.service_id)) for each in asked)
+    stack = next((each.stack for each in services if each is not None), "")
+    tiers = (tier for tier in scene.preferred(asked, stack) if any(name.encode() in z.names for z in tier))
+    zones = next(tiers, None) or [scene.zone_of(each) for each in asked]
+    for network_id, zone in zip(asked, zones, strict=True):
         found = zone.names.get(name.encode())
         six = [socket.inet_ntop(socket.AF_INET6, each) for each in zone.names6.get(name.encode(), ())]
         if found is None and not six:
@@ -157,7 +161,11 @@ async def _onwards(walk: Walk, sender: Source, address: str, way: Way) -> None:
     if ipaddress.ip_address(address).is_loopback and not alone:
         await _own_loopback(walk, sender)
         return
-    if address in await walk.kernel.addresses():
+    own = address in await walk.kernel.addresses()
+    of_node = own or any(peer.address == address for peer in scene.records.peers.values())
+    if of_node and policy.keeps_from_metrics(walk, sender, address):
+        return
+    if own:
         if own_host(walk, sender, address):
             return
         await to_this_node(walk, sender, address)

@@ -8,7 +8,7 @@ from netplane.model import Interface, LocalNetwork, SandboxRecord, way_out, way_
 from netplane.names.zones import served_networks
 from netplane.networks.devices import SWITCHES, TUNNELS
 from netplane.networks.records import bare
-from netplane.trace import changed, firewalls, wire
+from netplane.trace import changed, firewalls, policy, wire
 from netplane.trace.model import Target, listens, within
 from netplane.trace.progress import Walk
 from netplane.trace.source import Source
@@ -236,6 +236,8 @@ class Way:
     def _serves(self, endpoint: EndpointRecord, address: str, port: int, from_there: str = "host") -> None:
         """As far as is known here of a task elsewhere. `from_there`: who reaches it on its node."""
         walk = self._walk
+        if not policy.lets_in(walk, self._source, endpoint, port):
+            return
         if not endpoint.serving:
             walk.bad(
                 "arrival",
@@ -327,6 +329,8 @@ class Way:
         self, other: SandboxRecord, endpoint: EndpointRecord | None, address: str, port: int
     ) -> None:
         walk, title = self._walk, self._walk.scene.title(other)
+        if endpoint is not None and not policy.lets_in(walk, self._source, endpoint, port):
+            return
         if endpoint is not None and endpoint.service_id and not endpoint.serving:
             walk.bad(
                 "arrival",

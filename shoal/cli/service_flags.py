@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Mapping
 from os.path import abspath
 
-from cluster import depends_on
+from cluster import depends_on, network_policy
 from cluster.addresses import is_ip
 from cluster.errors import InvalidArgument
 from cluster.pairs import fields, pair
@@ -263,6 +263,11 @@ def host(text: str) -> str:
     if not name or not sign or ":" in name or (place != "host-gateway" and not is_ip(place.strip())):
         raise InvalidArgument(f"{text!r} is no line of /etc/hosts: write NAME:ADDRESS")
     return f"{place} {name}"
+
+
+def allowed(text: str) -> tuple[network_policy.Rule, ...]:
+    """Return the rules of one `--allow`, `PORT=WHO`. Raises InvalidArgument."""
+    return network_policy.read(text)
 
 
 def dependency(text: str) -> depends_on.Dependency:

@@ -111,6 +111,7 @@ common_options = options(
 
 _DEVICE = value("device", checked("device"))
 _HOOK = value("command", checked("post-start"))
+_ALLOWED = value("rule", flags.allowed)
 _DEPENDENCY = value("service", flags.dependency)
 _PORTS = value("port", flags.ports)
 _NETWORK = value("network", flags.network)
@@ -131,6 +132,7 @@ create_options = options(
     ),
     one("--schedule", "When a job runs: minute, hour, day, month, weekday, or @daily"),
     one("--timezone", "The schedule's time zone: Europe/Berlin (default UTC)"),
+    many("--allow", "Who may connect to a port, and nobody else: 5432=api+stack:monitoring", _ALLOWED),
     many("--depends-on", "A service to wait for at the start: db, or db:service_healthy", _DEPENDENCY),
     flag("--privileged", "Give the containers all rights on their node"),
     many("--device", "A device: /dev/fuse, /dev/a:/dev/b:rw or vendor.com/class=name", _DEVICE),

@@ -11,6 +11,7 @@ from cluster import (
     http_routes,
     live_moves,
     min_running,
+    network_policy,
     priority,
     rebalancing,
     release,
@@ -124,6 +125,7 @@ def created(
 def _schedule(flags: Flags) -> dict[str, str]:
     said = {schedule.LABEL: flags["schedule"], schedule.ZONE_LABEL: flags["timezone"]}
     found = {label: text for label, text in said.items() if text is not None}
+    found |= network_policy.label(rule for given in flags["allow"] for rule in given)
     return found | depends_on.label(flags["depends_on"])
 
 

@@ -10,8 +10,10 @@ from cluster.dataplane import NetworkRecord, Protocol
 from cluster.errors import NotFound, ShoalError
 from cluster.following import volumes_of
 from cluster.network_drivers import BRIDGE, HOST, NONE, OVERLAY
+from cluster.network_policy import policy as network_policy
 from cluster.objects import Config, ContainerStatus, NodeDescription, Secret, Task
 from cluster.publish_at import places
+from cluster.rights import STACK
 from cluster.seams import Clock
 from cluster.spec import ContainerSpec, PortConfig
 from cluster.tracing import Tracer, of_task
@@ -303,6 +305,8 @@ class TaskExecutor:
                 ),
                 task_id=task.id,
                 service_id=task.service_id,
+                stack=(task.service_labels or {}).get(STACK, ""),
+                allow=network_policy(task.service_labels),
                 extra_hosts=extra_hosts(spec),
                 user_namespace=owner.path if owner else None,
             )

@@ -150,6 +150,12 @@ def address_set(table_name: str, name: str, size: int, number: int, family: int 
     )
 
 
+def plain_set(table_name: str, name: str, number: int, family: int = IP) -> bytes:
+    """Make a named set of any number of addresses. `number`: of the sets that a batch makes, its own."""
+    kind, length = _TYPES["ipv4_addr" if family == IP else "ipv6_addr"]
+    return _set(table_name, name, 0, number, family, _n32(4, kind), _n32(5, length))
+
+
 def members(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -> set[str]:
     """The addresses in a set."""
     kind = socket.AF_INET if family == IP else socket.AF_INET6

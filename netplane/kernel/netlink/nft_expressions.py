@@ -17,7 +17,9 @@ _META_MARK, _META_IIF, _META_OIF, _META_L4PROTO = 3, 4, 5, 16
 _CT_STATE, _CT_DIRECTION, _CT_MARK, _CT_ZONE = 0, 1, 3, 17
 _LINK, _NETWORK, _TRANSPORT = 0, 1, 2
 _RANDOM = 1
-_DROP = 0  # NF_DROP of linux/netfilter.h
+_DROP, _ACCEPT = 0, 1  # of linux/netfilter.h
+_AT_MOST, _AT_LEAST = 3, 5
+_ESTABLISHED, _RELATED = 2, 4  # bits of a connection's state
 
 
 def _n32(kind: int, value: int) -> bytes:
@@ -34,6 +36,17 @@ def _load(base: int, offset: int, length: int) -> bytes:
 
 def _compare(value: bytes, *, equal: bool = True) -> bytes:
     return _expression("cmp", _n32(1, _REG), _n32(2, 0 if equal else 1), nested(3, attribute(1, value)))
+
+
+def _between(first: bytes, last: bytes) -> bytes:
+    return b"".join(
+        _expression("cmp", _n32(1, _REG), _n32(2, how), nested(3, attribute(1, value)))
+        for how, value in ((_AT_LEAST, first), (_AT_MOST, last))
+    )
+
+
+def _source(family: int) -> bytes:
+    return _load(_NETWORK, 12, 4) if family == IP else _load(_NETWORK, 8, 16)
 
 
 def match_input(index: int) -> bytes:
@@ -64,6 +77,32 @@ def match_protocol(number: int) -> bytes:
 def match_destination_port(port: int) -> bytes:
     """The packet goes to a port; match the protocol first."""
     return _load(_TRANSPORT, 2, 2) + _compare(struct.pack(">H", port))
+
+
+def match_destination_ports(first: int, last: int) -> bytes:
+    """The packet goes to a port of a range; match the protocol first."""
+    if first == last:
+        return match_destination_port(first)
+    return _load(_TRANSPORT, 2, 2) + _between(struct.pack(">H", first), struct.pack(">H", last))
+
+
+def match_source_in(set_name: str, family: int = IP) -> bytes:
+    """The packet comes from an address of a set."""
+    return _source(family) + _expression("lookup", text(1, set_name), _n32(2, _REG))
+
+
+def match_source_between(first: bytes, last: bytes, family: int = IP) -> bytes:
+    """The packet comes from an address of a range, whose ends are packed."""
+    return _source(family) + _between(first, last)
+
+
+def match_established() -> bytes:
+    """The packet belongs to a connection that was answered, or tells of one."""
+    mask = nested(4, attribute(1, struct.pack("=I", _ESTABLISHED | _RELATED)))
+    bits = _expression(
+        "bitwise", _n32(1, _REG), _n32(2, _REG), _n32(3, 4), mask, nested(5, attribute(1, bytes(4)))
+    )
+    return _expression("ct", _n32(1, _REG), _n32(2, _CT_STATE)) + bits + _compare(bytes(4), equal=False)
 
 
 def match_port_unreachable() -> bytes:
@@ -172,6 +211,11 @@ def note_destination(set_name: str, family: int = IP) -> bytes:
 def drop() -> bytes:
     """The packet is lost."""
     return _expression("immediate", _n32(1, _VERDICT), nested(2, nested(2, _n32(1, _DROP))))
+
+
+def accept() -> bytes:
+    """The packet passes this hook's chain."""
+    return _expression("immediate", _n32(1, _VERDICT), nested(2, nested(2, _n32(1, _ACCEPT))))
 
 
 def go_to(chain_name: str) -> bytes:

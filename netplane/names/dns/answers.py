@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 
 from netplane.names.dns import wire
-from netplane.names.dns.zone import Zone
+from netplane.names.dns.zone import Tiers, Zone
 
 ZoneOf = Callable[[str], Zone]
 NO_LINKS: Mapping[bytes, bytes] = {}
@@ -18,12 +18,14 @@ def answers(
     *,
     limit: int | None = None,
     links: Mapping[bytes, bytes] = NO_LINKS,
+    preferred: Tiers = (),
 ) -> tuple[bytes, ...] | None:
     """The answers to give in turn, or None if another server must be asked.
 
     The first of the networks that has records of a name answers. A name that is known has no records but
     those here: other types get an empty answer. `limit` None: as many bytes as the asker takes by UDP.
-    `links`: names of the asker's own → those in its networks.
+    `links`: names of the asker's own → those in its networks. A tier of `preferred` that knows a name
+    answers in the networks' place, also if it has no records of it.
     """
     query = wire.parse(data)
     if query is None:
@@ -33,8 +35,9 @@ def answers(
     name = links.get(query.name, query.name)
     find = _pointers if name.endswith(b".arpa") else _records
     known = False
-    for network in networks:
-        found = find(zone_of(network), name, query.kind)
+    tiers = (tier for tier in preferred if any(find(zone, name, query.kind) is not None for zone in tier))
+    for zone in next(tiers, None) or map(zone_of, networks):
+        found = find(zone, name, query.kind)
         if found is None:
             continue
         known = True

@@ -17,7 +17,7 @@ from netplane.names.dns import wire
 from netplane.names.dns.answers import NO_LINKS, answers
 from netplane.names.dns.connection import serve
 from netplane.names.dns.upstream import Servers, SocketFactory, Upstreams
-from netplane.names.dns.zone import Zone
+from netplane.names.dns.zone import Tiers, Zone
 
 log = logging.getLogger("shoal.netplane.dns")
 
@@ -48,6 +48,7 @@ class Sight:
     servers: Callable[[], Servers]  # as they are at the time
     make_socket: SocketFactory
     links: Mapping[bytes, bytes] = field(default_factory=dict)  # names of its own → those in its networks
+    preferred: Callable[[], Tiers] = tuple  # what comes before the zones, as it is at the time
 
 
 @dataclass(eq=False)
@@ -117,9 +118,10 @@ class NameServers:
         networks: Sequence[str],
         limit: int | None = None,
         links: Mapping[bytes, bytes] = NO_LINKS,
+        preferred: Tiers = (),
     ) -> bytes | None:
         """The answer from the zones, or None if another server must be asked. `limit` None: as UDP allows."""
-        found = answers(self._zones.zone, data, networks, limit=limit, links=links)
+        found = answers(self._zones.zone, data, networks, limit=limit, links=links, preferred=preferred)
         return found[next(self._turn) % len(found)] if found else None
 
     def _servers(self, view: View) -> Upstreams:
@@ -157,7 +159,10 @@ class NameServers:
 
     def _prepare(self, view: View, data: bytes) -> Callable[[], bytes] | None:
         """Gives the answers from the zones in turn, without their first two bytes; None if there are none."""
-        found = answers(self._zones.zone, data, view.sight.networks, links=view.sight.links)
+        sight = view.sight
+        found = answers(
+            self._zones.zone, data, sight.networks, links=sight.links, preferred=sight.preferred()
+        )
         if found is None:
             return None
         choose = itertools.cycle([each[2:] for each in found]).__next__
@@ -211,7 +216,8 @@ class NameServers:
 
     async def _serve_connection(self, view: View, connection: socket.socket) -> None:
         async def respond(data: bytes) -> bytes:
-            answer = self.answer(data, view.sight.networks, limit=65535, links=view.sight.links)
+            sight = view.sight
+            answer = self.answer(data, sight.networks, 65535, sight.links, sight.preferred())
             return answer if answer is not None else await self._forward(view, data, tcp=True)
 
         view.connections += 1

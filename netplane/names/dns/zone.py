@@ -6,7 +6,7 @@ costs its own part, and the putting together.
 
 import ipaddress
 import socket
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.dataplane import EndpointRecord, ServiceRecord
@@ -29,6 +29,8 @@ class Zone:
 
 
 EMPTY = Zone({}, {})
+Tiers = Sequence[Sequence[Zone]]
+"""Each tier has a part of the zone of each of an asker's networks; the first that knows a name answers."""
 
 
 @dataclass(frozen=True)
@@ -93,6 +95,20 @@ def service_part(
         if vip:
             pointers[vip] = f"{service.name}.{network}"
     return _with_ipv6(names.full(network), pointers, prefix6)
+
+
+def real_names(part: Zone, service: str, network: str) -> Zone:
+    """Return of a service's part what its own name means, without its aliases."""
+    names = [
+        f"{before}{service}{after}".lower().encode()
+        for before in ("", "tasks.")
+        for after in ("", f".{network}")
+    ]
+    return Zone(
+        {name: part.names[name] for name in names if name in part.names},
+        {},
+        {name: part.names6[name] for name in names if name in part.names6},
+    )
 
 
 def containers_part(

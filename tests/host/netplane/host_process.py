@@ -96,6 +96,8 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
             return await asyncio.gather(*(plane.remove_sandbox(each) for each in arguments[0]))
         case "withdraw" | "restore" | "close_ports" | "open_ports" | "silence" | "speak":
             return await getattr(plane, verb)(*arguments)
+        case "trace":
+            return await plane.trace(*arguments)
         case "drops":
             return await plane.drops()
         case "visited":
@@ -142,6 +144,7 @@ async def main() -> None:
         node_hostname=sys.argv[3],
         clock=SystemClock(),
         spare=0,
+        metrics_ports=[9323],
         cgroup=sys.argv[4],
         fast_path=bool(sys.argv[5]),
     )

@@ -62,6 +62,7 @@ def test_ranges_and_modes() -> None:
         ("tty", "maybe"),
         ("shm-size", "much"),
         ("depends-on", "db:healthy"),
+        ("allow", "db"),
         ("post-start", "'x"),
         ("ipc", "shareable"),
         ("pid", "container:db"),
@@ -80,12 +81,16 @@ def test_flags_that_docker_s_services_have_not_become_labels(engine: FakeEngine,
     devices = ("--device", "/dev/fuse", "--device=vendor.com/class=x", "--gpus", "2")
     flags = ("--privileged", "--ipc", "host", "--cgroupns=private", "--shm-size", "64M", "--label", "a=b")
     start = ("--depends-on", "db:service_healthy", "--depends-on=cache", "--ready-http", "80/ready")
+    allow = ("--allow", "5432=api+stack:monitoring", "--allow=53/udp=*")
     hooks = ("--post-start", "/bin/warm --up", "--pre-stop=/bin/drain")
-    done = run("service", "create", "-d", "--no-resolve-image", *devices, *flags, *start, *hooks, "nginx")
+    done = run(
+        "service", "create", "-d", "--no-resolve-image", *devices, *flags, *start, *allow, *hooks, "nginx"
+    )
     assert done.status == 0, done.err
     assert engine.asked("POST", "/services/create")[-1].body["Labels"] == {
         "a": "b",
         "shoal.depends-on": "db:service_healthy,cache:service_started",
+        "shoal.allow": "5432=api+stack:monitoring,53/udp=*",
         "shoal.ready.http": "80/ready",
         "shoal.container.post-start": "/bin/warm --up",
         "shoal.container.pre-stop": "/bin/drain",

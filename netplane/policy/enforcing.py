@@ -1,0 +1,109 @@
+"""The enforcer keeps sandboxes' filters, and the host's list of teams' tasks, in line with the records.
+
+It runs in the plane's worker thread. What the kernel holds is remembered, so that a task's coming or going
+changes a few elements of sets.
+"""
+
+import logging
+from dataclasses import dataclass
+
+from netplane.errors import NetworkError
+from netplane.kernel.netlink import nft
+from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket
+from netplane.model import SandboxRecord
+from netplane.networks.records import ClusterRecords, Touched
+from netplane.policy.filters import Filter, Filters
+from netplane.rules import policy as policy_rules
+from netplane.rules.table import HostTable
+
+log = logging.getLogger("shoal.netplane")
+
+
+@dataclass
+class _Guarded:
+    """A task's sandbox has the filter `held`, unless `known` is False: then the kernel may hold any."""
+
+    record: SandboxRecord
+    rules: NetlinkSocket | None
+    known: bool
+    held: Filter | None = None
+
+
+class Enforcer:
+    """The enforcer follows the sandboxes of tasks; other containers have no filter."""
+
+    def __init__(self, records: ClusterRecords, host: HostTable) -> None:
+        self._records = records
+        self._host = host
+        self._tasks: dict[str, _Guarded] = {}
+
+    def adopt(self, record: SandboxRecord, rules: NetlinkSocket | None) -> None:
+        """Take over a sandbox of an earlier run; its filter stays until its service's record is here."""
+        if record.spec.service_id:
+            self._tasks[record.sandbox.id] = _Guarded(record, rules, known=False)
+
+    def put(self, record: SandboxRecord, rules: NetlinkSocket | None) -> None:
+        """Give a sandbox its filter: it is new, or in other networks now."""
+        if not record.spec.service_id:
+            return
+        task = self._tasks.setdefault(record.sandbox.id, _Guarded(record, rules, known=True))
+        task.record, task.rules = record, rules
+        filters = Filters(self._records)
+        self._follow(task, filters)
+        self._tell_host(filters)
+
+    def remove(self, sandbox_id: str) -> None:
+        """Forget a sandbox."""
+        if self._tasks.pop(sandbox_id, None) is not None:
+            self._tell_host(Filters(self._records))
+
+    def apply(self, touched: Touched) -> None:
+        """Follow the records that were touched. Raises NetworkError after all was tried."""
+        filters = Filters(self._records)
+        failure: NetworkError | None = None
+        for task in self._tasks.values():
+            if not task.known or not touched.networks.isdisjoint(task.record.networks):
+                try:
+                    self._follow(task, filters)
+                except NetworkError as error:
+                    failure = error
+        self._tell_host(filters)
+        if failure is not None:
+            raise failure
+
+    def restore(self, sandbox_id: str) -> None:
+        """Write a sandbox's filter anew: somebody else changed its tables."""
+        task = self._tasks.get(sandbox_id)
+        if task is not None and task.rules is not None and task.held is not None:
+            _write_whole(task, task.rules, task.held)
+
+    def _tell_host(self, filters: Filters) -> None:
+        self._host.tell_teams(filters.teams(each.record for each in self._tasks.values()))
+
+    def _follow(self, task: _Guarded, filters: Filters) -> None:
+        if task.rules is None:
+            return
+        if self._records.service_of(task.record) is None and (task.held is not None or not task.known):
+            return  # a task whose service is removed, or not heard of yet, is not opened up
+        held, wanted = task.held, filters.of(task.record)
+        if task.known and held == wanted:
+            return
+        if task.known and held is not None and wanted is not None and held.shape == wanted.shape:
+            try:
+                if messages := policy_rules.change(held, wanted):
+                    nft.commit(task.rules, messages)
+            except NetlinkError as error:
+                log.warning(
+                    "network policy of sandbox %s: %s; writing it anew", task.record.sandbox.id, error
+                )
+            else:
+                task.held = wanted
+                return
+        _write_whole(task, task.rules, wanted)
+
+
+def _write_whole(task: _Guarded, rules: NetlinkSocket, wanted: Filter | None) -> None:
+    ipv6 = any(each.address6 for each in task.record.interfaces)
+    task.known = False
+    nft.commit(rules, policy_rules.whole(wanted, had_ipv6=ipv6 or bool(task.held and task.held.shape.ipv6)))
+    task.known, task.held = True, wanted

@@ -1,0 +1,87 @@
+"""These messages write a sandbox's filter (`netplane.policy.filters`) into its namespace. Pure.
+
+The receiver checks, so that it does not matter by which way a packet came: a service's address, the bridge or
+the fast path. Packets of connections that exist meet one rule. Users' words reach no rule: only numbers and
+addresses do. The table is one of its own, which stays when the others are written anew.
+"""
+
+import ipaddress
+import socket
+from collections.abc import Iterable
+
+from cluster.network_policy import EVERYBODY
+from netplane.kernel.netlink import nft
+from netplane.kernel.netlink import nft_expressions as ex
+from netplane.policy.filters import TRUSTED, WALLED, Filter, Shape, callers_set
+from netplane.sandbox.builder import LOOPBACK
+
+TABLE = "shoal_policy"
+_INPUT, _ENTERED = "input", "entered"
+_LINK_LOCAL = "fe80::/10"
+
+
+def whole(wanted: Filter | None, *, had_ipv6: bool) -> list[bytes]:
+    """Return the messages that put a filter, or none, in the place of any that is there."""
+    ipv6 = had_ipv6 or (wanted is not None and wanted.shape.ipv6)
+    messages = [
+        each(TABLE, family) for family in _families(ipv6=ipv6) for each in (nft.table, nft.delete_table)
+    ]
+    if wanted is None:
+        return messages
+    for family in _families(ipv6=wanted.shape.ipv6):
+        messages.append(nft.table(TABLE, family))
+        for name, addresses in wanted.sets.items():
+            messages.append(nft.plain_set(TABLE, name, len(messages), family))
+            messages += nft.note(TABLE, name, _packed(addresses, family), family)
+        messages += _chains(wanted.shape, family)
+    return messages
+
+
+def change(before: Filter, after: Filter) -> list[bytes]:
+    """Return the messages that turn a filter into another of the same shape; none if they are the same."""
+    return [
+        message
+        for name, now in after.sets.items()
+        if (was := before.sets[name]) != now
+        for family in _families(ipv6=after.shape.ipv6)
+        for message in (
+            *nft.take(TABLE, name, _packed(was - now, family), family),
+            *nft.note(TABLE, name, _packed(now - was, family), family),
+        )
+    ]
+
+
+def _families(*, ipv6: bool) -> tuple[int, ...]:
+    return (nft.IP, nft.IP6) if ipv6 else (nft.IP,)
+
+
+def _packed(addresses: Iterable[str], family: int) -> list[bytes]:
+    six = family == nft.IP6
+    kind = socket.AF_INET6 if six else socket.AF_INET
+    return sorted(socket.inet_pton(kind, each) for each in addresses if (":" in each) == six)
+
+
+def _chains(shape: Shape, family: int) -> list[bytes]:
+    messages = [nft.base_chain(TABLE, _INPUT, "filter", nft.INPUT, 0, family=family)]
+    rules = [
+        ex.match_established() + ex.accept(),
+        ex.match_input(LOOPBACK) + ex.accept(),
+        # IPv6 finds its neighbours by ICMP.
+        ex.match_protocol(socket.IPPROTO_ICMP if family == nft.IP else socket.IPPROTO_ICMPV6) + ex.accept(),
+        ex.match_source_in(WALLED, family) + ex.drop(),
+    ]
+    if shape.rules:
+        messages.append(nft.chain(TABLE, _ENTERED, family))
+        for subnet in (ipaddress.ip_network(each, strict=False) for each in (*shape.subnets, _LINK_LOCAL)):
+            if (subnet.version == 6) == (family == nft.IP6):
+                inside = ex.match_source_between(subnet[0].packed, subnet[-1].packed, family)
+                messages.append(nft.rule(TABLE, _ENTERED, inside, ex.drop(), family=family))
+        messages.append(nft.rule(TABLE, _ENTERED, ex.accept(), family=family))
+        rules.append(ex.match_source_in(TRUSTED, family) + ex.accept())
+        for number, rule in enumerate(shape.rules):
+            ports = ex.match_destination_ports(rule.first, rule.last)
+            who = b"" if EVERYBODY in rule.callers else ex.match_source_in(callers_set(number), family)
+            rules.append(ex.match_protocol(rule.protocol.number) + ports + who + ex.accept())
+        rules += [ex.match_input(index) + ex.go_to(_ENTERED) for index in shape.entrances]
+        rules.append(ex.drop())
+    return messages + [nft.rule(TABLE, _INPUT, each, family=family) for each in rules]

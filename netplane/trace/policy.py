@@ -1,0 +1,73 @@
+"""A trace asks the network policy of the task that it has come to, and names the rule that decides."""
+
+from cluster.dataplane import EndpointRecord, ServiceRecord
+from cluster.network_policy import EVERYBODY, LABEL, OF_STACK, called, rules
+from netplane.policy.filters import is_walled
+from netplane.trace.progress import Walk
+from netplane.trace.source import Source
+
+
+def lets_in(walk: Walk, source: Source, endpoint: EndpointRecord, port: int) -> bool:
+    """Tell what decides on a connection to a task, if anything does; return whether it gets in."""
+    records = walk.scene.records
+    service = records.service((endpoint.network_id, endpoint.service_id))
+    if service is None:
+        return True
+    caller = records.service((endpoint.network_id, source.service_id))
+    ingress = records.networks[endpoint.network_id].ingress
+    if ingress and caller is not None and is_walled(records, caller, service.stack):
+        walk.bad(
+            "policy",
+            f"{source.title} is a task of a team's stack: it opens no connections to other stacks' tasks "
+            "through the ingress network",
+            "connect to a published port of a node, or put both services into one network",
+        )
+        return False
+    if not rules(service.allow):
+        return True
+    title = f"the network policy of service {service.name} (label {LABEL})"
+    if source.is_host or source.outside:
+        walk.good("policy", f"{title} does not hold for nodes, published ports and HTTP routes")
+    elif caller is service:
+        walk.good("policy", f"{title} does not hold for its own tasks")
+    elif not port:
+        walk.unchecked("policy", f"whether {title} lets {source.title} in: give a port to see that")
+    else:
+        return _by_rules(walk, source, service, caller, port, title)
+    return True
+
+
+def _by_rules(
+    walk: Walk, source: Source, service: ServiceRecord, caller: ServiceRecord | None, port: int, title: str
+) -> bool:
+    names = called(caller.name, caller.stack, service.stack) if caller is not None else (EVERYBODY,)
+    covering = [rule for rule in rules(service.allow) if rule.covers(walk.protocol, port)]
+    for rule in covering:
+        if not set(names).isdisjoint(rule.callers):
+            walk.good("policy", f"{title} lets {source.title} in by the rule {rule}")
+            return True
+    why = (
+        f"{source.title} is not in the rule {','.join(map(str, covering))}" if covering else "no rule has it"
+    )
+    ports = str(port) if walk.protocol == "tcp" else f"{port}/{walk.protocol}"
+    walk.bad(
+        "policy",
+        f"{title} drops connections to port {port}/{walk.protocol}: {why}",
+        f"add {ports}={names[-1]} to the label, which takes services' names, {OF_STACK}NAME and {EVERYBODY}",
+    )
+    return False
+
+
+def keeps_from_metrics(walk: Walk, source: Source, address: str) -> bool:
+    """Tell, and return, whether a team's task is refused at a node's metrics port."""
+    scene = walk.scene
+    if source.sandbox is None or walk.protocol != "tcp" or walk.target.port not in scene.metrics_ports:
+        return False
+    if scene.records.stack_of(source.sandbox) not in scene.records.teams:
+        return False
+    walk.bad(
+        "policy",
+        f"{source.title} is a task of a team's stack: it is refused at the metrics port of node {address}",
+        "read metrics from a service that is in no team's stack",
+    )
+    return True

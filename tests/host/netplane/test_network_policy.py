@@ -1,0 +1,224 @@
+"""Network policies and the walls around teams hold on a real kernel, with the fast path and without."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.dataplane import DataplaneChanges, ServiceRecord, address6_for
+from netplane.model import Attachment, Mode, SandboxSpec
+from tests.host.netplane.test_cluster import APP, INGRESS, INGRESS6, PORT, VIP, Cluster, six
+from tests.support.cluster import eventually
+from tests.support.network_lab import Host, Lab, PlaneError
+
+pytestmark = pytest.mark.host
+
+METRICS = 9323
+DROPPED, REFUSED = "TimeoutError", "ConnectionRefusedError"
+both_paths = pytest.mark.parametrize("fast_path", [False, True], ids=["devices", "fast path"])
+
+
+class Teams(Cluster):
+    """The cluster has the stacks a (web, api, job), b (db) and monitoring (prometheus)."""
+
+    def __init__(self, lab: Lab, *, fast_path: bool = False) -> None:
+        lab.fast_path = lab.fast_path or fast_path
+        super().__init__(lab, 2)
+        self.services = {
+            (each.network_id, each.service_id): replace(each, name="a_web", stack="a")
+            for each in self.base.services
+            if each.service_id == "web"
+        }
+        for stack, name in (("a", "api"), ("a", "job"), ("b", "db"), ("monitoring", "prometheus")):
+            for network in (APP, INGRESS):
+                self.services[network, name] = ServiceRecord(network, name, f"{stack}_{name}", stack=stack)
+        self.tell(DataplaneChanges(services=tuple(self.services.values())))
+
+    def allow(self, text: str) -> None:
+        keys = [(APP, "web"), (INGRESS, "web")]
+        self.services |= {key: replace(self.services[key], allow=text) for key in keys}
+        self.tell(DataplaneChanges(services=tuple(self.services[key] for key in keys)))
+
+    def teams(self, *stacks: str) -> None:
+        self.base = replace(self.base, networks=tuple(replace(n, teams=stacks) for n in self.base.networks))
+        self.tell(DataplaneChanges(networks=self.base.networks))
+
+    def all(self) -> DataplaneChanges:
+        return replace(
+            self.base, services=tuple(self.services.values()), endpoints=tuple(self.endpoints.values())
+        )
+
+    def meets(self, name: str, address: str, port: int = 80, kind: str = "tcp") -> str:
+        """Return who answers a task, or what goes wrong."""
+        host, netns = self.netns[name]
+        return meets(host, netns, address, port, kind)
+
+    def dropped(self, name: str, address: str, port: int = 80, kind: str = "tcp") -> bool:
+        host, netns = self.netns[name]
+        return meets(host, netns, address, port, kind, patience=0.3) == DROPPED
+
+    def trace(self, name: str, target: str) -> Any:
+        return self.netns[name][0].call("trace", f"{name}-box", target)
+
+
+def meets(host: Host, netns: str, address: str, port: int, kind: str = "tcp", patience: float = 5) -> str:
+    return str(host.lab.peer(host.pid, "ask", address, port, 1, kind, 0, patience, netns=netns)[0].split()[0])
+
+
+@both_paths
+def test_a_policy_lets_in_whom_it_names_and_drops_the_rest(lab: Lab, fast_path: bool) -> None:
+    cluster = Teams(lab, fast_path=fast_path)
+    web = cluster.task("web", 1, 10)
+    lab.serve(cluster.hosts[0].pid, "web", web, 9000)
+    cluster.task("near", 1, 11, "job")
+    cluster.task("api", 2, 12, "api")
+    assert cluster.meets("near", VIP) == "web"
+
+    cluster.allow("80=api,79-81/udp=api,9000=stack:monitoring")
+    cluster.task("far", 2, 13, "db")
+    cluster.task("prometheus", 1, 14, "prometheus")
+    for address in ("10.0.1.10", VIP, six("10.0.1.10"), six(VIP), "10.0.0.10"):
+        assert cluster.meets("api", address) == "web"
+        assert cluster.meets("prometheus", address, 9000) == "web"
+        assert cluster.dropped("near", address)
+        assert cluster.dropped("far", address)
+    assert cluster.meets("api", VIP, kind="udp") == "web"
+    assert cluster.dropped("near", VIP, kind="udp")
+    assert cluster.dropped("api", VIP, 9000)
+    assert cluster.meets("web", VIP, 9000) == "web"
+    assert cluster.meets("web", "10.0.1.13") == "far"  # answers to its own connections come back
+
+    # Its published port is everybody's: from outside, from a node and from a task.
+    for host in (1, 2):
+        assert cluster.through(host)[0].split()[:2] == ["web", "192.0.2.99"]
+        assert meets(cluster.hosts[host - 1], "", "127.0.0.1", PORT) == "web"
+    assert cluster.meets("far", "192.0.2.2", PORT) == "web"
+    assert meets(cluster.hosts[1], "", "10.0.0.10", 80) == "web"  # as the HTTP proxy connects
+
+    assert "by the rule 80=api" in str(cluster.trace("api", "a_web:80")["Steps"])
+    for name in ("near", "far"):
+        assert "is not in the rule 80=api" in cluster.trace(name, "a_web:80")["Summary"]
+    assert "no rule has it" in cluster.trace("api", "a_web:22")["Summary"]
+
+    cluster.allow("80=*")
+    assert cluster.meets("far", VIP) == "web"
+    assert cluster.dropped("far", VIP, 9000)
+    cluster.allow("")
+    assert cluster.meets("far", VIP, 9000) == "web"
+
+
+def test_a_policy_follows_tasks_and_outlives_the_daemon(lab: Lab) -> None:
+    cluster = Teams(lab)
+    cluster.allow("80=api")
+    web = cluster.task("web", 1, 10)
+    cluster.task("api", 2, 11, "api")
+    cluster.task("job", 2, 12, "job")
+    assert cluster.meets("api", VIP) == "web"
+
+    # The address of a task that was let in goes to one of another service.
+    cluster.hosts[1].call("remove", "api-box")
+    cluster.tell(DataplaneChanges(removed_endpoints=((APP, "api"), (INGRESS, "api"))))
+    del cluster.endpoints[f"api/{APP}"], cluster.endpoints[f"api/{INGRESS}"]
+    cluster.task("heir", 2, 11, "job")
+    assert cluster.dropped("heir", VIP)
+
+    host = cluster.hosts[0]
+    host.kill_plane()
+    assert cluster.dropped("job", VIP)
+    host.start_plane()
+    host.call("join", "node1", host.address, 4789)
+    assert cluster.dropped("job", VIP)
+    host.apply(cluster.all())
+    cluster.task("api2", 2, 13, "api")
+    assert cluster.meets("api2", VIP) == "web"
+    assert cluster.dropped("job", VIP)
+
+    host.run("nft delete table ip shoal_policy", web)
+    eventually("the filter is back", lambda: cluster.dropped("job", VIP))
+    cluster.tell(DataplaneChanges(removed_services=((APP, "web"), (INGRESS, "web"))))
+    assert cluster.dropped("job", "10.0.1.10")
+
+
+def test_a_task_is_closed_before_its_record_comes_and_refused_where_nothing_filters(lab: Lab) -> None:
+    cluster = Teams(lab)
+    cluster.task("job", 1, 11, "job")
+    host = cluster.hosts[0]
+    spec = SandboxSpec("new", attachments=(Attachment(APP, "10.0.1.20/24"),), service_id="new", allow="81=*")
+    host.create(spec)
+    assert cluster.dropped("job", "10.0.1.20")
+    assert cluster.meets("job", "10.0.1.20", 81) == REFUSED
+    for other in (
+        replace(spec, attachments=(Attachment("bridge"),)),
+        replace(spec, attachments=(), mode=Mode.HOST),
+    ):
+        with pytest.raises(PlaneError, match="can't be enforced"):
+            host.create(replace(other, id="other"))
+
+
+@both_paths
+def test_a_teams_tasks_reach_no_other_stack_through_ingress(lab: Lab, fast_path: bool) -> None:
+    cluster = Teams(lab, fast_path=fast_path)
+    cluster.task("web", 1, 10)
+    cluster.task("near", 1, 11, "db")
+    cluster.task("api", 2, 12, "api")
+    cluster.task("prometheus", 2, 14, "prometheus")
+    ways = ("10.0.0.10", "10.0.0.2", address6_for(INGRESS6, "10.0.0.10").partition("/")[0])
+    assert [cluster.meets("near", address) for address in ways] == ["web"] * len(ways)
+
+    cluster.teams("a", "b")
+    cluster.task("far", 2, 13, "db")
+    for address in ways:
+        assert cluster.dropped("near", address)
+        assert cluster.dropped("far", address)
+        assert cluster.meets("api", address) == "web"
+        assert cluster.meets("prometheus", address) == "web"
+    assert cluster.dropped("far", "10.0.0.14", kind="udp")
+    assert cluster.meets("far", VIP) == "web"  # a network that they share is theirs to use
+    assert cluster.meets("far", "192.0.2.1", PORT) == cluster.meets("near", "192.0.2.1", PORT) == "web"
+    assert cluster.through(2)[0].split()[:2] == ["web", "192.0.2.99"]
+    assert "through the ingress network" in cluster.trace("far", "10.0.0.10:80")["Summary"]
+
+    cluster.teams("a")
+    assert cluster.meets("far", "10.0.0.10") == "web"
+
+
+def test_a_teams_tasks_do_not_read_metrics(lab: Lab) -> None:
+    cluster = Teams(lab)
+    for host in cluster.hosts:
+        lab.serve(host.pid, "metrics", port=METRICS)
+    cluster.task("web", 1, 10)
+    cluster.task("prometheus", 1, 14, "prometheus")
+    host = cluster.hosts[0]
+    plain = SandboxSpec("plain", attachments=(Attachment("bridge"),), service_id="plain", stack="a")
+    cluster.netns["plain"] = host, host.create(plain)["netns"]
+    ways = [(name, node) for name in ("web", "plain") for node in ("192.0.2.1", "192.0.2.2")]
+    ways += [("web", "10.0.1.1"), ("web", "fd00:0:0:1001::1")]
+    # The other node has addresses in the ingress network, too.
+    ways += [("web", "10.0.0.102"), ("web", address6_for(INGRESS6, "10.0.0.102").partition("/")[0])]
+    assert {cluster.meets(name, node, METRICS) for name, node in ways} == {"metrics"}
+
+    cluster.teams("a")
+    assert {cluster.meets(name, node, METRICS) for name, node in ways} == {REFUSED}
+    assert {cluster.meets("prometheus", node, METRICS) for _, node in ways} == {"metrics"}
+    assert "metrics port" in cluster.trace("web", f"192.0.2.2:{METRICS}")["Summary"]
+
+    host.kill_plane()
+    host.start_plane()
+    host.call("join", "node1", host.address, 4789)
+    host.apply(cluster.all())
+    assert {cluster.meets(name, node, METRICS) for name, node in ways} == {REFUSED}
+    cluster.teams()
+    assert {cluster.meets(name, node, METRICS) for name, node in ways} == {"metrics"}
+
+
+def test_a_tasks_own_stack_comes_first_in_names(lab: Lab) -> None:
+    cluster = Teams(lab)
+    cluster.task("web", 1, 10)
+    own = ServiceRecord(APP, "own", "a_db", aliases=("db",), vip="10.0.1.3/24", stack="a")
+    other = ServiceRecord(APP, "db", "b_db", aliases=("db",), vip="10.0.1.4/24", stack="b")
+    cluster.tell(DataplaneChanges(services=(own, other)))
+    assert cluster.resolve("web", "db")["records"] == ["10.0.1.3", "10.0.1.4"]
+    cluster.teams("a", "b")
+    for over in ("udp", "tcp"):
+        assert cluster.resolve("web", "db", over=over)["records"] == ["10.0.1.3"]
+    assert "db → 10.0.1.3, fd00" in str(cluster.trace("web", "db:80")["Steps"])
