@@ -7,7 +7,7 @@ size; after an error it is written anew as a whole.
 import errno
 import logging
 import socket
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from netplane.balancing.balanced import Balanced, Lost
@@ -94,12 +94,13 @@ class Balancers:
         self._mesh_ports.follow(*change.ports)
         failure: NetworkError | None = None
         # The change is told this once: what fails of it keeps nothing else back.
-        for step in (
+        steps: tuple[Callable[[], None], ...] = (
             lambda: self._enforcer.apply(touched),
             self.ensure_proxy,
             lambda: self.host.leave(self._mesh_ports.taken),
             lambda: self.host.apply(segments, change.ports, change.routes),
-        ):
+        )
+        for step in steps:
             try:
                 step()
             except NetworkError as error:
