@@ -164,6 +164,16 @@ class Folder:
         self._incoming = Tree(self, "incoming")
         return self._incoming
 
+    @property
+    def staged(self) -> bool:
+        return bool(self._incoming.content)
+
+    def unstage(self) -> None:
+        self.stage()
+
+    def last_modified(self) -> int:
+        return 0
+
     def swap(self, source: Tree, old: SetAside, state: State) -> str:
         self.machine.world.story.note(self.machine.name, f"sets its data of {self.name} aside")
         self.aside[old] = self.data.content
