@@ -17,6 +17,7 @@ from manager.api.lookup import find_node, find_service, find_task
 from manager.api.reads import state
 from manager.api.services import up_to_date
 from manager.explain.ports import Notices
+from manager.orchestrator.task_labels import SPARE
 from manager.store import View
 
 _FILTERS = frozenset({"desired-state", "id", "label", "name", "node", "service", "_up-to-date", "runtime"})
@@ -57,11 +58,19 @@ def _listed(
     return (
         filters.prefix("id", task.id)
         and filters.prefix("name", task.name, task.service_name)
-        and filters.swarm_labels(task.service_labels)
+        and (not filters.get("label") or filters.swarm_labels(_labels(view, task)))
         and filters.exact("runtime", task.spec.runtime or "container", task.spec.runtime)
         and (not desired or task.desired_state in desired)
         and (fresh is None or up_to_date(view, task) == fresh)
     )
+
+
+def _labels(view: View, task: Task) -> dict[str, str]:
+    """Return the labels that a task is found by: it carries only some of its service's."""
+    service = view.get(Service, task.service_id)
+    labels = (service.spec.labels if service is not None else None) or {}
+    whole = sum(len(key) + len(value) for key, value in labels.items()) <= SPARE
+    return task.service_labels if whole else {**labels, **task.service_labels}
 
 
 async def inspect_task(request: web.Request) -> web.Response:

@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec.structs import replace
 
 from cluster.objects import FollowingVolume, Network, Node, StoreObject, Task, TaskStatus, Volume
+from cluster.objects.user import team_stacks
+from cluster.rights import STACK
 from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.states import TaskState
 from manager.scheduler import filters
@@ -245,11 +247,10 @@ class Scheduler:
         return write
 
     def _eviction(self, task: Task, successor: Task) -> Callable[[Transaction], None]:
-        why = f"it makes room for service {successor.service_name}, which has a higher priority"
-
         def write(transaction: Transaction) -> None:
             stored = transaction.get(Task, task.id)
             if stored is not None and not stored.desired_state.stops:
+                why = _makes_room(transaction, task, successor)
                 stopping = replace(stored, desired_state=TaskState.SHUTDOWN, stopped_because=why)
                 transaction.update(stopping)
 
@@ -272,6 +273,14 @@ class Scheduler:
 def _known(view: View) -> tuple[NodeTable, list[Task]]:
     """The nodes, and the tasks that wait for one."""
     return NodeTable.of(view), list(filter(_to_place, view.all(Task)))
+
+
+def _makes_room(view: View, task: Task, successor: Task) -> str:
+    """Say why a task is preempted. A team is not told the names of others' services."""
+    cluster, stack = view.cluster(), task.service_labels.get(STACK, "")
+    if cluster and stack in team_stacks(cluster.users) and successor.service_labels.get(STACK) != stack:
+        return "it makes room for another stack's service, which has a higher priority"
+    return f"it makes room for service {successor.service_name}, which has a higher priority"
 
 
 def _to_place(task: Task) -> bool:

@@ -2,9 +2,10 @@
 
 import pytest
 
-from cluster.objects import NodeDescription, Secret, Service
+from cluster.objects import NodeDescription, Secret, Service, Task
 from cluster.rights import CERTIFICATE_OF, STACK, Rights
 from manager.acme.keeper import CertificateKeeper
+from manager.scheduler.scheduler import _makes_room
 from tests.unit.api.manager import Api
 from tests.unit.api.teams import (
     ADMIN,
@@ -199,3 +200,15 @@ async def test_a_certificate_belongs_to_the_team_that_has_its_name(teams: Api) -
     await keeper._follow_owners(view)
     assert list(keeper._renewals.values()) == [1], "bob has seen the key"
     assert "not found" in await create(teams, service("a_y", Secrets=[secret(name)]), ANN)
+
+
+async def test_a_team_is_not_told_for_whom_its_task_makes_room(teams: Api) -> None:
+    view, ours = teams.manager.store.view(), Task(id="1", service_labels={STACK: "a"})
+    for stack, named in (("a", True), ("b", False)):
+        successor = Task(id="2", service_name="the_db", service_labels={STACK: stack})
+        assert ("the_db" in _makes_room(view, ours, successor)) == named
+
+
+async def test_tasks_are_found_by_a_label_that_they_do_not_carry(api: Api) -> None:
+    await api.put(Task(id="t1", service_id=await api.service(Labels={"note": "x" * 3000})))
+    assert [each["ID"] for each in await api.ok("GET", '/tasks?filters={"label":["note"]}')] == ["t1"]

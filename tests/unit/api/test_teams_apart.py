@@ -43,7 +43,8 @@ ROUTES = sorted(
 )
 TAKEN = re.compile(r"is taken|already exists")
 _TIME = r"\d{4}-\d\d-\d\d[T ][\d:.]+Z?|[\d.]+ ?m?s\b"
-_VARYING = re.compile(rf'"TLSInfo": [^}}]*|{_TIME}|(?<=")(Index|Version|Undo|From|To)": \d+|(version|--to) \d+')
+_VERSION = r'(?<=")(Index|Version|Undo|From|To)": \d+|(version|--to) \d+'
+_VARYING = re.compile(rf'"TLSInfo": [^}}]*|{_TIME}|{_VERSION}')
 
 
 async def deploy_b(api: Api) -> list[str]:
