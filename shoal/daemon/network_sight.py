@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from cluster.dataplane import NetworkRecord
+from cluster.dataplane import NetworkRecord, ServiceRecord
 from cluster.network_drivers import PREDEFINED
 from cluster.objects import Task
 from cluster.rights import SHARED, STACK
@@ -20,3 +20,9 @@ def sees_network(network: NetworkRecord, stacks: tuple[str, ...]) -> bool:
 def own_tasks(tasks: Iterable[Task], stacks: tuple[str, ...]) -> list[Task]:
     """Return the tasks that belong to these stacks."""
     return [task for task in tasks if stack_of(task) in stacks]
+
+
+def own_services(records: Iterable[ServiceRecord], own: Iterable[Task], stacks: tuple[str, ...]) -> set[str]:
+    """Return the ids of these stacks' services. Where a leader of an earlier release names no stacks in its
+    records, they are known by the `own` tasks alone."""
+    return {each.service_id for each in records if each.stack in stacks} | {task.service_id for task in own}

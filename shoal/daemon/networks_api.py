@@ -24,7 +24,7 @@ from cluster.timestamps import parse_timestamp
 from netplane.errors import NetworkNotFound
 from netplane.model import LocalNetwork
 from shoal.daemon.network_filters import FILTERS, PRUNE_FILTERS, check_filters, kept, listed
-from shoal.daemon.network_sight import own_tasks, sees_network
+from shoal.daemon.network_sight import own_services, own_tasks, sees_network
 from shoal.daemon.networks_json import (
     balancer_json,
     containers_json,
@@ -183,8 +183,9 @@ class NetworksAPI:
         """The ids of the caller's tasks on this node, and of the caller's services; None: all are."""
         if not (stacks := ASKS.get().stacks):
             return None, None
-        tasks = own_tasks(self._tasks(), stacks)
-        return {task.id for task in tasks}, {task.service_id for task in tasks}
+        tasks, known = own_tasks(self._tasks(), stacks), self._engine.network.known(network_id)
+        services = own_services(known.services if known is not None else (), tasks, stacks)
+        return {task.id for task in tasks}, services
 
     def _no_such(self, name: str) -> NotFound:
         """For a network of this node where one of the swarm is asked for, as docker does for a service's,

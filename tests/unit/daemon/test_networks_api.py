@@ -54,7 +54,8 @@ def worker() -> NetworksAPI:
     known = SimpleNamespace(
         peers={},
         addresses={},
-        services=[ServiceRecord(network_id="proxy", service_id=f"s{s}", name=f"{s}_web") for s in "ab"],
+        services=[ServiceRecord(network_id="proxy", service_id=f"s{s}", name=f"{s}_web") for s in "ab"]
+        + [ServiceRecord(network_id="proxy", service_id=f"far{s}", name=f"{s}_far", stack=s) for s in "ab"],
         endpoints=[
             EndpointRecord(
                 network_id="proxy",
@@ -107,7 +108,10 @@ async def test_on_a_worker_a_team_sees_only_its_own_and_shared_networks() -> Non
 
 async def test_in_a_shared_network_a_team_sees_only_its_own_services_and_containers() -> None:
     everything = await inspected("proxy")
-    assert (list(everything["Services"]), list(everything["Containers"])) == (["a_web", "b_web"], ["a", "b"])
+    assert (list(everything["Services"]), list(everything["Containers"])) == (
+        ["a_web", "b_web", "a_far", "b_far"],
+        ["a", "b"],
+    )
     with asking(Rights.DEPLOYER, "a"):
         seen = await inspected("proxy")
-    assert (list(seen["Services"]), list(seen["Containers"])) == (["a_web"], ["a"])
+    assert (list(seen["Services"]), list(seen["Containers"])) == (["a_web", "a_far"], ["a"])
