@@ -12,7 +12,6 @@ from cluster.objects import Service
 from cluster.rights import CALLER, Caller, caller_in
 from cluster.seams import Random
 from cluster.tracing import TRACEPARENT, Context, Tracer, parse
-from cluster.validate_size import check_size
 from manager.api.access import ACCESS
 from manager.rights import check_changes, record_changes
 from manager.rights.quotas import quotas
@@ -65,11 +64,12 @@ class Writes:
             return await self._in_turn(lambda: self._store.update_retrying(self._checked(change)))
 
     async def _in_turn(self, commit: Callable[[], Coroutine[None, None, R]]) -> R:
-        """Commit one write at a time where there are quotas: two at once would both count on the same room.
+        """Commit teams' writes one at a time, and all where there are quotas: two at once would both count
+        on the same name, port or room.
 
         A client that goes away does not end its turn before its write is applied.
         """
-        if not quotas(self._store.view()):
+        if not self._caller.stacks and not quotas(self._store.view()):
             return await commit()
         async with self._turn:
             return await whole(commit())
@@ -78,8 +78,6 @@ class Writes:
         def checked(tx: Transaction) -> R:
             result = change(scoped(tx, self._caller))
             check_changes(tx, self._caller)
-            for old, new in tx.written():
-                check_size(old, new)
             record_changes(tx, self._caller, self._rng)
             if self._tracer.on:
                 self._mark(tx)

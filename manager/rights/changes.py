@@ -19,6 +19,7 @@ from cluster.objects import (
 )
 from cluster.rights import Caller, Rights
 from cluster.spec import ServiceSpec
+from cluster.validate_size import check_size
 from manager.rights.allowed import needs_of
 from manager.rights.claims import check_claims, check_stack
 from manager.rights.needs import Need
@@ -42,6 +43,7 @@ def check_changes(tx: Transaction, caller: Caller, begin: int = 0) -> None:
         _check_rights(tx, caller, begin)
     # Quotas bind admins, too. They come last, as a refusal tells what a stack uses.
     for old, new in tx.written(begin):
+        check_size(old, new)
         check_quota(tx, old, new, caller, begin)
 
 

@@ -1,5 +1,7 @@
 """Every name has one owner, and a refusal tells nothing of other stacks."""
 
+import asyncio
+
 import pytest
 
 from cluster.objects import NodeDescription, Secret, Service, Task
@@ -212,3 +214,20 @@ async def test_a_team_is_not_told_for_whom_its_task_makes_room(teams: Api) -> No
 async def test_tasks_are_found_by_a_label_that_they_do_not_carry(api: Api) -> None:
     await api.put(Task(id="t1", service_id=await api.service(Labels={"note": "x" * 3000})))
     assert [each["ID"] for each in await api.ok("GET", '/tasks?filters={"label":["note"]}')] == ["t1"]
+
+
+async def test_two_teams_do_not_get_one_name_at_the_same_moment(teams: Api, monkeypatch) -> None:
+    propose = teams.manager.store._propose
+
+    async def slowly(tx) -> None:
+        await asyncio.sleep(0.02)  # as a round of Raft lets other requests in
+        await propose(tx)
+
+    monkeypatch.setattr(teams.manager.store, "_propose", slowly)
+    ours, theirs = service("a_x", route("x.test", "/api")), service("b_x", route("x.test"))
+    assert (await asyncio.gather(create(teams, ours, ANN), create(teams, theirs, BOB))).count("") == 1
+
+
+async def test_a_deployment_is_told_of_a_size_limit_before_anything_is_made(api: Api) -> None:
+    proposal = {"Services": [service("a_x", {"note": "x" * 100_000})]}
+    assert len((await api.ok("POST", "/shoal/plan?check=true", proposal))["Refusals"]) == 1
