@@ -1,0 +1,43 @@
+"""A network policy, and the wall around a team, go from the API to the packets of running tasks."""
+
+import pytest
+
+from cluster.rights import STACK
+from tests.playground.test_names import own, traced
+from tests.support.cluster import Cluster, eventually
+
+pytestmark = pytest.mark.playground
+
+SERVER = ("--", "httpd", "-f", "-p", "80", "-h", "/etc")
+
+
+def test_labels_and_users_decide_who_connects_without_a_restart(cluster: Cluster) -> None:
+    cluster.docker("network", "create", "-d", "overlay", "shared")
+    of_a, of_b = (("--network", "shared", "--label", f"{STACK}={stack}") for stack in "ab")
+    (db,) = cluster.run("a_db", *of_a, "--label", "shoal.allow=80=api", "--publish", "8081:80", *SERVER)
+    (api,) = cluster.run("a_api", *of_a)
+    (other,) = cluster.run("b_api", *of_b, "--publish", "8082:80")
+    tasks = {"api": api, "other": other}
+
+    def reaches(who: str, address: str) -> bool:
+        script = f"timeout 2 wget -qO /dev/null http://{address}/hosts && echo yes || echo no"
+        return cluster.enter(tasks[who], script).endswith("yes")
+
+    eventually("the named service connects", lambda: reaches("api", "a_db"))
+    assert not reaches("other", "a_db")
+    assert "not in the rule 80=api" in traced(cluster, "host1", "b_api", "a_db:80")["Summary"]
+    change = ("service", "update", "--detach", "--no-resolve-image", "--label-add")
+    assert "is no rule" in cluster.refused(*change, "shoal.allow=api", "a_db")
+    cluster.update("a_db", "--label-add", "shoal.allow=80=stack:b")
+    eventually("the named stack connects", lambda: reaches("other", own(db, "ingress")))
+
+    user = {"Name": "bob", "Role": "deployer", "Stacks": ["b"], "Token": True}
+    assert cluster.curl("host1", "POST", "/shoal/users/create", user)[0] == 201
+    try:
+        eventually("ingress is closed to the team", lambda: not reaches("other", own(db, "ingress")))
+        assert reaches("other", "a_db")
+        assert reaches("other", f"{cluster.address('host1')}:8081")
+    finally:
+        cluster.curl("host1", "DELETE", "/shoal/users/bob")
+    eventually("ingress is open again", lambda: reaches("other", own(db, "ingress")))
+    assert [task["ID"] for task in cluster.tasks_in("a_db", "running")] == [db["ID"]]
