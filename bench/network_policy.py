@@ -22,7 +22,7 @@ KINDS = {"requests/s": False, "connections/s": True}
 
 
 def policy() -> str:
-    """Return the rules; the one that lets the client in is the last, and the mesh comes after all of them."""
+    """Return the rules; the one that lets the client in is the last."""
     others = (f"{20000 + number}=client+stack:other{number}" for number in range(RULES - 1))
     return ",".join((*others, f"{HTTP_PORT}=client"))
 

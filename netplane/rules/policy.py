@@ -16,7 +16,7 @@ from netplane.policy.filters import TRUSTED, WALLED, Filter, Shape, callers_set
 from netplane.sandbox.builder import LOOPBACK
 
 TABLE = "shoal_policy"
-_INPUT, _ENTERED = "input", "entered"
+_INPUT, _ENTERED, _PORTS = "input", "entered", "ports"
 _LINK_LOCAL = "fe80::/10"
 
 
@@ -62,26 +62,43 @@ def _packed(addresses: Iterable[str], family: int) -> list[bytes]:
 
 
 def _chains(shape: Shape, family: int) -> list[bytes]:
+    chains = {
+        _INPUT: [
+            ex.match_established() + ex.accept(),
+            ex.match_input(LOOPBACK) + ex.accept(),
+            # IPv6 finds its neighbours by ICMP.
+            ex.match_protocol(socket.IPPROTO_ICMP if family == nft.IP else socket.IPPROTO_ICMPV6)
+            + ex.accept(),
+            ex.match_source_in(WALLED, family) + ex.drop(),
+        ]
+    }
     messages = [nft.base_chain(TABLE, _INPUT, "filter", nft.INPUT, 0, family=family)]
-    rules = [
-        ex.match_established() + ex.accept(),
-        ex.match_input(LOOPBACK) + ex.accept(),
-        # IPv6 finds its neighbours by ICMP.
-        ex.match_protocol(socket.IPPROTO_ICMP if family == nft.IP else socket.IPPROTO_ICMPV6) + ex.accept(),
-        ex.match_source_in(WALLED, family) + ex.drop(),
-    ]
     if shape.rules:
-        messages.append(nft.chain(TABLE, _ENTERED, family))
-        for subnet in (ipaddress.ip_network(each, strict=False) for each in (*shape.subnets, _LINK_LOCAL)):
-            if (subnet.version == 6) == (family == nft.IP6):
-                inside = ex.match_source_between(subnet[0].packed, subnet[-1].packed, family)
-                messages.append(nft.rule(TABLE, _ENTERED, inside, ex.drop(), family=family))
-        messages.append(nft.rule(TABLE, _ENTERED, ex.accept(), family=family))
-        rules.append(ex.match_source_in(TRUSTED, family) + ex.accept())
-        for number, rule in enumerate(shape.rules):
-            ports = ex.match_destination_ports(rule.first, rule.last)
-            who = b"" if EVERYBODY in rule.callers else ex.match_source_in(callers_set(number), family)
-            rules.append(ex.match_protocol(rule.protocol.number) + ports + who + ex.accept())
-        rules += [ex.match_input(index) + ex.go_to(_ENTERED) for index in shape.entrances]
-        rules.append(ex.drop())
-    return messages + [nft.rule(TABLE, _INPUT, each, family=family) for each in rules]
+        messages += [nft.chain(TABLE, name, family) for name in (_ENTERED, _PORTS)]
+        chains[_INPUT] += [ex.match_input(index) + ex.go_to(_ENTERED) for index in shape.entrances]
+        chains[_INPUT].append(ex.go_to(_PORTS))
+        chains |= {_ENTERED: _entered(shape, family), _PORTS: _ports(shape, family)}
+    return messages + [
+        nft.rule(TABLE, name, each, family=family) for name, rules in chains.items() for each in rules
+    ]
+
+
+def _entered(shape: Shape, family: int) -> list[bytes]:
+    """Return the rules by which clients of published ports get in, without meeting those of the policy."""
+    subnets = (ipaddress.ip_network(each, strict=False) for each in (*shape.subnets, _LINK_LOCAL))
+    inside = [
+        ex.match_source_between(subnet[0].packed, subnet[-1].packed, family) + ex.go_to(_PORTS)
+        for subnet in subnets
+        if (subnet.version == 6) == (family == nft.IP6)
+    ]
+    return [*inside, ex.accept()]
+
+
+def _ports(shape: Shape, family: int) -> list[bytes]:
+    rules = [ex.match_source_in(TRUSTED, family) + ex.accept()]
+    for number, rule in enumerate(shape.rules):
+        # The port comes before the protocol: it is what most rules fail by.
+        where = ex.match_destination_ports(rule.first, rule.last) + ex.match_protocol(rule.protocol.number)
+        who = b"" if EVERYBODY in rule.callers else ex.match_source_in(callers_set(number), family)
+        rules.append(where + who + ex.accept())
+    return [*rules, ex.drop()]

@@ -80,7 +80,7 @@ def match_destination_port(port: int) -> bytes:
 
 
 def match_destination_ports(first: int, last: int) -> bytes:
-    """The packet goes to a port of a range; match the protocol first."""
+    """The packet goes to a port of a range; match the protocol, too."""
     if first == last:
         return match_destination_port(first)
     return _load(_TRANSPORT, 2, 2) + _between(struct.pack(">H", first), struct.pack(">H", last))
