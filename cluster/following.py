@@ -13,7 +13,7 @@ from cluster.errors import InvalidArgument, NotFound
 from cluster.min_running import LABEL as MIN_RUNNING
 from cluster.objects import FollowingVolume, SetAside, Task
 from cluster.quantities import duration, whole
-from cluster.rights import SHOAL, Caller
+from cluster.rights import SHOAL, Caller, owner_label
 from cluster.scaling import scaling
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
@@ -103,8 +103,9 @@ def volumes_of(task: Task) -> dict[str, Wanted]:
         given = mount.volume_options
         driver = given.driver_config if given else None
         wanted = options(driver.options if driver else None)
-        labels = tuple(sorted(((given.labels if given else None) or {}).items()))
-        found[template.expand(mount.source, fields)] = wanted._replace(labels=labels)
+        name = template.expand(mount.source, fields)
+        labels = owner_label(name, task.service_labels) | ((given.labels if given else None) or {})
+        found[name] = wanted._replace(labels=tuple(sorted(labels.items())))
     return found
 
 

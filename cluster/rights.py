@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from collections.abc import Mapping
 from enum import IntEnum
 
 import msgspec
@@ -92,6 +93,12 @@ def caller_in(header: str | None) -> Caller:
 
 def _stacks(names: tuple[str, ...]) -> str:
     return f"the stack{'s' if len(names) > 1 else ''} {', '.join(names)}"
+
+
+def owner_label(volume: str, service_labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the label that says whose a service's volume is, if its name could be that of two stacks."""
+    stack = service_labels.get(STACK, "")
+    return {STACK: stack} if stack and volume.startswith(f"{stack}_") and volume.count("_") > 1 else {}
 
 
 def new_token(rng: Random) -> str:

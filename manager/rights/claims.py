@@ -47,7 +47,7 @@ def check_stack(obj: StoreObject, caller: Caller) -> None:
     if stack_of(obj) not in caller.stacks:
         raise Forbidden(
             f"{caller.name} may not change {obj.kind} {name_of(obj)}: it belongs to no stack of "
-            f"{', '.join(caller.stacks)}"
+            f"{', '.join(caller.stacks)}. What you create needs `--label {STACK}={caller.stacks[0]}`"
         )
 
 
@@ -66,9 +66,13 @@ def _is_version(tx: Transaction, new: StoreObject) -> bool:
 
 
 def _foreign(caller: Caller, name: str) -> Forbidden:
+    if _begins(name, caller):
+        return Forbidden(
+            f"{caller.name} may not use the name {name}: it is taken, or could be, by another stack"
+        )
     return Forbidden(
         f"{caller.name} may not use the name {name}: the names of a stack begin with its name, as in "
-        f"{caller.stacks[0]}_NAME, and not with another stack's"
+        f"{caller.stacks[0]}_NAME"
     )
 
 

@@ -12,7 +12,8 @@ from cluster.effective import stop_grace_period
 from cluster.generic_resources import environment as resource_variables
 from cluster.linux import MAX_HOSTNAME
 from cluster.objects import Record, Task
-from cluster.spec import ContainerSpec, Mount, Privileges
+from cluster.rights import owner_label
+from cluster.spec import ContainerSpec, Mount, Privileges, VolumeOptions
 from cluster.task_limits import task_limits
 from worker.agent.executor import TaskRejected
 from worker.agent.node_access import Access
@@ -169,6 +170,15 @@ def filled_mount(mount: Mount, template: Template) -> Mount:
         volume = replace(volume, labels=template.expand_all(volume.labels), driver_config=driver)
     source, target = template.expand(mount.source), template.expand(mount.target)
     return replace(mount, source=source, target=target, volume_options=volume)
+
+
+def with_owner(mount: Mount, task: Task) -> Mount:
+    """Return the mount with the label by which its volume stays its stack's when the service is gone."""
+    label = owner_label(mount.source, task.service_labels) if mount.type == "volume" else {}
+    if not label:
+        return mount
+    options = mount.volume_options or VolumeOptions()
+    return replace(mount, volume_options=replace(options, labels=label | (options.labels or {})))
 
 
 def extra_hosts(spec: ContainerSpec) -> tuple[str, ...]:

@@ -29,6 +29,7 @@ from worker.agent.container import (
     hostname,
     own_environment,
     task_id_of,
+    with_owner,
 )
 from worker.agent.container_health import ContainerHealth
 from worker.agent.executor import Ended, Found, Started, TaskFailed, TaskRejected
@@ -330,7 +331,9 @@ class TaskExecutor:
         template: Template,
         volumes: Mapping[str, Path],
     ) -> tuple[MountPoint, ...]:
-        mounts = [filled_mount(mount, template) for mount in as_binds(spec.mounts or (), volumes)]
+        mounts = [
+            with_owner(filled_mount(mount, template), task) for mount in as_binds(spec.mounts or (), volumes)
+        ]
         images = {
             mount.source: await self._task_images.get(task, mount.source)
             for mount in mounts

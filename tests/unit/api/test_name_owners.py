@@ -4,8 +4,10 @@ import asyncio
 
 import pytest
 
+from cluster.following import volumes_of
 from cluster.objects import NodeDescription, Secret, Service, Task
 from cluster.rights import CERTIFICATE_OF, STACK, Rights
+from cluster.spec import ContainerSpec, DriverConfig, Mount, TaskSpec, VolumeOptions
 from manager.acme.keeper import CertificateKeeper
 from manager.scheduler.scheduler import _makes_room
 from tests.unit.api.manager import Api
@@ -24,6 +26,7 @@ from tests.unit.api.teams import (
     update,
     volume,
 )
+from worker.agent.container import with_owner
 
 
 @pytest.fixture
@@ -231,3 +234,16 @@ async def test_two_teams_do_not_get_one_name_at_the_same_moment(teams: Api, monk
 async def test_a_deployment_is_told_of_a_size_limit_before_anything_is_made(api: Api) -> None:
     proposal = {"Services": [service("a_x", {"note": "x" * 100_000})]}
     assert len((await api.ok("POST", "/shoal/plan?check=true", proposal))["Refusals"]) == 1
+
+
+@pytest.mark.parametrize(("name", "labels"), [("shop_test_data", {STACK: "shop_test"}), ("other_x_y", {})])
+def test_a_service_s_volume_is_labelled_where_its_name_could_be_of_two_stacks(
+    name: str, labels: dict
+) -> None:
+    mount = Mount(
+        type="volume", source=name, volume_options=VolumeOptions(driver_config=DriverConfig(name="shoal"))
+    )
+    spec = TaskSpec(container_spec=ContainerSpec(mounts=[mount]))
+    task = Task(id="1", slot=1, spec=spec, service_labels={STACK: "shop_test"})
+    assert dict(volumes_of(task)[name].labels) == labels
+    assert (with_owner(mount, task).volume_options.labels or {}) == labels
