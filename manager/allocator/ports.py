@@ -7,6 +7,8 @@ from msgspec.structs import replace
 from cluster.encryption import data_path_ports
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects import Node, Service
+from cluster.objects.user import team_stacks
+from cluster.rights import STACK
 from cluster.spec import EndpointSpec, PortConfig
 from manager.store import View
 
@@ -103,6 +105,8 @@ def allocated(
         holder = taken.get((protocol, number), service.id)
         if holder != service.id:
             other = view.get(Service, holder) or Service(id=holder)
+            if _hidden_from(view, service, other):
+                raise InvalidArgument(f"port '{number}' is already in use: it is taken by another stack")
             raise InvalidArgument(_in_use(number, other, "ingress"))
     result = []
     for port in wanted:
@@ -114,6 +118,13 @@ def allocated(
             port = replace(port, published_port=number)
         result.append(port)
     return tuple(result)
+
+
+def _hidden_from(view: View, service: Service, other: Service) -> bool:
+    """Tell whether a service is a team's, which is not to learn of the other one."""
+    ours, theirs = ((each.spec.labels or {}).get(STACK) for each in (service, other))
+    cluster = view.cluster()
+    return cluster is not None and ours != theirs and ours in team_stacks(cluster.users)
 
 
 def _kept(port: PortConfig, before: list[PortConfig], given: set[Port]) -> int:

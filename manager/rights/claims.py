@@ -128,7 +128,8 @@ def _check_service(view: View, old: Service | None, new: Service, caller: Caller
     _check_ports(
         owners, {(each.protocol, each.published_port) for each in wanted if each.published_port}, caller
     )
-    held, routes = routes_of(before), owners.routes()
+    held = routes_of(before)
+    routes = owners.routes() if routes_of(new.spec) else []
     for route in routes_of(new.spec):
         if route not in held and is_taken(route, [*routes, *held], caller.stacks):
             raise InvalidArgument(
@@ -201,7 +202,5 @@ def _check_alias(view: View, owners: Owners, service: Service, alias: str, calle
 def _check_ports(owners: Owners, wanted: set[tuple[str, int]], caller: Caller) -> None:
     """Two stacks share no port, also in the mode host: the next task of either would get the other's
     clients."""
-    others = (each for each in owners.services if stack_of(each) not in caller.stacks) if wanted else ()
-    taken = {(port.protocol, port.published_port) for each in others for port in ports_of(each)}
-    if both := sorted(wanted & taken):
+    if wanted and (both := sorted(wanted & owners.ports_of_others(caller.stacks))):
         raise InvalidArgument(f"port '{both[0][1]}' is already in use: it is taken by another stack")

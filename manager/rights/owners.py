@@ -1,7 +1,9 @@
 """To which stack a thing belongs: an object, a name, a volume, a host name. Pure."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from cluster.http_routes import http_route
 from cluster.objects import FollowingVolume, Node, Service, Volume
@@ -9,6 +11,8 @@ from cluster.objects.user import team_stacks
 from cluster.rights import SHARED, STACK
 from cluster.spec import ServiceSpec
 from cluster.truth import yes_or_no
+from manager.allocator.ports import ports_of
+from manager.rights.held_specs import held_specs
 from manager.rights.visible import stack_of
 from manager.rights.volume_names import mounts_of
 from manager.store import View
@@ -77,7 +81,14 @@ class Owners:
 
     def routes(self) -> list[Route]:
         """Return all services' holds."""
-        return [route for service in self.services for route in routes_of(service.spec)]
+        specs = (spec for each in self.services for spec in held_specs(self._view, each))
+        return [route for spec in specs for route in routes_of(spec)]
+
+    def ports_of_others(self, stacks: Container[str]) -> set[tuple[str, int]]:
+        """Return the protocols and numbers of the published ports that other stacks than these hold."""
+        others = [each for each in self.services if stack_of(each) not in stacks]
+        held = (replace(each, spec=spec) for each in others for spec in held_specs(self._view, each))
+        return {(port.protocol, port.published_port) for each in held for port in ports_of(each)}
 
     def teams_of_hosts(self) -> dict[str, str]:
         """Return host name → stack, of the names that one team's stack alone serves."""

@@ -2,7 +2,9 @@
 
 import ipaddress
 from collections import Counter
+from functools import reduce
 from itertools import chain
+from operator import or_
 
 from cluster.errors import InvalidArgument
 from cluster.http_routes import is_routed
@@ -12,10 +14,10 @@ from cluster.quota_measures import ADDRESSES, CPUS, MEMORY, PORTS, SUBNETS, TASK
 from cluster.rights import SHARED
 from cluster.scaling import replicas, scaling
 from cluster.spec import CapacityRange, EndpointSpec, ResourceRequirements, Resources, ServiceSpec
-from cluster.states import UpdateState
 from cluster.task_limits import limits_with
 from cluster.truth import yes_or_no
 from manager.allocator.ports import ingress_ports
+from manager.rights.held_specs import held_specs
 from manager.rights.owners import Owners
 from manager.rights.visible import stack_of
 from manager.scheduler import constraint
@@ -38,10 +40,7 @@ def object_use(view: View, quota: Quota, obj: StoreObject | None) -> Use:
     if obj is None or not belongs(view, obj, quota.stack):
         return Use()
     if isinstance(obj, Service):
-        found = _spec_use(view, quota, obj.spec)
-        # A rollback that Shoal begins by itself asks nobody, so its room stays taken.
-        back = _automatic_rollback(obj)
-        return found | _spec_use(view, quota, back) if back is not None else found
+        return reduce(or_, (_spec_use(view, quota, spec) for spec in held_specs(view, obj)))
     if isinstance(obj, Network):
         return Use({SUBNETS: _subnets(obj, (view.cluster() or Cluster(id="")).subnet_size)})
     if isinstance(obj, Volume):
@@ -97,13 +96,6 @@ def _spec_use(view: View, quota: Quota, spec: ServiceSpec) -> Use:
             **{measure: tasks * amount for measure, amount in task_use(quota, spec).items()},
         }
     )
-
-
-def _automatic_rollback(service: Service) -> ServiceSpec | None:
-    """Return the specification that comes back if the update under way fails."""
-    config, status = service.spec.update_config, service.update_status
-    updating = status is not None and status.state is UpdateState.UPDATING
-    return service.previous_spec if updating and config and config.failure_action == "rollback" else None
 
 
 def _common_networks(view: View, stack: str, spec: ServiceSpec) -> int:

@@ -3,12 +3,16 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
+from cluster.errors import InvalidArgument
 from cluster.following import volumes_of
-from cluster.objects import NodeDescription, Secret, Service, Task
+from cluster.objects import NodeDescription, Secret, Service, Task, UpdateStatus
 from cluster.rights import CERTIFICATE_OF, STACK, Rights
 from cluster.spec import ContainerSpec, DriverConfig, Mount, TaskSpec, VolumeOptions
+from cluster.states import UpdateState
 from manager.acme.keeper import CertificateKeeper
+from manager.allocator.ports import allocated
 from manager.scheduler.scheduler import _makes_room
 from tests.unit.api.manager import Api
 from tests.unit.api.teams import (
@@ -247,3 +251,36 @@ def test_a_service_s_volume_is_labelled_where_its_name_could_be_of_two_stacks(
     task = Task(id="1", slot=1, spec=spec, service_labels={STACK: "shop_test"})
     assert dict(volumes_of(task)[name].labels) == labels
     assert (with_owner(mount, task).volume_options.labels or {}) == labels
+
+
+@pytest.mark.parametrize("state", [None, *UpdateState])
+async def test_names_and_room_stay_held_until_an_update_has_ended(teams: Api, state) -> None:
+    def limit(mebibytes: int) -> dict:
+        return {"Resources": {"Limits": {"MemoryBytes": mebibytes << 20}}}
+
+    port = [{"TargetPort": 80, "PublishedPort": 8085}]
+    await teams.ok("POST", "/shoal/quotas/a", {"Bounds": {"MemoryBytes": 64 << 20}})
+    assert await create(teams, service("a_x", route("old.test"), limit(64), port), ANN) == ""
+    old = teams.manager.store.view().by_name(Service, "a_x")
+    await teams.put(
+        Task(id="t", service_id=old.id, spec=old.spec.task_template, spec_version=old.spec_version)
+    )
+    assert await update(teams, "a_x", ANN, lambda spec: spec.update(service("a_x", task=limit(16)))) == ""
+    if state is not None:
+        new = replace(
+            teams.manager.store.view().get(Service, old.id), update_status=UpdateStatus(state=state)
+        )
+        await teams.manager.store.update(lambda tx: tx.update(new))
+    held = state not in (UpdateState.COMPLETED, UpdateState.ROLLBACK_COMPLETED)
+    assert bool(await create(teams, service("b_host", route("old.test")), BOB)) == held
+    assert bool(await create(teams, service("b_port", ports=port), BOB)) == held
+    assert bool(await create(teams, service("a_y", task=limit(48)), ANN)) == held
+
+
+async def test_a_task_that_waits_for_a_port_does_not_name_its_holder(teams: Api) -> None:
+    await create(teams, service("b_web"), BOB)
+    await create(teams, service("a_x", ports=[{"TargetPort": 80, "PublishedPort": 8085}]), ANN)
+    view = teams.manager.store.view()
+    ours, theirs = view.by_name(Service, "a_x"), view.by_name(Service, "b_web")
+    with pytest.raises(InvalidArgument, match="it is taken by another stack"):
+        allocated(ours, ours.spec.endpoint_spec, {("tcp", 8085): theirs.id}, view)
