@@ -70,7 +70,7 @@ async def plan_rollback(request: web.Request) -> web.Response:
 
     def checked(part: list[Subject]) -> Callable[[Transaction], None]:
         def write(tx: Transaction) -> None:
-            way = way_back(seen := scoped(tx, who), asked.then, part)
+            way = way_back(seen := scoped(tx, who), asked.then, part, who.stacks)
             asked.note(way.lost, go(seen, way, simulation.now, access.rng))
             check_changes(tx, who)
 
@@ -100,7 +100,7 @@ async def roll_back(request: web.Request) -> web.Response:
     for part in asked.parts:
 
         def write(tx: Transaction, part: list[Subject] = part) -> tuple[tuple[str, ...], Applied]:
-            way = way_back(tx, asked.then, part)
+            way = way_back(tx, asked.then, part, caller(request).stacks)
             return way.lost, go(tx, way, access.clock.now(), access.rng)
 
         asked.note(*await writes(request).update_retrying(write))

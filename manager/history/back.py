@@ -20,6 +20,7 @@ from cluster.validate import mode_word
 from manager.api.network_encryption import prepare_encryption
 from manager.planning import Proposal, propose
 from manager.planning.proposal import Applied
+from manager.rights.visible import stack_of
 from manager.store import Transaction, View
 from manager.store.tables import name_of
 from manager.versions.payloads import NUMBER, OF, number, superseded
@@ -68,9 +69,9 @@ def subjects(now: View, then: View, covers: Covers) -> list[Subject]:
     ]
 
 
-def way_back(now: View, then: View, chosen: Collection[Subject]) -> WayBack:
-    """For these subjects."""
-    needs = _Needs(now, then)
+def way_back(now: View, then: View, chosen: Collection[Subject], stacks: tuple[str, ...] = ()) -> WayBack:
+    """Return the way back of these subjects; a user of `stacks` makes no other stack's config anew."""
+    needs = _Needs(now, then, stacks)
     nodes: list[Node] = []
     remove: list[str] = []
     services: list[ServiceSpec] = []
@@ -118,7 +119,8 @@ def go(tx: Transaction, way: WayBack, now: int, rng: Random) -> Applied:
 class _Needs:
     """What services refer to: what is there, and what is to be made again for them."""
 
-    def __init__(self, now: View, then: View) -> None:
+    def __init__(self, now: View, then: View, stacks: tuple[str, ...]) -> None:
+        self._stacks = stacks
         self._now = now
         self._then = then
         self.networks: dict[str, NetworkSpec] = {}
@@ -152,6 +154,11 @@ class _Needs:
         if network is not None and self._now.by_name(Network, network.spec.name) is None:
             self.networks[network.spec.name] = network.spec
 
+    def _keeps(self, present: Secret | Config, why: str) -> None:
+        words = f"Services get the present content of {present.kind} {present.spec.name}: {why}."
+        if words not in self.lost:
+            self.lost.append(words)
+
     def _secret(self, reference: SecretReference) -> SecretReference:
         if self._now.get(Secret, reference.secret_id) is not None:
             return reference
@@ -160,12 +167,18 @@ class _Needs:
         present = self._now.by_name(Secret, name)
         if present is None:
             raise Gone(f"secret {name} was removed, and what was in it with it. Create it again")
+        self._keeps(present, "what was in it then is not kept")
         return replace(reference, secret_id=present.id, secret_name=present.spec.name)
 
     def _config(self, reference: ConfigReference) -> ConfigReference:
         if reference.runtime is not None or self._now.get(Config, reference.config_id) is not None:
             return reference
         then = self._then.get(Config, reference.config_id)
+        if self._stacks and then is not None and stack_of(then) not in self._stacks:
+            if (present := self._now.by_name(Config, then.spec.name)) is None:
+                raise Gone(f"config {then.spec.name} was removed, and is not its stack's")
+            self._keeps(present, "only a deployer of all stacks brings back a shared one")
+            return replace(reference, config_id=present.id, config_name=present.spec.name)
         name = self.config(then)
         if not name:
             raise Gone(f"what was in config {reference.config_name} is not kept")

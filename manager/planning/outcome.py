@@ -89,6 +89,8 @@ class Outcome(_Answer):
     complete: bool
     empty_volumes: list[Refused] = []
     """Services that would start on an empty volume in place of their data."""
+    preempted: int = 0
+    """How many tasks of a lower priority would be stopped to make room."""
     warnings: list[str] = []
     quotas: list[QuotaOutcome] = []
     sentences: list[str] = []
@@ -108,6 +110,7 @@ def outcome(before: View, simulation: Simulation, applied: Applied) -> Outcome:
         services=services,
         objects=objects,
         complete=simulation.settled,
+        preempted=len(simulation.preempted),
         empty_volumes=emptied(before, simulation.view, applied.services),
         warnings=list(not_shared(simulation.view, applied.services)),
         quotas=list(quota_outcomes(before, simulation.view, applied)),

@@ -16,6 +16,8 @@ def sentences(outcome: Outcome) -> list[str]:
         found += _service(service)
     if all(o.action == "keep" and not o.starts and not o.unplaced for o in outcome.services) and not found:
         found = ["Nothing would change."]
+    if outcome.preempted:
+        found.append(f"{_tasks(outcome.preempted)} of a lower priority would be stopped to make room.")
     if not outcome.complete:
         found.append("It would not come to an end within what was looked ahead: the above is the way so far.")
     found += map(_quota, outcome.quotas)

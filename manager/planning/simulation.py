@@ -6,6 +6,7 @@ allocator and scheduler decide comes from their own functions; this stands in fo
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -25,6 +26,7 @@ from manager.orchestrator.situation import Situation, TaskFactory
 from manager.orchestrator.start_order import decide as start_order
 from manager.scheduler import Decision, NodeTable, confirm, decide
 from manager.scheduler.content import Alike, alike
+from manager.scheduler.preemption import victims
 from manager.store import Event, Transaction, View
 
 Write = Callable[[Transaction], None]
@@ -40,6 +42,7 @@ class Simulation:
         self.view = view
         self.now = now
         self.settled = False
+        self.preempted: set[str] = set()
         self.reasons: dict[str, str] = {}
         """Why the tasks that have no node have none, by task id."""
         self.deferred: dict[str, int] = {}
@@ -152,8 +155,18 @@ class Simulation:
             else:
                 groups.setdefault(alike(task), []).append(task)
         for group in groups.values():
-            writes += self._placed(decide(self._table, group, self.now))
+            decision = decide(self._table, group, self.now)
+            writes += [*self._placed(decision), *self._preempt(decision)]
         return writes
+
+    def _preempt(self, decision: Decision) -> list[Write]:
+        """End the tasks of a lower priority that make room."""
+        ended = TaskStatus(state=TaskState.SHUTDOWN, timestamp=self.now)
+        stopped = victims(self._table, decision.unplaced) if decision.unplaced and decision.refusals else []
+        for task in stopped:
+            self._table.put_task(replace(task, desired_state=TaskState.SHUTDOWN))
+            self.preempted.add(task.id)
+        return [partial(_end, id=task.id, status=ended) for task in stopped]
 
     def _placed(self, decision: Decision) -> list[Write]:
         """The assignments of a decision, which the table knows of at once, as the scheduler's does."""
@@ -194,6 +207,11 @@ class Simulation:
 
 def _update(task: Task) -> Write:
     return lambda tx: tx.update(task)
+
+
+def _end(tx: Transaction, id: str, status: TaskStatus) -> None:
+    if (task := tx.get(Task, id)) is not None:
+        tx.update(replace(task, desired_state=TaskState.SHUTDOWN, status=status))
 
 
 def _size(service: Service, nodes: int) -> int:

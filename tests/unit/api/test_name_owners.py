@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.following import volumes_of
-from cluster.objects import NodeDescription, Secret, Service, Task, UpdateStatus
+from cluster.objects import NodeDescription, Secret, Service, Task, TaskStatus, UpdateStatus
 from cluster.rights import CERTIFICATE_OF, STACK, Rights
-from cluster.spec import ContainerSpec, DriverConfig, Mount, TaskSpec, VolumeOptions
-from cluster.states import UpdateState
+from cluster.spec import ContainerSpec, DriverConfig, Mount, Resources, TaskSpec, VolumeOptions
+from cluster.states import TaskState, UpdateState
 from manager.acme.keeper import CertificateKeeper
 from manager.allocator.ports import allocated
 from manager.scheduler.scheduler import _makes_room
@@ -21,6 +21,7 @@ from tests.unit.api.teams import (
     BOB,
     as_,
     create,
+    new_image,
     payload,
     route,
     scale,
@@ -284,3 +285,43 @@ async def test_a_task_that_waits_for_a_port_does_not_name_its_holder(teams: Api)
     ours, theirs = view.by_name(Service, "a_x"), view.by_name(Service, "b_web")
     with pytest.raises(InvalidArgument, match="it is taken by another stack"):
         allocated(ours, ours.spec.endpoint_spec, {("tcp", 8085): theirs.id}, view)
+
+
+@pytest.mark.parametrize("kind", ["secret", "config"])
+async def test_a_team_goes_back_with_the_present_content_of_what_is_shared(teams: Api, kind: str) -> None:
+    shared = {"Name": "common", "Labels": {"shoal.shared": "true"}, "Data": "eA=="}
+    first = (await teams.ok("POST", f"/{kind}s/create", shared))["ID"]
+    word = kind.capitalize()
+    reference = {f"{word}ID": first, f"{word}Name": "common", "File": {"Name": "c", "Mode": 292}}
+    assert await create(teams, service("a_x", **{f"{word}s": [reference]}), ANN) == ""
+    version = teams.index
+    await teams.ok("POST", f"/shoal/{kind}s/common/versions", {"Data": "eQ=="})
+    assert await update(teams, "a_x", ANN, new_image) == ""
+    await teams.ok("DELETE", f"/{kind}s/{first}")
+    done = await teams.ok("POST", "/shoal/rollback", {"To": str(version), "Stack": "a"}, **ANN)
+    assert [each.partition(":")[0] for each in done["Lost"]] == [
+        f"Services get the present content of {kind} common"
+    ]
+    assert (await teams.ok("GET", "/services/a_x"))["Spec"]["TaskTemplate"]["ContainerSpec"][
+        "Image"
+    ] == "web:1"
+
+
+async def test_a_plan_says_that_others_make_room_without_naming_them(teams: Api) -> None:
+    await teams.node(
+        "n1", "h1", description=NodeDescription(hostname="h1", resources=Resources(nano_cpus=10**9))
+    )
+    whole = {"Resources": {"Reservations": {"NanoCPUs": 10**9}}}
+    await create(teams, service("b_big", task=whole), BOB)
+    big = teams.manager.store.view().by_name(Service, "b_big")
+    running = {"status": TaskStatus(state=TaskState.RUNNING), "desired_state": TaskState.RUNNING}
+    await teams.put(
+        Task(id="t", service_id=big.id, slot=1, node_id="n1", spec=big.spec.task_template, **running)
+    )
+    await teams.ok("POST", "/shoal/quotas/a", {"Priority": 5})
+    found = await teams.ok(
+        "POST", "/shoal/plan", {"Services": [service("a_x", {"shoal.priority": "5"}, whole)]}, **ANN
+    )
+    assert "Service a_x: 1 task would start: 1 on h1." in found["Sentences"]
+    assert "1 task of a lower priority would be stopped to make room." in found["Sentences"]
+    assert "b_big" not in str(found)
