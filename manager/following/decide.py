@@ -115,6 +115,7 @@ def removed(volume: FollowingVolume) -> FollowingVolume:
     return replace(
         replace(volume, generation=latest, ahead={}).owned_by(""),
         removed=True,
+        folders=tuple(dict.fromkeys((*volume.folders, *volume.receivers))),  # a first copy may have begun
         task_id="",
         copies=(),
         receivers=(),

@@ -95,7 +95,7 @@ def test_a_certificate_serves_its_own_names_and_a_bad_one_harms_no_other(tmp_pat
                 text=True,
                 check=False,
                 timeout=60,
-                env=os.environ | {"PATH": path, "PYTHONPATH": os.getcwd()},
+                env=os.environ | {"PATH": path, "PYTHONPATH": str(Path(__file__).parents[3])},
             )
     except Unavailable as error:
         pytest.skip(str(error))

@@ -268,3 +268,9 @@ async def test_data_that_replaces_that_of_a_lost_owner_takes_no_generation_of_an
     gone = by_users.removed(view, volume, "b", force=True)
     assert by_users.reported(view, gone, late, "c").node_id == "c"
     assert by_users.reported(view, gone, Folder("data", True, owned=late.owned - 1), "c").removed
+
+
+async def test_a_node_whose_first_copy_has_just_begun_is_told_to_remove_it() -> None:
+    view, volume = await unused_volume()
+    gone = decide.removed(replace(volume, folders=("a",), receivers=("b",), copies=()))
+    assert decide.duty(view, gone, "b").removed
