@@ -28,7 +28,7 @@ def _start(engine: Engine) -> float:
     while not running(engine, service):
         if time.perf_counter() - begun > LIMIT_SECONDS:
             raise TimeoutError(f"team b's task does not run within {LIMIT_SECONDS:.0f} s")
-        time.sleep(POLL_SECONDS)
+        time.sleep(POLL_SECONDS)  # short beside a start, and the manager is not kept busy
     took = time.perf_counter() - begun
     remove(engine, service)
     return took
