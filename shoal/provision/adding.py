@@ -46,7 +46,10 @@ def add(session: Session, hosts: tuple[str, ...], manager: bool | None, advertis
         for machine in machines:
             survey = machine.survey(brief=True)  # two names may mean one machine
             if survey.swarm is None:
-                raise ShoalError(f"{machine.name}: shoald does not answer; see `journalctl -u shoald` there")
+                raise ShoalError(
+                    f"{machine.name}: shoald does not answer at {machine.socket}; "
+                    "see `journalctl -u shoald` there"
+                )
             _check({machine: survey}, engine, survey.digest)
             if engine is None:
                 _create(machine, advertise)

@@ -3,7 +3,9 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from shoal.cli.client import Json
+from shoal.cli.client import DEFAULT_HOST, Json
+
+USUAL_SOCKET = DEFAULT_HOST.removeprefix("unix://")
 
 MANAGERS = 3
 """This many first nodes become managers: the fewest that survive the loss of one."""
@@ -40,6 +42,13 @@ class Survey:
 def is_shoal(version: Json) -> bool:
     """Return whether an answer of /version is Shoal's."""
     return "shoal" in str(version.get("Platform", {}).get("Name", "")).lower()
+
+
+def login_socket(engine: str) -> str | None:
+    """Return the socket that a login's SHOAL_HOST or DOCKER_HOST means; None if it names another engine."""
+    if engine in ("", "unix:///run/docker.sock"):  # /var/run is a link to /run
+        return USUAL_SOCKET
+    return engine.removeprefix("unix://") if engine.startswith("unix:///") else None
 
 
 def needs_installation(survey: Survey, digest: str) -> bool:

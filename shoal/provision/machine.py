@@ -13,14 +13,16 @@ import click
 
 from cluster.errors import ShoalError
 from shoal import needs
-from shoal.cli.client import DEFAULT_HOST, Json
+from shoal.cli.client import Json
+from shoal.cli.output import say
 from shoal.cli.ssh import FAILED, Destination, Login
 from shoal.provision import wheel
-from shoal.provision.decide import Survey, is_shoal
+from shoal.provision.decide import USUAL_SOCKET, Survey, is_shoal, login_socket
 
 _PATH = 'export PATH="$PATH:/usr/local/bin:/opt/shoal/current/bin:/usr/local/sbin:/usr/sbin:/sbin"\n'
 _ACCOUNT = """\
 echo "system=$(uname -s)"; echo "uid=$(id -u)"; echo "user=$(id -un)"; echo "connection=${SSH_CONNECTION-}"
+echo "engine=${SHOAL_HOST:-${DOCKER_HOST-}}"
 command -v sudo >/dev/null && echo sudo=yes
 [ "$(id -u)" = 0 ] || ! sudo -k -n true 2>/dev/null || echo free=yes
 """
@@ -74,7 +76,8 @@ class Machine:
         """This is the account, unless it is root."""
         self.address = ""
         """The machine has got the ssh connection at this address of its own."""
-        self._socket = destination.socket or DEFAULT_HOST.removeprefix("unix://")
+        self.socket = destination.socket or USUAL_SOCKET
+        """This is the engine's socket; the login may name another one."""
         self._login = Login(destination)
         self._sudo: list[str] = []
         self._password = b""
@@ -88,6 +91,8 @@ class Machine:
                 f"{self.name} runs {account.get('system') or 'another system'}: a node needs Linux"
             )
         self.address = "".join(account["connection"].split()[2:3])
+        if not self.destination.socket:
+            self._follow(account.get("engine", ""))
         if account["uid"] == "0":
             return
         self.user = account["user"]
@@ -108,9 +113,22 @@ class Machine:
         except ShoalError as error:
             raise ShoalError(f"sudo has refused {self.name}; was the password right?\n{error}") from error
 
+    def _follow(self, engine: str) -> None:
+        """Use the socket that the login names, as later commands do through `dial-stdio`."""
+        usual = f"{self.destination}{USUAL_SOCKET}"
+        socket = login_socket(engine)
+        if socket is None:
+            raise ShoalError(
+                f"{self.name}: its login's SHOAL_HOST or DOCKER_HOST is {engine!r}, which is no socket "
+                f"there: unset that, or name the socket, as in {usual}"
+            )
+        if socket != USUAL_SOCKET:
+            say(f"{self.name}: using {socket}, as its login says; for the usual socket, name {usual}")
+        self.socket = socket
+
     def survey(self, *, brief: bool = False) -> Survey:
         """Return what the machine has; if `brief`, without asking which engine and code that is."""
-        fields = _fields(self._as_root(_script("survey.sh"), self._socket, "brief" if brief else ""))
+        fields = _fields(self._as_root(_script("survey.sh"), self.socket, "brief" if brief else ""))
         found = dict(fields)
         server = _object(found.get("version", "")).get("Server")
         return Survey(
@@ -128,9 +146,7 @@ class Machine:
 
     def shoal(self, *words: str, told: str = "") -> str:
         """Run a `shoal` command on the machine's own engine, and return all that it prints."""
-        return self._as_root(
-            'shoal "$@" 2>&1', "--host", f"unix://{self._socket}", *words, told=told.encode()
-        )
+        return self._as_root('shoal "$@" 2>&1', "--host", f"unix://{self.socket}", *words, told=told.encode())
 
     def grant(self) -> bool:
         """Let the account use the engine from its next login on; return whether that is new."""

@@ -5,10 +5,13 @@ import socket
 import subprocess
 import sys
 import tomllib
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from cluster.errors import ShoalError
+from shoal.cli.ssh import Destination
 from shoal.provision import decide, machine, wheel
 from shoal.provision.decide import Survey
 
@@ -65,6 +68,40 @@ def test_pip_installs_the_wheel_as_this_very_code(tmp_path: Path) -> None:
         "*"
     ]
     assert {*wheel.SUFFIXES} == {".py", *(pattern.removeprefix("*") for pattern in data)}
+
+
+@pytest.mark.parametrize(
+    ("variables", "named", "expected"),
+    [
+        ("", "", "/var/run/docker.sock"),
+        ("DOCKER_HOST=unix:///run/docker.sock", "", "/var/run/docker.sock"),
+        ("DOCKER_HOST=unix:///run/shoal.sock", "", "/run/shoal.sock"),
+        ("DOCKER_HOST=unix:///run/d.sock SHOAL_HOST=unix:///run/s.sock", "", "/run/s.sock"),
+        ("DOCKER_HOST=tcp://other", "/run/named.sock", "/run/named.sock"),
+        ("DOCKER_HOST=tcp://other", "", None),
+    ],
+)
+def test_the_socket_is_the_one_that_later_commands_reach(
+    variables: str, named: str, expected: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    programs = {  # a login as root, which runs its command here
+        "ssh": f'for last; do :; done\ncase $last in "sh -c "*) {variables} exec sh -c "$last";; esac',
+        "id": "echo 0",
+        "shoal": 'echo "$2"',
+    }
+    for name, script in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
+    for name in ("SHOAL_HOST", "DOCKER_HOST"):
+        monkeypatch.delenv(name, raising=False)
+    with closing(machine.Machine(Destination("one", socket=named))) as there:
+        if expected is None:
+            with pytest.raises(ShoalError, match=r"no socket there.*ssh://one/var/run/docker\.sock"):
+                there.log_in()
+        else:
+            there.log_in()
+            assert there.shoal("info") == f"unix://{expected}"
 
 
 def test_the_installation_is_a_script_of_any_shell() -> None:
