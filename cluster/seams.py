@@ -3,7 +3,6 @@
 The daemons pass the real ones; the simulator passes virtual ones, so that the same code runs under both.
 """
 
-import random
 import time
 from typing import Protocol
 
@@ -57,4 +56,6 @@ class Random(Protocol):
 
 def system_random() -> Random:
     """Return randomness fit for identifiers and secrets."""
+    import random  # as asyncio above
+
     return random.SystemRandom()

@@ -5,7 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from cluster.template.functions import Function
 from cluster.template.lexer import TemplateError
-from cluster.template.values import Record, text_of
+from cluster.template.values import text_of
+from cluster.values.records import Sourced as Sourced
 
 
 class Labels(dict[str, object]):
@@ -16,14 +17,6 @@ class Labels(dict[str, object]):
 
     def __missing__(self, name: str) -> str:
         return "<no value>"
-
-
-class Sourced(Record):
-    """A sourced record is printed as the JSON that it was made from."""
-
-    def __init__(self, fields: Mapping[str, object], source: object) -> None:
-        super().__init__(fields)
-        self.source = source
 
 
 def _of_text(function: Callable[[str], object]) -> Function:

@@ -4,10 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import cast
 
 from cluster.template.lexer import TemplateError
-
-
-class Record(dict[str, object]):
-    """A record has fixed fields, as `.Service` does; a plain dict is a map, such as its labels."""
+from cluster.values.records import Record as Record
 
 
 def type_name(value: object) -> str:

@@ -1,22 +1,30 @@
 """This module turns to another manager of the same cluster when the one that was named is away.
 
-Only a request that has not been sent, or a read, goes to the next manager. A write that got no answer may
-have been carried out, so it ends the command.
+Only a read, a request that has not been sent, or one that a node has refused as it is no manager, goes to the
+next manager. A write that got no answer may have been carried out, so it ends the command.
 """
 
 import json
 import socket
 import threading
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from cluster.errors import ShoalError
 from shoal.cli.client import Engine, EngineError, Json, Unreachable
 from shoal.cli.known_clusters import KnownClusters
 from shoal.cli.output import say
 
+if TYPE_CHECKING:
+    from http.client import HTTPResponse
+
 LOOK_SECONDS = 10.0
 """A manager has this long to say how it is, if there are others to ask."""
+_NO_MANAGER = "This node is not a swarm manager."
+"""A node says this in place of passing a request on, so nothing was carried out."""
+_T = TypeVar("_T")
 
 
 class _NoManager(Unreachable):
@@ -75,14 +83,51 @@ class AnyManager(Engine):
         headers: Mapping[str, str] | None = None,
     ) -> Any:
         """Send one request as `Engine` does; a read that gets no answer is put to another manager."""
+        send = partial(super().request, method, path, query=query, body=body, headers=headers)
         try:
-            return super().request(method, path, query=query, body=body, headers=headers)
+            return self._at_a_manager(send, body)
         except Unreachable as error:
             if method != "GET" or isinstance(error, _NoManager):
                 raise
             with self._lock:
                 self._move(str(error))
-        return super().request(method, path, query=query, body=body, headers=headers)
+        return self._at_a_manager(send, body)
+
+    def upgrade(self, path: str, body: object) -> tuple[socket.socket, dict[str, str]]:
+        """Take over a connection as `Engine` does, at a node that still is a manager."""
+        return self._at_a_manager(partial(super().upgrade, path, body), body)
+
+    @contextmanager
+    def stream(
+        self,
+        method: str,
+        path: str,
+        *,
+        query: Mapping[str, object] | None = None,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Iterator["HTTPResponse"]:
+        """Begin a stream as `Engine` does, at a node that still is a manager."""
+        begin = partial(super().stream, method, path, query=query, body=body, headers=headers)
+        with ExitStack() as stack:
+            yield self._at_a_manager(lambda: stack.enter_context(begin()), body)
+
+    def _at_a_manager(self, send: Callable[[], _T], body: object) -> _T:
+        """Send a request, and again elsewhere if the node was demoted, which /info shows late."""
+        demoted: set[str] = set()
+        while True:
+            try:
+                return send()
+            except EngineError as error:
+                refused = error.status == 503 and str(error).startswith(_NO_MANAGER)
+                if not refused or not self._of_cluster or hasattr(body, "read"):  # a file is read only once
+                    raise
+                with self._lock:
+                    demoted.add(self.host)
+                    try:
+                        self._move(f"{self.host} is no manager", without=demoted)
+                    except _NoManager:
+                        raise error from None
 
     def _settle(self) -> None:
         """Stay with the first host if it is well, or if no other is: its answers then say what is wrong."""
@@ -113,19 +158,17 @@ class AnyManager(Engine):
         """Return what the present host says of its cluster. Raises Unreachable, EngineError."""
         self._looking = True
         try:
-            with self._exchange(
-                "GET", "/info", None, {}, LOOK_SECONDS if self._others() else self._timeout
-            ) as said:
-                return dict(json.loads(said.read()).get("Swarm") or {})
+            said = self._exchange("GET", "/info", None, {}, LOOK_SECONDS if self._others() else self._timeout)
+            return dict(json.loads(said.body).get("Swarm") or {})
         except (ValueError, AttributeError) as error:
             raise self._stranger() from error
         finally:
             self._looking = False
 
-    def _move(self, why: str) -> None:
+    def _move(self, why: str, without: Collection[str] = ()) -> None:
         """Turn to the next manager of the same cluster that works, and say so. Raises _NoManager."""
         before, troubles = self.host, [why]
-        for host in self._others():
+        for host in (each for each in self._others() if each not in without):
             try:
                 self._aim(host, known_only=host not in self._hosts)
                 swarm = self._look()

@@ -1,17 +1,16 @@
-"""This module reads registry credentials as `docker login` stores them: in `config.json` or a helper."""
+"""This module reads registry credentials as `docker login` stores them: in `config.json` or a helper.
 
-import base64
-import binascii
+Every command reads that file and few need a login, so what only logins need is imported on use.
+"""
+
 import json
 import os
-import subprocess
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
 from cluster.errors import InvalidArgument
 from cluster.values import json_text, text_file
-from cluster.values.reference import DEFAULT_DOMAIN, Reference, other_spelling
 
 DOCKER_HUB = "https://index.docker.io/v1/"
 _HELPER_SECONDS = 30
@@ -23,6 +22,8 @@ def run_helper(helper: str, server: str) -> str:
 
     Raises InvalidArgument.
     """
+    import subprocess
+
     command = [f"docker-credential-{helper}", "get"]
     try:
         done = subprocess.run(
@@ -58,6 +59,10 @@ class Credentials:
 
         Raises InvalidArgument: the image has no name, or the file or a helper can't be read.
         """
+        import base64
+
+        from cluster.values.reference import DEFAULT_DOMAIN, Reference, other_spelling
+
         domain = Reference.parse_name(image).domain
         server = DOCKER_HUB if domain == DEFAULT_DOMAIN else domain
         config = self._read()
@@ -103,6 +108,8 @@ class Credentials:
         return {"identitytoken": secret} if name == "<token>" else {"username": name, "password": secret}
 
     def _written(self, config: dict[str, Any], server: str) -> dict[str, str]:
+        import base64
+
         for key, entry in _mapping(config, "auths").items():
             if _server(key) != _server(server) or not isinstance(entry, dict):
                 continue
@@ -111,7 +118,7 @@ class Credentials:
             if entry.get("auth"):
                 try:
                     decoded = base64.b64decode(str(entry["auth"]), validate=True).decode()
-                except (binascii.Error, ValueError) as error:
+                except ValueError as error:
                     raise InvalidArgument(f"{self._file}: the entry of {key} can't be decoded") from error
                 name, _, password = decoded.partition(":")
             if name and not known:
@@ -128,4 +135,4 @@ def _mapping(config: dict[str, Any], key: str) -> dict[str, Any]:
 def _server(key: str) -> str:
     """A registry's host, however the entry writes it: `https://host/v1/` or `host`."""
     host = key.removeprefix("https://").removeprefix("http://").partition("/")[0]
-    return "index.docker.io" if host == DEFAULT_DOMAIN else host
+    return "index.docker.io" if host == "docker.io" else host

@@ -2,40 +2,19 @@
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 
-from cluster.template import Record, render
-from cluster.template.docker import FUNCTIONS
+from cluster.values.records import Record
 from shoal.cli.output import print_data, print_json, table
-from shoal.cli.template_values import fill_each
+from shoal.cli.text import plain
 
 TABLE = "table"
-_HEADING = {name: lambda value, *_: value for name in FUNCTIONS}
-"""In a table's heading, what is done to values leaves the column's name alone."""
+_FIELD = re.compile(r"{{\.(\w+)}}")
 
 
-_TEMPLATE = re.compile(r"{{.*?}}", re.DOTALL)
-_LABEL = re.compile(r"""(?<![\w)$])\.Label(?=\s+["`$(.])""")
-
-
-def _calls(template: str) -> str:
-    """The template with docker's `.Label "x"`, which is a function there: a look into the field."""
-    return _TEMPLATE.sub(lambda found: _LABEL.sub("index .Label", found[0]), template)
-
-
-class _LabelHeading(dict[str, str]):
-    """What a column of one label is called: the last part of its name, as with docker."""
-
-    def get(self, name: str, default: object = "") -> str:
-        """The heading."""
-        return name.rpartition(".")[2].replace("-", " ").replace("_", " ")
-
-
-@dataclass(frozen=True)
-class Columns:
+class Columns(NamedTuple):
     """Columns has a list's headings, by docker's field names, and the template of its default table."""
 
     headings: Mapping[str, str]
@@ -84,10 +63,32 @@ def show_list(
         return
     tabular = form == TABLE or form.startswith(f"{TABLE} ")
     template = (columns.usual if form == TABLE else form.removeprefix(TABLE) if tabular else form).strip(" ")
-    template = _calls(template.replace("\\t", "\t").replace("\\n", "\n"))
-    lines = fill_each(template, rows)
+    head, lines = _of_fields(template, columns, rows) or _of_template(template, columns, rows, tabular)
     if tabular:
-        head = render(template, Record({**columns.headings, "Label": _LabelHeading()}), _HEADING)
         table(head.split("\t"), [line.split("\t") for line in lines])
     else:
         print_data("".join(f"{line}\n" for line in lines))
+
+
+def _of_fields(template: str, columns: Columns, rows: Sequence[Record]) -> tuple[str, list[str]] | None:
+    """Return the heading and lines of a template that only has a text field in each column; else None.
+
+    Most default tables are such, and take less time to print than the template engine takes to import.
+    """
+    names = [found[1] if (found := _FIELD.fullmatch(each)) else "" for each in template.split("\t")]
+    if not all(name in columns.headings for name in names):
+        return None
+    if not all(isinstance(row.get(name), str) for row in rows for name in names):
+        return None
+    head = "\t".join(columns.headings[name] for name in names)
+    return head, ["\t".join(plain(str(row[name])) for name in names) for row in rows]
+
+
+def _of_template(
+    template: str, columns: Columns, rows: Sequence[Record], tabular: bool
+) -> tuple[str, list[str]]:
+    from shoal.cli.template_values import fill_each, heading, list_template
+
+    template = list_template(template)
+    lines = fill_each(template, rows)
+    return heading(template, columns.headings) if tabular else "", lines

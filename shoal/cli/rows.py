@@ -5,8 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.errors import InvalidArgument
-from cluster.template import Record
-from cluster.template.docker import Sourced
+from cluster.values.records import Record, Sourced
 from cluster.values.reference import Reference
 from shoal.cli.client import Json
 from shoal.cli.formats import Columns

@@ -2,7 +2,6 @@
 
 import selectors
 import socket
-import ssl
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
@@ -15,7 +14,6 @@ from cluster.protocol.frames import MAX_CHANNELS, MAX_PAYLOAD, WINDOW, Frame, Fr
 from shoal.cli.client import Engine, Json
 
 _LOOK_SECONDS = 1.0
-_AGAIN = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
@@ -85,6 +83,15 @@ class Channel:
             self._changed.notify_all()
 
 
+def _not_ready(sock: socket.socket) -> tuple[type[OSError], ...]:
+    """Return the errors by which a socket says that it would block."""
+    if type(sock) is socket.socket:
+        return (BlockingIOError,)
+    import ssl  # only a connection with TLS waits for it
+
+    return BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError
+
+
 class Tunnel:
     """A tunnel leads to one task. `main` is the channel of a command or a copy; `task` is the task's name."""
 
@@ -94,6 +101,7 @@ class Tunnel:
         self.retired = False
         """New connections belong to another tunnel."""
         self._socket = sock
+        self._again = _not_ready(sock)
         sock.setblocking(False)
         self._using = threading.Lock()  # TLS allows one call at a time
         self._sending = threading.Lock()
@@ -157,7 +165,7 @@ class Tunnel:
                 try:
                     with self._using:
                         data = data[self._socket.send(data) :]
-                except _AGAIN:
+                except self._again:
                     self._wait(selectors.EVENT_WRITE)
 
     def _wait(self, event: int) -> None:
@@ -170,7 +178,7 @@ class Tunnel:
             try:
                 with self._using:
                     return self._socket.recv(2 * MAX_PAYLOAD)
-            except _AGAIN:
+            except self._again:
                 self._wait(selectors.EVENT_READ)
 
     def _read(self) -> None:

@@ -48,6 +48,7 @@ from netplane.names.dns import wire as dns
 from netplane.names.dns.answers import answers
 from netplane.names.dns.cache import Cache
 from netplane.names.dns.zone import Zone
+from shoal.cli import plain_http
 from shoal.cli.ssh import Destination
 from shoal.migrate.manager_folder.journal import entries
 from shoal.migrate.manager_folder.reading import answers as answers_of
@@ -502,6 +503,14 @@ TARGETS: dict[str, Target] = {
         lambda data: str(Destination.parse(data.decode(errors="replace"))),
         (ShoalError,),
         (b"ssh://ann@host:2222/run/shoal.sock", b"ann@[2001:db8::1]"),
+    ),
+    "http-answer": Target(
+        lambda data: plain_http.read_body(source := io.BytesIO(data), plain_http.read_head(source), "GET"),
+        (plain_http.BadAnswer,),
+        (
+            b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nOK",
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;a\r\nOK\r\n0\r\nA: b\r\n\r\n",
+        ),
     ),
     "container-log": Target(_container_log, (), (_LOG,)),
 }

@@ -1,6 +1,7 @@
 """Another manager answers when one is away: of the same cluster, and never for a write that was sent."""
 
 import http.server
+import io
 import json
 import socketserver
 import threading
@@ -10,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from shoal.cli.any_manager import AnyManager
-from shoal.cli.client import Json, Unreachable
+from shoal.cli.client import EngineError, Json, Unreachable
 from shoal.cli.known_clusters import KnownClusters
 from shoal.cli.main import main
+from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM
 
 
 def swarm(node: str, cluster: str = "ours") -> Json:
@@ -29,6 +31,7 @@ class Manager(socketserver.ThreadingUnixStreamServer):
         self.path, self.host, self.swarm = path, f"unix://{path}", swarm(path.name)
         self.asked: list[str] = []
         self.dying = False
+        self.refusal = ""
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
 
@@ -39,13 +42,21 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.server.asked.append(f"{self.command} {self.path.rpartition('/')[2]}")
         if self.server.dying and "/services" in self.path:
             return
-        self.send_response(200)
+        if self.server.refusal and "/services" in self.path:
+            self.send_response(503)
+            self.end_headers()
+            self.wfile.write(json.dumps({"message": self.server.refusal}).encode())
+            return
+        self.send_response(101 if self.headers["Upgrade"] else 200)
         self.send_header("Api-Version", "1.50")
         self.send_header("Content-Type", "application/json")
         self.end_headers()
+        if self.headers["Upgrade"]:
+            return
         self.wfile.write(json.dumps({"Swarm": self.server.swarm} if "/info" in self.path else []).encode())
 
     def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
         self.do_GET()
 
     def log_message(self, format: str, *_: object) -> None: ...
@@ -81,6 +92,35 @@ def test_a_read_is_repeated_and_a_write_is_not(pair: tuple[Manager, Manager]) ->
         client(pair).post("/services/create")
     assert (pair[0].asked.count("POST create"), pair[1].asked) == (1, [])
     assert client(pair).get("/services") == []
+
+
+@pytest.mark.parametrize("refusal", [NOT_A_MANAGER, NOT_IN_SWARM])
+def test_a_demoted_manager_is_left_although_its_info_lags(
+    pair: tuple[Manager, Manager], refusal: str
+) -> None:
+    pair[0].refusal = refusal
+    assert client(pair).get("/services") == client(pair).post("/services/create", {}) == []
+    with client(pair).stream("GET", "/services/web/logs") as response:
+        assert response.read() == b"[]"
+    client(pair).upgrade("/services/tunnel", {})[0].close()
+    asked = [each for each in pair[1].asked if each not in ("GET info", "GET _ping")]
+    assert asked == ["GET services", "POST create", "GET logs", "POST tunnel"]
+
+
+def test_other_refusals_and_files_go_to_no_second_manager(pair: tuple[Manager, Manager]) -> None:
+    for pair[0].refusal, body in (("the write timed out", {}), (NOT_A_MANAGER, io.BytesIO(b"x"))):
+        with pytest.raises(EngineError):
+            client(pair).request(
+                "POST", "/services/x", body=body, headers={} if body == {} else {"Content-Length": "1"}
+            )
+    assert pair[1].asked == []
+
+
+def test_the_refusal_is_told_when_all_are_demoted(pair: tuple[Manager, Manager]) -> None:
+    pair[0].refusal = pair[1].refusal = NOT_A_MANAGER
+    with pytest.raises(EngineError, match="not a swarm manager"):
+        client(pair).post("/services/create")
+    assert [each.asked.count("POST create") for each in pair] == [1, 1]
 
 
 def test_another_cluster_is_never_used(pair: tuple[Manager, Manager]) -> None:

@@ -1,14 +1,20 @@
-"""A list starts quickly because it loads little. These tests hold what it loads; bench/daily.py the time."""
+"""Lists and `exec` start quickly because they load little. These tests hold what; bench/ has the time."""
 
+import http.client
+import socketserver
 import subprocess
 import sys
+import threading
+from contextlib import suppress
 from pathlib import Path
 
 import click
 import pytest
 
+from cluster.protocol.frames import Frame, Kind
 from shoal.cli.lists import LISTS
 from shoal.cli.main import shoal
+from tests.fakes.engine_api import FakeEngine
 
 PROGRAM = """
 import sys
@@ -22,6 +28,17 @@ finally:
 OURS = ("cluster", "manager", "netplane", "shoal", "worker")
 HEAVY = ("cluster.extensions", "cluster.objects", "cluster.spec", "manager", "netplane", "worker")
 SLOW_IN_THE_LIBRARY = {"asyncio", "decimal", "hashlib", "logging", "tarfile", "tempfile", "zoneinfo"}
+NOT_FOR_A_SOCKET = (
+    "base64",
+    "cluster.template",
+    "email",
+    "getpass",
+    "http",
+    "msgspec",
+    "random",
+    "ssl",
+    "subprocess",
+)
 MAX_OWN_MODULES = 55
 
 
@@ -37,6 +54,58 @@ def test_a_list_loads_no_specifications_and_no_library_but_click(command: str, t
     assert not [name for name in loaded if name.startswith(HEAVY)]
     own = sorted(name for name in loaded if name.partition(".")[0] in OURS)
     assert len(own) <= MAX_OWN_MODULES, own
+
+
+def _run(socket: Path, *command: str) -> tuple[str, set[str]]:
+    """Run a command that succeeds; return its output and the modules that it has loaded."""
+    words = [sys.executable, "-c", PROGRAM, "--host", f"unix://{socket}", *command]
+    done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    output, _, loaded = done.stdout.rstrip().rpartition("\n")
+    return output, set(loaded.split())
+
+
+def _needless(loaded: set[str]) -> set[str]:
+    unwanted = (*NOT_FOR_A_SOCKET, *SLOW_IN_THE_LIBRARY, *HEAVY)
+    return {name for name in loaded for each in unwanted if f"{name}.".startswith(f"{each}.")}
+
+
+def test_service_ls_loads_no_tls_no_mail_and_no_template_engine(engine: FakeEngine, tmp_path: Path) -> None:
+    spec = {"Name": "web", "Mode": {"Global": {}}, "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}}
+    status = {"RunningTasks": 1, "DesiredTasks": 2}
+    engine.on("GET", "/services", [{"ID": "one", "Spec": spec, "ServiceStatus": status}])
+    output, loaded = _run(tmp_path / "e.sock", "service", "ls")
+    assert output.splitlines()[1].split() == ["one", "web", "global", "1/2", "nginx"]
+    assert not _needless(loaded)
+
+
+class _Task(socketserver.StreamRequestHandler):
+    """An engine whose every command prints a line."""
+
+    def handle(self) -> None:
+        if self.rfile.readline().startswith(b"GET"):
+            while self.rfile.readline().strip():
+                pass
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nOK")
+            return
+        self.rfile.read(int(http.client.parse_headers(self.rfile)["Content-Length"]))
+        self.wfile.write(b"HTTP/1.1 101 UPGRADED\r\n\r\n")
+        self.rfile.read(1)  # the client speaks first
+        self.wfile.write(Frame(Kind.DATA, 0, b"hello\n").encoded() + Frame(Kind.EXIT, 0, b"\0").encoded())
+        with suppress(ConnectionError):
+            self.rfile.read()
+
+
+def test_exec_loads_no_tls_no_mail_and_no_template_engine(tmp_path: Path) -> None:
+    with socketserver.UnixStreamServer(str(tmp_path / "e.sock"), _Task) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            output, loaded = _run(tmp_path / "e.sock", "exec", "web", "echo", "hello")
+        finally:
+            server.shutdown()
+    assert output == "hello"
+    assert not _needless(loaded)
+    assert "cluster.values.reference" not in loaded
 
 
 @pytest.mark.parametrize("name", LISTS)
