@@ -116,6 +116,8 @@ class NodeDescription(Record, frozen=True):
     """The node has these non-empty named volumes of the driver `local`: name → creation time (ns)."""
     empty_volumes: dict[str, int] = {}
     """These are the empty ones, likewise."""
+    used_volumes: dict[str, int] = {}
+    """Tasks could write to these of `local_volumes`: name → when the managers created the last one (ns)."""
     host_volumes: tuple[str, ...] = ()
     """These volumes of the node mount a host folder or device, and are not labelled as shared."""
     volume_stacks: dict[str, str] = {}

@@ -1,6 +1,6 @@
 """Find a task's named local volumes: their names on a node, and whether the task has used them."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from cluster import template
@@ -54,6 +54,12 @@ def reported_names(task: Task, node: Node | None) -> list[str]:
     if node is None or not node.description.local_volumes:
         return []
     return sorted(local_names(task, node) & node.description.local_volumes.keys())
+
+
+def last_use(node: Node, names: Iterable[str]) -> int:
+    """Return when a task last used any of these volumes on a node; their creation counts if none is known."""
+    has = node.description
+    return max((has.used_volumes.get(name) or has.local_volumes.get(name, 0) for name in names), default=0)
 
 
 def started(task: Task) -> bool:

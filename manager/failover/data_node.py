@@ -11,7 +11,7 @@ from cluster.extensions.failover import AFTER
 from cluster.objects import Node, Task
 from cluster.spec import ServiceSpec
 from cluster.states import NodeState, TaskState
-from cluster.volumes.local_data import local_names, local_volumes, reported_names, started
+from cluster.volumes.local_data import last_use, local_names, local_volumes, reported_names, started
 from manager.constraint.enforcer import unfit
 from manager.failover.awaited import NodesById
 
@@ -65,7 +65,9 @@ class LocalData:
             removed = (_data_node(last),) if last is not None and node is None else ()
             if not holders:
                 return replace(new, data_history=removed)
-            node, history = (fitting or holders)[-1], [*removed, *(each.id for each in holders)]
+            names = self._own_names(new)
+            node = max(reversed(fitting or holders), key=lambda each: last_use(each, names))
+            history = [*removed, *(each.id for each in holders)]
         return replace(
             new,
             data_node=node.id,

@@ -8,7 +8,7 @@ from cluster.objects import Node, ReplicatedVolume, Service
 from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
 from cluster.states import Availability
-from cluster.volumes.local_data import local_volumes
+from cluster.volumes.local_data import last_use, local_volumes
 from cluster.volumes.replicated import DRIVER
 from manager.constraint.enforcer import unfit
 from manager.replicated_volumes.problems import hostname
@@ -134,6 +134,25 @@ class _Change:
                     f"{hostname(self._view, self._holders[name][0].id)}, and {reasons[0]}. Run the task "
                     f"there, or let the data follow it: `shoal volume convert {name}`"
                 )
+            elif replicas(spec) <= 1 or "{{" in mount.source or affinity(spec.labels):  # else they spread
+                yield from self._other_copy(name, placed)
+
+    def _other_copy(self, name: str, placed: Collection[str]) -> Iterator[str]:
+        """Yield a volume that several nodes have, unless the task gets the one that was used last."""
+        spec, holders = self._new.spec, self._holders[name]
+        advice = "Constrain the service to the node with the right data, or remove the other volume"
+        if all(name in node.description.used_volumes for node in holders):
+            last = max(holders, key=lambda node: last_use(node, [name]))
+            if reason := _why_elsewhere(spec, last, placed):
+                yield (
+                    f"on older data in volume {name}: it was last used on {hostname(self._view, last.id)}, "
+                    f"and {reason}. Run the task there, or remove that volume"
+                )
+        elif sum(not _why_not(spec, node) for node in holders) > 1:
+            yield (
+                f"on data that may be old: {self._where(name)} each have a volume {name}, and it is not "
+                f"known which was used last. {advice}"
+            )
 
     def other_mounts(self) -> Iterator[str]:
         """Yield the volumes with data that give way to a tmpfs, or to an empty volume above or below."""

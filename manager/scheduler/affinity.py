@@ -5,7 +5,7 @@ from collections import Counter
 from cluster.extensions.affinity import affinity
 from cluster.objects import Task
 from cluster.states import Availability, NodeState
-from cluster.volumes.local_data import reported_names
+from cluster.volumes.local_data import last_use, reported_names
 from manager.constraint.enforcer import available, unfit
 from manager.scheduler.data_locality import Home, home
 from manager.scheduler.filters import Requirements, refusal
@@ -67,16 +67,19 @@ def _holds_group(table: NodeTable, task: Task) -> bool:
 
 
 def _with_data(table: NodeTable, task: Task, needs: Requirements, nodes: list[NodeInfo]) -> Home | None:
-    """Return the node with most of the group's local volumes. A drained or paused one is waited for."""
+    """Return the node that last used the group's local volumes. A drained or paused one is waited for."""
     names = {name for member in table.members(task) for name in member.volumes}
 
-    def rank(info: NodeInfo) -> tuple[bool, int, bool, str]:
-        held = len(names & info.node.description.local_volumes.keys() | set(reported_names(task, info.node)))
-        return bool(held) and info.node.id == task.data_node, held, refusal(info, needs) is None, info.node.id
+    def rank(info: NodeInfo) -> tuple[bool, int, int, bool, str]:
+        node = info.node
+        held = names & node.description.local_volumes.keys() | set(reported_names(task, node))
+        used = last_use(node, held & node.description.used_volumes.keys())
+        own = bool(held) and node.id == task.data_node
+        return own, used, len(held), refusal(info, needs) is None, node.id
 
     def counts(info: NodeInfo) -> bool:
         waited_for = bool(names) and info.node.status.state is NodeState.READY
-        return bool(rank(info)[1]) and (waited_for or refusal(info, needs) is None)
+        return bool(rank(info)[2]) and (waited_for or refusal(info, needs) is None)
 
     if (info := max(filter(counts, nodes), key=rank, default=None)) is None:
         return None

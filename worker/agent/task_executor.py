@@ -184,6 +184,9 @@ class TaskExecutor:
             except ShoalError as error:
                 await self._network.remove_sandbox(identifier)
                 raise TaskFailed(str(error), self._container_status(identifier)) from error
+        for point in self._runtime.get(identifier)[0].mounts:
+            if point.volume_name and not point.read_only:
+                self._volumes.note_use(point.volume_name, task.created_at)
         try:
             await self._moves.arrived(identifier)
         except ShoalError as error:

@@ -34,6 +34,11 @@ def without_content(volumes: Iterable[Volume], filled: Mapping[str, int]) -> dic
     return dict(empty[:MAX_REPORTED])
 
 
+def last_uses(volumes: Iterable[Volume], filled: Mapping[str, int]) -> dict[str, int]:
+    """Return name → time of the last use (ns) for those of the `filled` volumes that a task has used."""
+    return {each.name: each.used_at for each in volumes if each.used_at and each.name in filled}
+
+
 def _in_folders(volumes: Iterable[Volume]) -> list[Volume]:
     """Return the named volumes that are folders of this node, the newest first."""
     named = (

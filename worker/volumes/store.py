@@ -28,6 +28,7 @@ ANONYMOUS_LABEL = "com.docker.volume.anonymous"
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _RECORD, _TIE = "volume.json", "tied"
 """While a volume has the `tied` file, it is removed with its owner, even after a daemon was killed."""
+_USED = "used"
 
 
 class Volume(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -41,6 +42,8 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     owner: str = ""
     """This container created the anonymous volume, and only its removal may remove the volume too."""
     path: Path = Path()
+    used_at: int = 0
+    """The last task that could write to it was created then, by the managers' clock; 0: none is known."""
 
     @property
     def anonymous(self) -> bool:
@@ -112,7 +115,12 @@ class VolumeStore:
             record = msgspec.json.decode((home / _RECORD).read_bytes(), type=_Record)
         except (FileNotFoundError, *UNREADABLE):
             record = _Record(home.stat().st_mtime_ns)  # data without a record is still somebody's data
+        try:
+            used_at = int((home / _USED).read_text())
+        except (OSError, ValueError):
+            used_at = 0
         return Volume(
+            used_at=used_at,
             name=home.name,
             created_at=record.created_at,
             labels=record.labels,
@@ -229,6 +237,19 @@ class VolumeStore:
         volume = self.get(name)
         self._users.setdefault(name, set()).add(container)
         return volume
+
+    def note_use(self, name: str, at: int) -> None:
+        """Record that a task, which was created `at`, has started with write access to a volume."""
+        volume = self._volumes.get(name)
+        if volume is None or volume.anonymous or volume.driver != "local" or at <= volume.used_at:
+            return
+        self._volumes[name] = msgspec.structs.replace(volume, used_at=at)
+        temporary = self._root / name / f"{_USED}.new"
+        try:
+            temporary.write_text(str(at))
+            temporary.rename(temporary.with_name(_USED))
+        except OSError as error:  # a full disk must not stop the task
+            log.warning("can't record the use of a volume", extra={"volume": name, "error": str(error)})
 
     def keep(self, container: str) -> None:
         """Untie a container's anonymous volumes, so that they survive its removal."""

@@ -31,7 +31,7 @@ from worker.engine import Engine
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.usage import by_service, count
-from worker.volumes.inventory import host_volumes, volume_stacks, with_content, without_content
+from worker.volumes.inventory import host_volumes, last_uses, volume_stacks, with_content, without_content
 
 log = logging.getLogger("shoal.daemon.agent")
 
@@ -60,6 +60,7 @@ class AgentRunner:
         self.one_offs = OneOffs(engine.runtime, clock)
         self._local_volumes: dict[str, int] = {}
         self._empty_volumes: dict[str, int] = {}
+        self._used_volumes: dict[str, int] = {}
         self._volume_owners: tuple[tuple[str, ...], dict[str, str]] = (), {}
         self.volume_port: NodePort | None = None
         """Other nodes reach this node's replicated volumes at this port."""
@@ -167,7 +168,7 @@ class AgentRunner:
             await _tell(agent)
 
     async def _tell_volumes(self, agent: Agent) -> None:
-        """Tell the managers when a local volume gets content, or is removed."""
+        """Tell the managers when a local volume gets content or a new task, or is removed."""
         while True:
             await asyncio.sleep(VOLUMES_INTERVAL_SECONDS)
             if await self._list_volumes():
@@ -179,7 +180,9 @@ class AgentRunner:
         self._local_volumes = await asyncio.to_thread(with_content, volumes, known) if volumes else {}
         owners, self._volume_owners = self._volume_owners, (host_volumes(volumes), volume_stacks(volumes))
         empty, self._empty_volumes = self._empty_volumes, without_content(volumes, self._local_volumes)
-        return (self._local_volumes, self._empty_volumes, self._volume_owners) != (known, empty, owners)
+        used, self._used_volumes = self._used_volumes, last_uses(volumes, self._local_volumes)
+        now = self._local_volumes, self._empty_volumes, self._used_volumes, self._volume_owners
+        return now != (known, empty, used, owners)
 
     async def subnets(self) -> tuple[NodeSubnet, ...]:
         """Return the current subnets of this host."""
@@ -259,6 +262,7 @@ class AgentRunner:
             devices=tuple(cdi.read(settings.cdi_folders).devices),
             local_volumes=self._local_volumes,
             empty_volumes=self._empty_volumes,
+            used_volumes=self._used_volumes,
             host_volumes=self._volume_owners[0],
             volume_stacks=self._volume_owners[1],
             csi_drivers=self._engine.csi.described,

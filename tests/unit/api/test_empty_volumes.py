@@ -1,5 +1,6 @@
 """A change that would start a service on an empty volume is refused, or made with a warning."""
 
+from operator import methodcaller
 from typing import Any
 
 import pytest
@@ -193,3 +194,26 @@ async def test_a_plan_names_data_that_gives_way_to_another_mount(
     await api.ok("POST", "/services/create", db(old))
     found = (await api.ok("POST", "/shoal/plan", {"Services": [db(new)]}))["UnreachedVolumes"]
     assert ["in volume s_old on host1" in each["Message"] for each in found] == [True] * told
+
+
+@pytest.mark.parametrize(
+    ("uses", "constraint", "words"),
+    [
+        ((9, 5), "", ""),
+        ((5, 9), "", ""),
+        ((9, 0), "", "host1, host2 each have a volume s_old, and it is not known which was used last"),
+        ((0, 0), "node.hostname==host2", ""),
+        ((9, 5), "node.hostname==host2", "on older data in volume s_old: it was last used on host1"),
+    ],
+)
+async def test_a_plan_tells_if_a_task_may_not_get_the_volume_that_was_used_last(
+    api: Api, uses: tuple[int, int], constraint: str, words: str
+) -> None:
+    for number, at in enumerate(uses, 1):
+        await host(api, number, "s_old")
+        node = api.manager.store.view().get(Node, f"n{number}")
+        assert node is not None
+        has = replace(node.description, used_volumes={"s_old": at} if at else {})
+        await api.manager.store.update(methodcaller("update", replace(node, description=has)))
+    plan = await api.ok("POST", "/shoal/plan", {"Services": [db(LOCAL, constraint=constraint)]})
+    assert [words in each["Message"] for each in plan["UnreachedVolumes"]] == [True] * bool(words)

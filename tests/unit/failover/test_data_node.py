@@ -1,5 +1,7 @@
 """A slot's next task goes where its local volumes are; one that runs without them is a problem."""
 
+from operator import methodcaller
+
 import pytest
 from msgspec.structs import replace
 
@@ -157,3 +159,13 @@ async def test_never_does_not_wait_for_a_machine_that_is_back_under_a_new_id(
     await cluster.down("a")
     await cluster.wait(5)
     assert [each for each in cluster.places() if each != "a"] == places
+
+
+async def test_a_new_service_takes_the_volume_that_was_used_last(cluster: Cluster) -> None:
+    for id, created, used in (("b", 1, 30), ("c", 2, 20)):
+        found = cluster.view.get(Node, id)
+        assert found is not None
+        has = replace(found.description, local_volumes={"data1": created}, used_volumes={"data1": used})
+        await cluster.write(methodcaller("update", replace(found, description=has)))
+    await cluster.deploy(spec(OWN))
+    assert (cluster.places(), problems(cluster)) == (["b"], [])

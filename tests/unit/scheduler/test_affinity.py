@@ -115,3 +115,11 @@ def test_a_group_that_has_strayed_follows_its_pinned_member_back() -> None:
     assert nodes_of(table, pinned) == ["b"]
     table.put_task(replace(pinned, node_id="b", status=running("b").status))
     assert nodes_of(table, replace(member("r2"), data_node="a")) == ["b"]
+
+
+def test_a_group_begins_where_its_data_was_used_last() -> None:
+    def used(id: str, at: int) -> Node:
+        found = with_data(node(id))
+        return replace(found, description=replace(found.description, used_volumes={"files": at}))
+
+    assert nodes_of(NodeTable([used("a", 5), used("b", 9), used("c", 7)]), member("x")) == ["b"]

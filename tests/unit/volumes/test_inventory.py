@@ -4,7 +4,7 @@ import random
 from pathlib import Path
 
 from tests.fakes.clock import ManualClock
-from worker.volumes.inventory import MAX_REPORTED, with_content
+from worker.volumes.inventory import MAX_REPORTED, last_uses, with_content
 from worker.volumes.store import Volume, VolumeStore
 
 
@@ -32,3 +32,13 @@ def test_the_newest_are_reported_of_too_many(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     volumes = [Volume(name=f"v{at}", created_at=at, path=tmp_path) for at in range(MAX_REPORTED + 5)]
     assert sorted(with_content(volumes, {}).values()) == list(range(5, MAX_REPORTED + 5))
+
+
+def test_the_last_use_by_a_task_is_reported_and_outlives_the_daemon(tmp_path: Path) -> None:
+    store = VolumeStore(tmp_path, ManualClock(), random.Random(1))
+    for name in ("data", "empty", "unused"):
+        store.create(name)
+    for name, at in (("data", 5), ("data", 9), ("data", 7), ("empty", 3), ("gone", 3)):
+        store.note_use(name, at)
+    for each in (store, VolumeStore(tmp_path, ManualClock(), random.Random(1))):
+        assert last_uses(each.all(), {"data": 1, "unused": 1}) == {"data": 9}
