@@ -3,9 +3,10 @@
 import re
 
 from cluster.errors import InvalidArgument
-from cluster.extensions.options import Extension, Labels, Option, Who
+from cluster.extensions.options import Extension, Form, Labels, Option, Who
 
 LABEL = "shoal.affinity"
+VOLUMES, CONSTRAINTS = f"{LABEL}.volumes", f"{LABEL}.constraints"
 OFF = "off"
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}")
 
@@ -18,13 +19,28 @@ def _parse(text: str) -> str:
     return name
 
 
+def _items(text: str) -> tuple[str, ...]:
+    return tuple(filter(None, map(str.strip, text.split(","))))
+
+
 _GROUP = Option(
     LABEL, _parse, "Affinity group: a stack's tasks with this name share one node; or off", "uploads"
 )
-AFFINITY = Extension("Affinity", "how-to/placement.md#affinity", [_GROUP], who=Who.TEAM, carried=True)
+_VOLUMES = Option(VOLUMES, _items, "Local volume of a later service in the group", "shop_db", form=Form.LIST)
+_CONSTRAINTS = Option(
+    CONSTRAINTS, _items, "Constraint of a later service in the group", "node.role==worker", form=Form.LIST
+)
+AFFINITY = Extension(
+    "Affinity", "how-to/placement.md#affinity", [_GROUP, _VOLUMES, _CONSTRAINTS], who=Who.TEAM, carried=True
+)
 
 
 def affinity(labels: Labels) -> str:
     """Return the name of a service's affinity group, or ""."""
     name = _GROUP.get(labels) or OFF
     return "" if name == OFF else name
+
+
+def group_needs(labels: Labels) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the local volumes and the constraints that a service states for the others in its group."""
+    return _VOLUMES.get(labels) or (), _CONSTRAINTS.get(labels) or ()

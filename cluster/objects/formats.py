@@ -33,6 +33,7 @@ PRIVILEGES = "privileges and devices for services"
 VOLUME_IMAGES = "disk images for replicated volumes"
 CLUSTER_IMAGES = "cluster images"
 TASK_RIGHTS = "the rights exec, cp, forward and run"
+AFFINITY_GROUPS = "affinity groups"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -41,6 +42,7 @@ FEATURES = {
     VOLUME_IMAGES: Format.THIRD,
     CLUSTER_IMAGES: Format.THIRD,
     TASK_RIGHTS: Format.THIRD,
+    AFFINITY_GROUPS: Format.THIRD,
 }
 """These features store what releases of an earlier format can't read, or give it another meaning."""
 

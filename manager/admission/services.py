@@ -24,6 +24,7 @@ from cluster.validation.handover import claims
 from cluster.validation.network_options import check_endpoint_options
 from cluster.validation.specs import check_service, check_service_update
 from cluster.volumes.replicated import follows
+from manager.admission.affinity import check_affinity
 from manager.admission.images import check_images
 from manager.admission.mutators import mutated
 from manager.admission.references import check_secret_variables, resolve
@@ -81,6 +82,7 @@ _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     (_MANUAL, lambda tx, _, new: check_circle(tx, new.spec)),
     (_MANUAL, lambda tx, old, new: check_enforced(tx, new.spec, old.spec if old else None)),
     (_MANUAL, lambda tx, old, new: check_privileges(tx, old.spec if old else None, new.spec)),
+    (_MANUAL, lambda tx, old, new: check_affinity(tx, old.spec if old else None, new.spec)),
     (_MANUAL, lambda tx, old, new: _check_replicated_volumes(tx, old, new.spec)),
     (_MANUAL, lambda tx, old, new: check_images(tx, old.spec if old else None, new.spec)),
     (Origin.USER, lambda _, old, new: check_trial(old, new)),

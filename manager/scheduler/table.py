@@ -4,16 +4,20 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import nullcontext
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
+from cluster.errors import InvalidArgument
 from cluster.extensions.affinity import LABEL as AFFINITY
-from cluster.extensions.affinity import affinity
+from cluster.extensions.affinity import affinity, group_needs
 from cluster.extensions.autoscaling import replicas
 from cluster.extensions.min_running import min_running
 from cluster.extensions.priority import priority
 from cluster.objects import Network, Node, ReplicatedVolume, Service, StoreObject, Task, Volume
 from cluster.rbac import STACK
-from cluster.spec import TaskSpec
+from cluster.spec import Placement, TaskSpec
 from cluster.states import TaskState
 from cluster.volumes.local_data import local_volumes
+from manager.constraint import expression
 from manager.controller.loop import Reading
 from manager.failover.data_node import keeps_to_data
 from manager.scheduler.bitmaps import Bits
@@ -49,7 +53,20 @@ def _member(service: Service) -> Member | None:
     if spec.mode.global_job is not None:
         return None
     mounts = local_volumes(spec.task_template.container_spec) if keeps_to_data(spec) else ()
-    return Member(group, spec.task_template, frozenset(mount.source for mount in mounts))
+    volumes, constraints = group_needs(spec.labels)
+    placement = spec.task_template.placement or Placement()
+    constraints = (*(placement.constraints or ()), *filter(_is_constraint, constraints))
+    template = replace(spec.task_template, placement=replace(placement, constraints=list(constraints)))
+    own = (mount.source.replace("{{.Task.Slot}}", "1") for mount in mounts)
+    return Member(group, template, frozenset((*own, *volumes)))
+
+
+def _is_constraint(text: str) -> bool:
+    try:
+        expression.parse([text])
+    except InvalidArgument:
+        return False
+    return True
 
 
 def _group(task: Task) -> tuple[str, str] | None:

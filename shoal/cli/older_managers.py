@@ -44,6 +44,13 @@ def warn_of_ignored_options(engine: Engine, labels: Iterable[str]) -> None:
                 )
 
 
+def too_old_for(engine: Engine, label: str) -> list[str]:
+    """Name the managers that would ignore an option; none if the user may not ask."""
+    with suppress(ShoalError):
+        return [who for who, found in _managers(engine) if introduced(label) > found]
+    return []
+
+
 def _managers(engine: Engine) -> list[tuple[str, int]]:
     """Return the managers with the formats of their releases. Earlier ones are told apart by their routes."""
     with suppress(OlderEngine):

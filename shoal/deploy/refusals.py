@@ -3,10 +3,14 @@
 from collections.abc import Mapping
 
 from cluster.errors import Conflict
+from cluster.extensions.affinity import LABEL as AFFINITY
+from cluster.extensions.affinity import affinity
 from cluster.volumes.empty_volumes import FLAG
 from shoal.cli.client import Engine, EngineError, Json
+from shoal.cli.older_managers import too_old_for
 from shoal.cli.planning import check_volumes
 from shoal.stack.node import ComposeError, Node
+from shoal.stack.stack import Stack
 
 
 def check_plan(engine: Engine, plan: Json, external: Mapping[str, Node], *, allow_empty: bool) -> None:
@@ -24,6 +28,16 @@ def check_plan(engine: Engine, plan: Json, external: Mapping[str, Node], *, allo
     if stopped and plan["Complete"]:
         advice = "Nothing was changed. Make room, change the placement, or remove the service first"
         raise Conflict("\n".join([*stopped, advice]))
+
+
+def check_groups(engine: Engine, stack: Stack) -> None:
+    """Raise Conflict if a manager would spread tasks that share a volume: an older one refuses no label."""
+    grouped = [each.spec.name for each in stack.services if affinity(each.spec.labels)]
+    if grouped and (old := too_old_for(engine, AFFINITY)):
+        raise Conflict(
+            f"{old[0]} is too old to keep the affinity groups of {', '.join(grouped)} with their volumes: "
+            'upgrade the managers, or constrain these services to one node and set x-shoal: {affinity: "off"}'
+        )
 
 
 def _manager_has(engine: Engine, name: str) -> bool:

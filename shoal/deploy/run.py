@@ -23,7 +23,7 @@ from shoal.deploy.kept_secrets import with_kept_secrets
 from shoal.deploy.lease import Lease
 from shoal.deploy.left_volumes import hidden_data, left_volumes
 from shoal.deploy.reconnecting import reconnecting
-from shoal.deploy.refusals import check_plan
+from shoal.deploy.refusals import check_groups, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
@@ -142,6 +142,7 @@ class Run:
     def _plan(self, stack: Stack) -> bool:
         """Show the plan, and return whether it changes anything. Raises what the managers would refuse."""
         result, engine = self._result, self._engine
+        check_groups(engine, stack)
         deployed = self._services()
         left = self._left(stack, deployed)
         result.notes = list(dict.fromkeys((*self._project.notes, *stack.warnings, *left)))

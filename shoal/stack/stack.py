@@ -13,6 +13,7 @@ from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, VolumeSpec
 from cluster.validation.specs import check_config, check_network, check_secret, check_service_content
 from cluster.values.addresses import is_ip
 from shoal.stack import cluster_volumes, container_options, networks, payloads, services
+from shoal.stack.affinity import with_group_needs
 from shoal.stack.blame import Place, blame, refusal
 from shoal.stack.compose_file import ComposeFiles, Source, read_trees, trees, without_collector
 from shoal.stack.earlier.differences import EARLIER, warn_of_contents, warn_of_differences
@@ -248,7 +249,7 @@ class _Checker:
 
     def _with_steps(self, ordered: list[Service]) -> list[Service]:
         """Return the services with the steps as jobs, and warn of others that seem to run once."""
-        found = with_steps(ordered)
+        found = with_steps(with_group_needs(ordered))
         awaited = awaited_names(found)
         for service in found:
             given = self._config["services"][service.name]

@@ -137,7 +137,12 @@ async def test_a_cluster_of_the_second_release_keeps_what_it_had(api: Api) -> No
     found = await api.ok("GET", "/shoal/cluster/format")
     assert (found["Format"], found["Waiting"]) == (
         2,
-        ["disk images for replicated volumes", "cluster images", "the rights exec, cp, forward and run"],
+        [
+            "disk images for replicated volumes",
+            "cluster images",
+            "the rights exec, cp, forward and run",
+            "affinity groups",
+        ],
     )
 
 
@@ -217,3 +222,17 @@ async def test_the_second_release_gets_no_label_for_which_it_rejects_a_task(api:
         assigned("second", PRIVILEGED | {"shoal.container.owner": "ann", "shoal.container.ipc": "x"})
     )
     assert labels_sent(api, "second") == PRIVILEGED
+
+
+async def test_affinity_groups_wait_for_the_upgrade_and_a_stored_one_blocks_no_update(api: Api) -> None:
+    group = {"shoal.affinity": "files"}
+    await upgraded(api, SECOND)
+    await stored_with(api, group)
+    web = await api.ok("GET", "/services/web")
+    await api.ok("POST", f"/services/web/update?version={web['Version']['Index']}", web["Spec"])
+    new = {**web["Spec"], "Name": "db"}
+    status, said = await api("POST", "/services/create", new)
+    assert (status, "affinity groups can't be used before" in said["message"]) == (400, True)
+    await api.ok("POST", "/services/create", {**new, "Name": "free", "Labels": {"shoal.affinity": "off"}})
+    await api.ok("POST", FINALIZE)
+    await api.ok("POST", "/services/create", new)

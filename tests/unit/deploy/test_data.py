@@ -9,7 +9,7 @@ import pytest
 from cluster.errors import Conflict
 from shoal.cli.client import Engine, Json
 from shoal.deploy.image_volumes import ImageVolumes
-from shoal.deploy.refusals import check_plan
+from shoal.deploy.refusals import check_groups, check_plan
 from shoal.deploy.result import Result
 from shoal.deploy.run import Choices, Run
 from shoal.stack.namespace import Namespace
@@ -135,3 +135,16 @@ def test_a_run_keeps_a_secret_and_hides_data_only_with_consent(
         Run(engine, project, choices, Result(), shown.append).deploy()
     assert shown[-1].startswith("  Warning: the new mount at /d/up hides from service s_db")
     assert any("/v in db stays a secret" in line for line in shown)
+
+
+@pytest.mark.parametrize(
+    ("release", "group", "refused"), [(2, "g", True), (2, "off", False), (3, "g", False)]
+)
+def test_a_group_is_refused_while_a_manager_would_spread_it(
+    fake: FakeEngine, engine: Engine, tmp_path: Path, release: int, group: str, refused: bool
+) -> None:
+    (tmp_path / "compose.yml").write_text(f"services: {{t: {{image: x, x-shoal: {{affinity: '{group}'}}}}}}")
+    nodes = [{"Hostname": "m", "Role": "manager", "Format": release}]
+    fake.on("GET", "/shoal/cluster/format", {"Nodes": nodes})
+    with pytest.raises(Conflict, match="manager m is too old") if refused else nullcontext():
+        check_groups(engine, load_project(tmp_path, name="s", environ={}).stack({}))

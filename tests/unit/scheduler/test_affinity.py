@@ -1,7 +1,9 @@
 """The tasks of an affinity group share a node."""
 
+from pathlib import Path
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Node, Service, Task
@@ -9,6 +11,7 @@ from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState
 from manager.scheduler import NodeTable, decide
+from shoal.stack.project import load_project
 from tests.unit.scheduler.cluster_of import node, task
 
 
@@ -123,3 +126,30 @@ def test_a_group_begins_where_its_data_was_used_last() -> None:
         return replace(found, description=replace(found.description, used_volumes={"files": at}))
 
     assert nodes_of(NodeTable([used("a", 5), used("b", 9), used("c", 7)]), member("x")) == ["b"]
+
+
+@pytest.mark.parametrize(
+    "need",
+    [
+        "volumes: ['files:/f', 'db:/d']",
+        "volumes: ['files:/f'], deploy: {placement: {constraints: [node.hostname==b]}}",
+    ],
+)
+def test_a_group_s_first_service_starts_where_those_that_wait_for_it_must_run(
+    tmp_path: Path, need: str
+) -> None:
+    (tmp_path / "compose.yml").write_text(
+        f"services: {{init: {{image: i, volumes: ['files:/f']}}, app: {{image: i, depends_on: [init], {need}}}}}\n"
+        "volumes: {files: {}, db: {}}"
+    )
+    spec = load_project(tmp_path, name="shop", environ={}).stack({}).services[0].spec
+    assert spec.name == "shop_init"
+    first = replace(member("x"), service_labels=spec.labels, spec=spec.task_template)
+    b = replace(node("b"), description=replace(node("b").description, local_volumes={"shop_db": 1}))
+    assert nodes_of(table_of([node("a"), b, node("c")], first), first) == ["b"]
+
+
+def test_a_bad_constraint_for_the_group_counts_as_none() -> None:
+    labels = {"shoal.affinity": "g", "shoal.affinity.constraints": "what, node.hostname==b"}
+    first = replace(member("x"), service_labels=labels)
+    assert nodes_of(table_of([node("a"), node("b")], first), first) == ["b"]

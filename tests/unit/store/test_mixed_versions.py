@@ -36,6 +36,7 @@ from cluster.objects import (
     VolumeCopy,
     VolumeInfo,
 )
+from cluster.objects.base import Record
 from cluster.protocol import codec
 from cluster.protocol.codec import Codec, carried, type_info
 from cluster.protocol.messages import (
@@ -429,3 +430,11 @@ def test_a_known_message_that_is_malformed_is_no_unknown_one() -> None:
     assert (
         MessageCodec[Any](union).decode(msgspec.msgpack.encode({"t": "heartbeat", "load": 3})) == Heartbeat()
     )
+
+
+def test_a_release_without_the_reports_of_volumes_keeps_them() -> None:
+    reports = {"local_volumes": {"a": 1}, "empty_volumes": {"b": 2}, "used_volumes": {"a": 3}}
+    status = ContainerStatus(pid=7, anonymous_volumes=("/data",))
+    for value in (NodeDescription(**reports), status):  # type: ignore[arg-type]
+        older = Codec[Record](Record).decode(codec.encode(value))
+        assert Codec[Any](type(value)).decode(codec.encode(older)) == value
