@@ -1,22 +1,29 @@
-"""`shoal deploy` warns of volumes that only an image declares: Compose keeps their data, a task does not.
+"""`shoal deploy` learns the volumes that images declare, and warns of those that it does not keep."""
 
-They get no named volume unasked. An image may be unknown until its task runs, and the mount that a later
-deployment then added would replace that task, with its data.
-"""
-
-from collections.abc import Iterable, Sequence
-from pathlib import PurePosixPath
+from collections.abc import Sequence
 
 from shoal.cli.client import Engine, EngineError, Json
+from shoal.deploy.kept_volumes import marked, paths
+from shoal.deploy.registries import Registries
+from shoal.stack.deploy import NEVER
 from shoal.stack.namespace import Namespace
+from shoal.stack.services import Service
 
 
 class ImageVolumes:
-    """This class learns the volumes of a stack's images from the manager's images and from tasks."""
+    """This class learns the volumes of a stack's images from registries, the manager and tasks."""
 
-    def __init__(self, engine: Engine, namespace: Namespace) -> None:
-        self._engine, self._namespace = engine, namespace
-        self._declared: dict[str, list[str]] = {}
+    def __init__(self, engine: Engine, namespace: Namespace, registries: Registries) -> None:
+        self._engine, self._namespace, self._registries = engine, namespace, registries
+        self._on_manager: dict[str, list[str] | None] = {}
+        self._in_registry: dict[str, list[str] | None] = {}
+
+    def declared(self, service: Service) -> list[str] | None:
+        """Return the paths of the volumes of a service's image; None if they can't be learned."""
+        if (image := service.image) not in self._in_registry:
+            self._in_registry[image] = self._registries.volumes(image, never=service.resolve == NEVER)
+        found = self._in_registry[image]
+        return self._of_image(image) if found is None else found
 
     def warnings(self, specs: Sequence[Json]) -> list[str]:
         """Return a sentence for each path of these services that starts empty in each task."""
@@ -29,29 +36,29 @@ class ImageVolumes:
         found = []
         for spec in specs:
             container = spec["TaskTemplate"]["ContainerSpec"]
-            if any(mode.endswith("Job") for mode in spec.get("Mode") or ()):
-                continue  # a migration often runs the database's image, and keeps nothing
-            paths = _normal([*self._of_image(container["Image"]), *seen.get(spec["Name"], ())])
+            mounts, in_tasks = container.get("Mounts") or (), paths(seen.get(spec["Name"], ()))
+            declared = paths(self._of_image(container["Image"]) or ()) | in_tasks
+            found += [
+                f"service {spec['Name']} loses what its tasks have in {path} now, as that gets a named "
+                "volume only with this deployment: save it first, with `shoal cp`"
+                for path in sorted(in_tasks & marked(mounts))
+            ]
             found += [
                 f"service {spec['Name']} loses the data in {path} whenever a task is replaced, as only its "
                 "image declares that volume: list the path under `volumes`, or under `tmpfs` if it may go. "
                 "Save what a running task has there first, with `shoal cp`"
-                for path in sorted(paths - _normal(each["Target"] for each in container.get("Mounts") or ()))
+                for path in sorted(declared - paths(each["Target"] for each in mounts))
             ]
         return found
 
     def _of_stack(self, path: str) -> list[Json]:
         return list(self._engine.get(path, filters=self._namespace.filter))
 
-    def _of_image(self, image: str) -> list[str]:
-        if image not in self._declared:
+    def _of_image(self, image: str) -> list[str] | None:
+        if image not in self._on_manager:
             try:
                 config = self._engine.get(f"/images/{image}/json").get("Config") or {}
+                self._on_manager[image] = list(config.get("Volumes") or ())
             except EngineError:  # this node lacks the image, or the user may not see a node's images
-                config = {}
-            self._declared[image] = list(config.get("Volumes") or ())
-        return self._declared[image]
-
-
-def _normal(paths: Iterable[str]) -> set[str]:
-    return {str(PurePosixPath("/", path)) for path in paths}
+                self._on_manager[image] = None
+        return self._on_manager[image]

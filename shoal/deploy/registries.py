@@ -32,6 +32,17 @@ class Registries:
             return False
         return True
 
+    def volumes(self, image: str, *, never: bool) -> list[str] | None:
+        """Return the paths of an image's volumes; None if its registry does not tell, or is not asked."""
+        if not is_cluster_image(image) and (never or not self._ask):
+            return None
+        headers = {"X-Registry-Auth": auth} if (auth := self.login(image)) else {}
+        try:
+            path = "/shoal/distribution/volumes"
+            return list(self._engine.request("GET", path, query={"image": image}, headers=headers))
+        except EngineError:
+            return None
+
     def pin(self, engine: Engine, spec: Json, auth: str = "", kept: str = "") -> bool:
         """Do what `shoal.cli.pinning.pin` does, with the image's login and its first answer."""
         template = spec["TaskTemplate"]

@@ -20,6 +20,7 @@ from shoal.deploy.building import build_images
 from shoal.deploy.identity import Record, origin_of
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.kept_secrets import with_kept_secrets
+from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
 from shoal.deploy.left_volumes import hidden_data, left_volumes
 from shoal.deploy.reconnecting import reconnecting
@@ -65,7 +66,7 @@ class Run:
         self._record = Record(engine, self._namespace, origin_of(project.folder))
         self._lease = Lease(engine, project.name, say)
         self._registries = Registries(engine, Credentials.usual(), ask=choices.resolve != NEVER)
-        self._image_volumes = ImageVolumes(engine, self._namespace)
+        self._image_volumes = ImageVolumes(engine, self._namespace, self._registries)
         self._planned: list[Json] = []
         self._options = Options(
             prune=choices.prune,
@@ -83,11 +84,11 @@ class Run:
         """Deploy. Raises ShoalError if it ends before the rollout, or the cluster can't be asked."""
         outline = self._outline()
         if self._choices.dry_run:
-            self._plan(self._keep_secrets(self._build(outline)))
+            self._plan(self._keep_volumes(self._keep_secrets(self._build(outline))))
             self._result.status = Status.PLANNED
             return
         with self._leased():
-            stack = self._keep_secrets(self._build(outline))
+            stack = self._keep_volumes(self._keep_secrets(self._build(outline)))
             before = self._specs()
             changes = self._plan(stack)
             if self._choices.yes or not changes:
@@ -138,6 +139,10 @@ class Run:
             return stack
         found = _again(lambda: self._engine.get("/secrets", filters=self._namespace.filter))
         return with_kept_secrets(stack, [name_of(each) for each in found or ()])
+
+    def _keep_volumes(self, stack: Stack) -> Stack:
+        deployed = self._services()
+        return _again(lambda: with_image_volumes(stack, deployed, self._image_volumes.declared))
 
     def _plan(self, stack: Stack) -> bool:
         """Show the plan, and return whether it changes anything. Raises what the managers would refuse."""

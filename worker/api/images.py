@@ -7,6 +7,7 @@ from typing import Any
 
 from aiohttp import web
 
+from cluster.api.documented import Query, documented
 from cluster.api.request import api_version, flag, parse_filters, without_old_fields
 from cluster.api.rules import ADMIN, DEPLOYER, NODE_VIEWER, OPERATOR, with_registry
 from cluster.errors import InvalidArgument
@@ -60,6 +61,7 @@ def routes(app: web.Application, engine: Engine) -> None:
     add_route(app, "POST", "/images/{name:.+}/tag", handlers.tag, ADMIN)
     add_route(app, "DELETE", "/images/{name:.+}", handlers.remove, OPERATOR)
     add_route(app, "GET", "/distribution/{name:.+}/json", handlers.distribution, with_registry(DEPLOYER))
+    add_route(app, "GET", "/shoal/distribution/volumes", handlers.declared_volumes, with_registry(DEPLOYER))
 
 
 class _Handlers:
@@ -201,6 +203,15 @@ class _Handlers:
             return answer(distribution_inspect(await self._images.copies.resolve(name)))
         auth = RegistryAuth.of_client(request.headers.get("X-Registry-Auth", ""))
         return answer(distribution_inspect(await self._images.resolve(name, auth)))
+
+    @documented(Query("image", "The image's reference", required=True), returns=list[str])
+    async def declared_volumes(self, request: web.Request) -> web.Response:
+        """List the paths of the volumes that an image in a registry, or a cluster image, declares."""
+        if is_cluster_image(name := request.query.get("image", "")):
+            await self._images.copies.resolve(name)  # it refuses another team's image
+            return answer(list(self._images.get(name).config.volumes))
+        auth = RegistryAuth.of_client(request.headers.get("X-Registry-Auth", ""))
+        return answer(await self._images.declared_volumes(name, auth))
 
     def _users(self) -> Sequence[ImageUser]:
         return image_users(self._engine)

@@ -109,6 +109,7 @@ class ImageStore:
         self.newer = TagChecks(self._puller, self.helpers, clock).newer
         self.push = transfers.push
         self.resolve = transfers.resolve
+        self.declared_volumes = transfers.declared_volumes
         self.tags = transfers.tags
         self.search = transfers.search
         self.login = transfers.login

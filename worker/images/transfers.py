@@ -236,6 +236,12 @@ class Transfers:
             self._resolved.setdefault(reference.name, {})[document.digest] = found
         return ResolvedDescriptor(reference.familiar, *found)
 
+    async def declared_volumes(self, ref: str, auth: RegistryAuth | None = None) -> list[str]:
+        """Return the paths of the volumes that a registry's image declares. Raises the puller's errors."""
+        found = await self._puller.find(Reference.parse(ref), auth, None)
+        defaults = decode_config(await found.client.config(found.manifest.config)).config
+        return sorted((defaults and defaults.volumes) or ())
+
     async def tags(self, name: str, auth: RegistryAuth | None = None) -> Sequence[str]:
         """Return a repository's tags as references. Raises ManifestUnknown if it has none."""
         reference = Reference.parse(name)

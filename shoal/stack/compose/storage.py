@@ -92,11 +92,15 @@ def _slug(path: str) -> str:
     return f"{re.sub('[^a-zA-Z0-9]+', '-', path)[-60:].strip('-')}..{_hash(path)}"
 
 
+def anonymous_name(service: str, target: str) -> str:
+    """Return the name of the volume that stands for an anonymous one, for a service's full name."""
+    return f"{service}.{_slug(target.lstrip('/'))}" + ".{{.Task.Slot}}"
+
+
 def _anonymous(work: Translation, name: str, mount: Config) -> None:
     """Compose hands an anonymous volume on to the next container; a task would get a new one."""
     key = mount["source"] = f":{name}:{mount['target']}"
-    volume = f"{work.name}_{name}.{_slug(mount['target'].lstrip('/'))}"
-    work.part("volumes")[key] = {"name": volume + ".{{.Task.Slot}}"}
+    work.part("volumes")[key] = {"name": anonymous_name(f"{work.name}_{name}", mount["target"])}
     work.note(
         name, mount["place"], "becomes a named volume for each replica, so that its data outlives updates"
     )

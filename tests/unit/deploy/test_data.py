@@ -8,8 +8,10 @@ import pytest
 
 from cluster.errors import Conflict
 from shoal.cli.client import Engine, Json
+from shoal.cli.credentials import Credentials
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.refusals import check_groups, check_plan
+from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result
 from shoal.deploy.run import Choices, Run
 from shoal.stack.namespace import Namespace
@@ -83,14 +85,17 @@ def test_an_image_s_volumes_are_known_from_the_image_or_a_task(fake: FakeEngine,
         spec("s_job", "here", mode="ReplicatedJob"),
         spec("s_far", "elsewhere"),
     ]
-    found = ImageVolumes(engine, Namespace("s")).warnings(specs)
+    found = ImageVolumes(engine, Namespace("s"), Registries(engine, Credentials.usual(), ask=False)).warnings(
+        specs
+    )
     assert [each.partition(" whenever")[0] for each in found] == [
         "service s_db loses the data in /data",
+        "service s_job loses the data in /data",
         "service s_far loses the data in /far",
     ]
 
 
-def test_a_run_shows_its_plan_with_the_warning_and_then_refuses(
+def test_a_run_shows_its_plan_with_the_image_s_volume_and_then_refuses(
     fake: FakeEngine, engine: Engine, tmp_path: Path
 ) -> None:
     (tmp_path / "compose.yml").write_text("services: {db: {image: 'pg:1'}}\n")
@@ -105,7 +110,11 @@ def test_a_run_shows_its_plan_with_the_warning_and_then_refuses(
     shown: list[str] = []
     with pytest.raises(Conflict, match="--allow-empty-volumes: s_db"):
         Run(engine, load_project(tmp_path, name="s", environ={}), choices, Result(), shown.append).deploy()
-    assert shown[-1].startswith("  Warning: service s_db loses the data in /data")
+    assert shown[-2].startswith("  Note: /data, a volume of the image of db, becomes a named volume")
+    (mount,) = fake.asked("POST", "/shoal/plan")[0].body["Services"][0]["TaskTemplate"]["ContainerSpec"][
+        "Mounts"
+    ]
+    assert mount["Source"] == "s_db.data.{{.Task.Slot}}"
     assert not fake.asked("POST", "/services/create")
 
 

@@ -139,7 +139,8 @@ def test_a_group_s_first_service_starts_where_those_that_wait_for_it_must_run(
     tmp_path: Path, need: str
 ) -> None:
     (tmp_path / "compose.yml").write_text(
-        f"services: {{init: {{image: i, volumes: ['files:/f']}}, app: {{image: i, depends_on: [init], {need}}}}}\n"
+        "services: {init: {image: i, volumes: ['files:/f']},"
+        f" app: {{image: i, depends_on: [init], {need}}}}}\n"
         "volumes: {files: {}, db: {}}"
     )
     spec = load_project(tmp_path, name="shop", environ={}).stack({}).services[0].spec

@@ -1,0 +1,85 @@
+"""Give the volumes that only an image declares a name, so that their data outlives a task. Pure.
+
+A service gets them when it is created, or when its tasks are replaced anyway: a new mount must not be what
+costs a running task its data.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
+from pathlib import PurePosixPath
+
+import msgspec
+
+from cluster.spec import ContainerSpec, Mount, ServiceSpec, VolumeOptions
+from shoal.cli.client import Json
+from shoal.stack.compose.storage import anonymous_name
+from shoal.stack.namespace import IMAGE
+from shoal.stack.services import Service
+from shoal.stack.stack import Stack
+from shoal.stack.state import name_of
+
+MARK = "shoal.image-volume"
+"""A mount has this volume label if the image asked for it, and not the file."""
+
+Declared = Callable[[Service], Collection[str] | None]
+"""This returns the paths of the volumes of a service's image, or None if they are not known."""
+
+
+def with_image_volumes(stack: Stack, deployed: Sequence[Json], declared: Declared) -> Stack:
+    """Return the stack with a named volume for each replica at the paths that only an image declares."""
+    present = {name_of(each): each["Spec"] for each in deployed}
+    labels = stack.namespace.labels({MARK: "true"})
+    services, notes, unknown = [], [], []
+    for service in stack.services:
+        old, name = present.get(service.spec.name), service.spec.name
+        own = paths(each.target for each in _container(service.spec).mounts or ())
+        mounts = (old["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or ()) if old else ()
+        wanted, had = marked(mounts), paths(each["Target"] for each in mounts)
+        if old is None or (old.get("Labels") or {}).get(IMAGE) != service.image or had - wanted - own:
+            if (found := declared(service)) is None:
+                unknown.append(service.name)
+            else:
+                wanted = {path for path in paths(found) if "{{" not in path} - {"/"}
+        added = [
+            Mount(
+                type="volume",
+                source=anonymous_name(name, path),
+                target=path,
+                volume_options=VolumeOptions(labels=labels),
+            )
+            for path in sorted(wanted - own)
+        ]
+        notes += [
+            f"{each.target}, a volume of the image of {service.name}, becomes a named volume for each replica"
+            for each in added
+        ]
+        written = service.written and _with(service.written, added)
+        services.append(replace(service, spec=_with(service.spec, added), written=written))
+    if unknown:
+        notes.append(
+            f"the images of {', '.join(unknown)} can't be inspected now: a volume that only they declare "
+            "starts empty in each task, unless it has a name already or you list its path under `volumes`"
+        )
+    return replace(stack, services=tuple(services), warnings=(*stack.warnings, *notes))
+
+
+def marked(mounts: Iterable[Json]) -> set[str]:
+    """Return the paths of those of these mounts that an image asked for."""
+    return paths(m["Target"] for m in mounts if MARK in ((m.get("VolumeOptions") or {}).get("Labels") or ()))
+
+
+def paths(written: Iterable[str]) -> set[str]:
+    """Return a container's paths in one spelling."""
+    return {str(PurePosixPath("/", path)) for path in written}
+
+
+def _container(spec: ServiceSpec) -> ContainerSpec:
+    return spec.task_template.container_spec or ContainerSpec()
+
+
+def _with(spec: ServiceSpec, added: Sequence[Mount]) -> ServiceSpec:
+    if not added:
+        return spec
+    container = msgspec.structs.replace(_container(spec), mounts=[*(_container(spec).mounts or ()), *added])
+    task = msgspec.structs.replace(spec.task_template, container_spec=container)
+    return msgspec.structs.replace(spec, task_template=task)
