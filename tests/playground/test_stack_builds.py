@@ -155,6 +155,18 @@ def test_a_private_base_takes_the_clients_login_and_pull_sees_it_change(
         image(ann, "shop")
 
 
+def test_a_team_learns_the_volumes_of_its_own_and_of_a_registry_s_images(
+    cluster: Cluster, ann: Engine, tmp_path: Path
+) -> None:
+    path, name = "/shoal/distribution/volumes", f"{OPEN}/test/volumes:1"
+    push(cluster.playground, build_image(tmp_path, name, config=ImageConfig(volumes=("/data",))), name)
+    assert ann.get(path, image=name) == ["/data"]
+    build = {"db": Build(tmp_path, dockerfile_inline="FROM busybox\nVOLUME /own")}
+    assert ann.get(path, image=build_images(ann, "shop", build, print)["db"]) == ["/own"]
+    with pytest.raises(ShoalError, match="is not in the cluster"):
+        ann.get(path, image=build_images(engine_of(cluster), "blog", build, print)["db"])
+
+
 def test_a_built_image_is_held_twice_and_reaches_every_node_without_a_registry(
     cluster: Cluster, tmp_path: Path
 ) -> None:

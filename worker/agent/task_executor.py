@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -49,6 +50,7 @@ from worker.model.task_ids import container_id, task_id_of
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.runtime.runtime import Runtime
+from worker.volumes.bound_folder import prepare_folders
 from worker.volumes.mounts import anonymous_targets, resolve_mounts
 from worker.volumes.store import VolumeStore
 
@@ -360,9 +362,16 @@ class TaskExecutor:
         own = volumes_of(task)
         try:
             await self._following.gate.admit((each for each in mounts if each.source not in own), ask=False)
-            return resolve_mounts(container_id(task.id), mounts, image.config.volumes, self._volumes, images)
+            points = resolve_mounts(
+                container_id(task.id), mounts, image.config.volumes, self._volumes, images
+            )
         except ShoalError as error:
             raise TaskRejected(str(error)) from error
+        files = [each.file.name for each in spec.configs or () if each.file]
+        files += [each.file.name for each in spec.secrets or () if each.file]
+        with suppress(OSError):  # the start says what is still in the way
+            prepare_folders(mounts, points, files)
+        return points
 
     async def _discard(self, task: Task) -> None:
         identifier = container_id(task.id)

@@ -9,6 +9,7 @@
 """
 
 import hashlib
+import os
 import re
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
@@ -17,6 +18,7 @@ from pathlib import Path, PurePosixPath
 from cluster.errors import InvalidArgument
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.options import NAMESPACE
+from cluster.volumes import bound_folder
 from shoal.stack.compose.bound_files import MAX_FILES, BoundFile, read_bound
 from shoal.stack.compose.origin import home, origin, shown
 from shoal.stack.compose.service import ServiceReader
@@ -227,11 +229,15 @@ def _of_user(work: Translation, name: str, mount: Config, *, writable: bool) -> 
             yield {"type": "tmpfs", "target": str(place), "tmpfs": {"size": 1 << 20, "mode": 0o755}}
     else:
         volume = f"{work.name}_bind.{_slug(label)}"
-        work.part("volumes")[f":{label}"] = {"name": volume}
+        work.part("volumes")[f":{label}"] = {
+            "name": volume,
+            "labels": {bound_folder.LABEL: str(_access(work, path) or "")},
+        }
         words = f"{label} becomes the volume {volume} on a node; nothing is written to this machine"
         if files:
             words = (
-                f"the files in {label} become read-only configs{secret}; new files go to the volume {volume}"
+                f"the files in {label} become read-only configs{secret}; new files go to the volume "
+                f"{volume}, where anything in a file's way is renamed to NAME{bound_folder.ASIDE}"
             )
         work.note(name, node, words)
         for words in _differences(work, name, mount, empty, has_files=bool(files)):
@@ -261,13 +267,27 @@ def _differences(
     if mount.get("read_only"):
         if has_files:
             yield f"{label} is not read-only here: its files are mounted into a volume that others write"
-    elif user not in ("0", "root") and (user or _is_open_to_users(path)):
+    elif user not in ("0", "root") and (user or _is_open_to_users(path)) and not _access(work, path):
         owner = "root" if has_files else "root, or to the owner of that path in the image"
         who = f"user {user}" if user else "an image's user other than root"
         yield (
             f"the volume does not get the folder's owner and mode, and belongs to {owner}: if {who} must "
             "write there, chown it in a service that runs first"
         )
+
+
+def _access(work: Translation, folder: Path) -> bound_folder.Access | None:
+    """Return a folder's mode if all may write to it, and its owner too if a service runs as that user.
+
+    Other owners mean nothing in the cluster, and differ between the machines that deploy.
+    """
+    if os.name == "nt" or not folder.exists():
+        return None
+    status = folder.stat()
+    mode = status.st_mode & 0o1777
+    if any(each.get("user", "").partition(":")[0] == str(status.st_uid) for each in work.services.values()):
+        return bound_folder.Access(mode, status.st_uid, status.st_gid)
+    return bound_folder.Access(mode) if mode & 0o002 else None
 
 
 def _is_open_to_users(folder: Path) -> bool:
