@@ -35,9 +35,10 @@ def crashing(failed: Iterable[Json], tasks: Iterable[Json]) -> str:
 class Failures:
     """This collects the failed tasks of a stack's services from now on; the managers keep only a few."""
 
-    def __init__(self, engine: Engine, stack: Stack) -> None:
+    def __init__(self, engine: Engine, stack: Stack, others: Collection[str] = ()) -> None:
         self._engine, self._filter = engine, stack.namespace.filter
         self._names = {each.spec.name for each in stack.services if SCHEDULE not in (each.spec.labels or {})}
+        self._names.update(others)
         self._earlier = {task["ID"] for task in self._tasks() if task["Status"]["State"] in _FAILED}
         self._failed: dict[str, Json] = {}
         self._services: dict[str, str] = {}

@@ -1,13 +1,15 @@
-"""Keep a bound file a secret once it has been one, although nothing marks it as confidential now. Pure."""
+"""Keep a bound file a secret once it has been one, and tell of the configs that files leave behind. Pure."""
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 import msgspec
 
 from cluster.spec import ConfigSpec, SecretReference, SecretSpec, ServiceSpec
+from shoal.cli.client import Json
 from shoal.stack.stack import Stack
+from shoal.stack.state import name_of
 
 _BOUND = re.compile(r".*[._][0-9a-f]{8}")
 """A bound file's name ends with the hash of its path, and is the same for a config and a secret."""
@@ -41,6 +43,30 @@ def with_kept_secrets(stack: Stack, existing: Collection[str]) -> Stack:
         configs=tuple(each for each in stack.configs if each.name not in kept),
         warnings=(*stack.warnings, *notes),
     )
+
+
+def exposed_secrets(stack: Stack, configs: Collection[str]) -> Iterator[str]:
+    """Yield a warning for each of the existing `configs` whose file is a secret now. A rollback needs it."""
+    secrets = {each.name for each in stack.secrets} - {each.name for each in stack.configs}
+    for name in sorted(filter(_BOUND.fullmatch, secrets.intersection(configs))):
+        yield (
+            f"the file of the secret {name} was a config before, which stays readable: after the "
+            f"deployment, remove it with `shoal config rm {name}`, and change the credentials in it"
+        )
+
+
+def left_configs(stack: Stack, deployed: Sequence[Json]) -> Iterator[str]:
+    """Yield a note if the stack's services now have configs of files that are no longer bound."""
+    own = {each.spec.name for each in stack.services}
+    used = {
+        reference["ConfigName"]
+        for service in deployed
+        if name_of(service) in own
+        for reference in service["Spec"]["TaskTemplate"].get("ContainerSpec", {}).get("Configs") or ()
+    }
+    left = used - {each.name for each in (*stack.configs, *stack.secrets)}
+    if names := " ".join(sorted(filter(_BOUND.fullmatch, left))):
+        yield f"files that are no longer bound stay readable as configs until `shoal config rm {names}`"
 
 
 def _moved(spec: ServiceSpec, names: Collection[str]) -> ServiceSpec:

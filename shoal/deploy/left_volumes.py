@@ -2,11 +2,25 @@
 
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
+from typing import NamedTuple
 
+from cluster.api.spec_json import spec_json
 from cluster.spec import ContainerSpec
 from shoal.cli.client import Json
 from shoal.stack.stack import Stack
 from shoal.stack.state import name_of
+
+_FOLDERS = {"Configs": "/", "Secrets": "/run/secrets"}
+_NAMED = 5
+"""A warning names so many files."""
+
+
+class HiddenFiles(NamedTuple):
+    """A service gets new files over a volume. They are the `first` if tasks wrote all that it has there."""
+
+    service: str
+    words: str
+    first: bool
 
 
 def left_volumes(stack: Stack, deployed: Sequence[Json], spared: Collection[str]) -> Iterator[str]:
@@ -40,6 +54,37 @@ def hidden_data(stack: Stack, deployed: Sequence[Json]) -> Iterator[tuple[str, s
                     f"{_shown(outer)} has there: that data is kept, and is not copied"
                 )
                 yield spec.name, words
+
+
+def hidden_files(stack: Stack, deployed: Sequence[Json]) -> Iterator[HiddenFiles]:
+    """Yield a warning for each volume that a service keeps, and in which it gains configs or secrets."""
+    present = {name_of(each): each for each in deployed}
+    for spec in (each.spec for each in stack.services if each.spec.name in present):
+        old, new = present[spec.name], {"Spec": spec_json(spec)}
+        kept = {(each["Source"], each["Target"]) for each in _volumes(old)}
+        for mount in (each for each in _volumes(new) if (each["Source"], each["Target"]) in kept):
+            had = _files_in(old, mount["Target"])
+            if gained := sorted(map(str, _files_in(new, mount["Target"]) - had)):
+                more = f" and {len(gained) - _NAMED} more" if len(gained) > _NAMED else ""
+                words = (
+                    f"new read-only files hide from service {spec.name} whatever its tasks have written to "
+                    f"{', '.join(gained[:_NAMED])}{more}: that data is kept in the volume {_shown(mount)}"
+                )
+                yield HiddenFiles(spec.name, words, not had)
+
+
+def _files_in(service: Json, target: str) -> set[PurePosixPath]:
+    """Return the paths of a service's configs and secrets whose nearest mount is that at `target`."""
+    container = service["Spec"]["TaskTemplate"].get("ContainerSpec", {})
+    mounted = {PurePosixPath(each["Target"]) for each in _mounts(service)}
+    paths = (
+        PurePosixPath(folder, each["File"]["Name"])
+        for part, folder in _FOLDERS.items()
+        for each in container.get(part) or ()
+        if each.get("File")
+    )
+    folder = PurePosixPath(target)
+    return {path for path in paths if next(filter(mounted.__contains__, path.parents), None) == folder}
 
 
 def _shown(mount: Json) -> str:

@@ -1,7 +1,7 @@
 """A rollout writes a stack's changes, and follows its services until each has come to an end."""
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
@@ -15,6 +15,7 @@ from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.result import Result, Status
 from shoal.stack.deploy import Deployment, Options
 from shoal.stack.stack import Stack
+from shoal.stack.state import name_of
 from shoal.stack.waiting import Hopeless
 
 NEW_SECONDS = 5.0
@@ -72,13 +73,23 @@ def verdict(found: Mapping[str, Standing]) -> tuple[Status, str]:
 
 
 class Rollout:
-    """This is the rollout of one stack. `check` raises ShoalError when it must not go on."""
+    """This is the rollout of one stack. `check` raises ShoalError when it must not go on.
 
-    def __init__(self, engine: Engine, stack: Stack, options: Options, check: Callable[[], None]) -> None:
-        self._engine, self._stack, self._check = engine, stack, check
+    The services of the names `others` are not the stack's now, but roll to its new secrets and configs.
+    """
+
+    def __init__(
+        self,
+        engine: Engine,
+        stack: Stack,
+        options: Options,
+        check: Callable[[], None],
+        others: Collection[str],
+    ) -> None:
+        self._engine, self._stack, self._check, self._others = engine, stack, check, others
         self._tell = options.tell
         self._options = replace(options, tell=self._tell_checked, sleep=self._pause)
-        self._failures = reconnecting(lambda: Failures(engine, stack), self._tell)
+        self._failures = reconnecting(lambda: Failures(engine, stack, others), self._tell)
         self._deployment = Deployment(engine, stack, self._options)
         self._looked = time.monotonic()
 
@@ -136,7 +147,11 @@ class Rollout:
 
     def _standings(self) -> dict[str, Standing]:
         scope = self._stack.namespace.scope
-        return standings(self._engine, {scope(name): id for name, id in self._deployment.awaited.items()})
+        ids = {scope(name): id for name, id in self._deployment.awaited.items()}
+        if self._others:
+            listed = self._engine.get("/services", filters={"name": list(self._others)})
+            ids |= {name_of(each): each["ID"] for each in listed if name_of(each) in self._others}
+        return standings(self._engine, ids)
 
     def _settled(self) -> dict[str, Standing]:
         """Return the standings when no rollback is under way any more, or after the timeout."""

@@ -19,10 +19,10 @@ from shoal.cli.planning import check_volumes, plan_of, stack_proposal
 from shoal.deploy.building import build_images
 from shoal.deploy.identity import Record, origin_of
 from shoal.deploy.image_volumes import ImageVolumes
-from shoal.deploy.kept_secrets import with_kept_secrets
+from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
-from shoal.deploy.left_volumes import hidden_data, left_volumes
+from shoal.deploy.left_volumes import hidden_data, hidden_files, left_volumes
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.refusals import check_groups, check_plan
 from shoal.deploy.registries import Registries
@@ -149,21 +149,24 @@ class Run:
         result, engine = self._result, self._engine
         check_groups(engine, stack)
         deployed = self._services()
-        left = self._left(stack, deployed)
-        result.notes = list(dict.fromkeys((*self._project.notes, *stack.warnings, *left)))
         proposal, plan = _again(lambda: self._ask_for_plan(stack))
         images = {
             spec["Name"]: spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in proposal["Services"]
         }
         own = [each for each in plan["Services"] if each["Name"] in images or each["Action"] != "keep"]
         result.services = [Planned(each["Name"], _action(each), images.get(each["Name"], "")) for each in own]
+        left = self._left(stack, deployed)
+        result.notes = list(dict.fromkeys((*self._project.notes, *stack.warnings, *left)))
         result.plan = [each for each in plan["Sentences"] if " would stay as it is: " not in each]
         changes = bool(plan["Objects"]) or any(each.action != "keep" for each in result.services)
         if not changes and _NOTHING not in result.plan:
             result.plan.insert(0, _NOTHING)
         self._planned = proposal["Services"]
         hidden = list(hidden_data(stack, deployed))
-        result.plan += [f"Warning: {words}." for words in (*self._unkept(), *(words for _, words in hidden))]
+        covered = list(hidden_files(stack, deployed))
+        warnings = (*self._exposed(stack), *self._unkept(), *(each[1] for each in (*hidden, *covered)))
+        result.plan += [f"Warning: {words}." for words in warnings]
+        hidden += [(each.service, each.words) for each in covered if each.first]
         self._show(f"Plan for stack {self._project.name}:")
         for line in (*(f"Note: {note}" for note in result.notes), *result.plan):
             self._show(f"  {line}")
@@ -172,6 +175,19 @@ class Run:
         _again(lambda: check_plan(engine, plan, external, allow_empty=allowed))
         check_volumes({"EmptyVolumes": [{"Name": name} for name, _ in hidden]}, allowed=allowed)
         return changes
+
+    def _others(self, stack: Stack) -> list[str]:
+        """Return the services outside the stack that the plan updates, as they share a secret or config."""
+        own = {each.spec.name for each in stack.services}
+        return [
+            each.name for each in self._result.services if each.action == "update" and each.name not in own
+        ]
+
+    def _exposed(self, stack: Stack) -> list[str]:
+        if not stack.secrets:
+            return []
+        found = _again(lambda: self._engine.get("/configs", filters=self._namespace.filter))
+        return list(exposed_secrets(stack, [name_of(each) for each in found or ()]))
 
     def _unkept(self) -> list[str]:
         """Return the warnings about images' volumes that the plan does not have yet."""
@@ -188,10 +204,14 @@ class Run:
             raise
 
     def _left(self, stack: Stack, deployed: list[Json]) -> Iterator[str]:
-        """Yield notes on the services and volumes that the files no longer have."""
+        """Yield notes on the services, volumes and configs that the files no longer have."""
         spared = set(map(self._namespace.scope, self._project.inactive))
         yield from left_volumes(stack, deployed, spared)
-        kept = {*spared, *(each.spec.name for each in stack.services)}
+        yield from left_configs(stack, deployed)
+        others = self._others(stack)
+        for name in others:
+            yield f"service {name} is not deployed now, but gets the secrets and configs that change"
+        kept = {*spared, *others, *(each.spec.name for each in stack.services)}
         for name in () if self._choices.prune else sorted(map(name_of, deployed)):
             if name not in kept:
                 yield f"service {name} is not in the files, and stays as it is: --prune removes it"
@@ -208,7 +228,7 @@ class Run:
         if changes or not _again(lambda: self._is_settled(stack)):
             anew = self._choices.take_over or not self._services()
             _again(lambda: self._record.write(anew=anew))
-            Rollout(self._engine, stack, self._options, self._lease.check).run(result)
+            Rollout(self._engine, stack, self._options, self._lease.check, self._others(stack)).run(result)
             if result.status is Status.DEPLOYED and not changes:
                 result.status = Status.UNCHANGED
         else:

@@ -22,6 +22,18 @@ class Filled(str):
     """A filled text came from a variable: a number in it is decimal, where the same text in quotes may be
     octal. Only trees have this type, which encoders refuse: the readers return plain texts."""
 
+    written = "…"
+    """The file has this text, which gives away no variable's value."""
+
+    @classmethod
+    def of(cls, made: str, written: str) -> str:
+        """Return what has been `made` of a `written` text; a plain text if they are the same."""
+        if made == written:
+            return written
+        filled = cls(made)
+        filled.written = written
+        return filled
+
 
 class Variables:
     """Variables are filled into texts here; what is odd about a text becomes a remark."""
@@ -55,7 +67,7 @@ class Variables:
             raise ComposeError(
                 node, f"invalid interpolation format {text!r}: write ${{NAME}}, and $$ for a dollar sign"
             )
-        return text if made == text else Filled(made)
+        return Filled.of(made, text)
 
     def _value(self, given: str, node: Node) -> str:
         """What `NAME`, `NAME:-default` and so on stand for. Docker looks for the operators in this order."""

@@ -36,6 +36,8 @@ class Payload:
     node: Node
     spec: SecretSpec | ConfigSpec | None
     command: SecretCommand = ""
+    command_node: Node | None = None
+    """The command is written here, which may be another file than that of `node`."""
 
 
 def read(key: str, node: Node, folder: Path, *, secret: bool = False) -> Config:

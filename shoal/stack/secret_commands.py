@@ -15,8 +15,10 @@ import msgspec
 from cluster.errors import Conflict, InvalidArgument
 from shoal.cli.output import say
 from shoal.cli.secret_command import output_of
-from shoal.stack.node import ComposeError
-from shoal.stack.payloads import Payload, SecretCommand
+from shoal.stack.compose.origin import Origin
+from shoal.stack.interpolation import Filled
+from shoal.stack.node import ComposeError, Node
+from shoal.stack.payloads import Payload
 from shoal.stack.stack import Stack
 
 FLAG = "--allow-commands"
@@ -27,12 +29,16 @@ commands_option = click.option(
 
 def with_values(stack: Stack, folder: Path, *, allowed: bool, flag: str = FLAG) -> Stack:
     """Show the commands of a stack's secrets, ask unless they are `allowed` by `flag`, and run them in
-    `folder`. Raises Conflict where nobody can be asked, ComposeError for the first command that fails."""
-    commands = [(each.name, each.command) for each in stack.secrets if each.command]
+    `folder`; those of an included project in its own.
+
+    Raises Conflict where nobody can be asked, ComposeError for the first command that fails.
+    """
+    commands = [(each, each.command_node) for each in stack.secrets if each.command and each.command_node]
     if not commands:
         return stack
-    for name, command in commands:
-        say(f"secret {name}: its value comes from: {_shown(command)}")
+    for secret, node in commands:
+        where = "" if (own := _folder(secret, folder)) == folder else f" (in {own})"
+        say(f"secret {secret.name}: its value comes from: {_shown(node)}{where}")
     if not allowed:
         if not sys.stdin.isatty():
             raise Conflict(f"nothing was run or changed: to run these commands on this machine, add {flag}")
@@ -40,15 +46,24 @@ def with_values(stack: Stack, folder: Path, *, allowed: bool, flag: str = FLAG) 
     return replace(stack, secrets=tuple(_with_value(each, folder) for each in stack.secrets))
 
 
-def _shown(command: SecretCommand) -> str:
-    return command if isinstance(command, str) else shlex.join(command)
+def _shown(command: Node) -> str:
+    """Return a command as it is written: its variables' values may be passwords."""
+    values = [each.value for each in command.within() if not isinstance(each.value, list)]
+    words = [each.written if isinstance(each, Filled) else str(each) for each in values]
+    text = shlex.join(words) if isinstance(command.value, list) else "".join(words).strip()
+    return text + " (with its variables filled in)" * any(isinstance(each, Filled) for each in values)
+
+
+def _folder(secret: Payload, usual: Path) -> Path:
+    file = (secret.command_node or secret.node).file
+    return file.folder if isinstance(file, Origin) else usual
 
 
 def _with_value(secret: Payload, folder: Path) -> Payload:
     if not secret.command or secret.spec is None:
         return secret
     try:
-        data = base64.b64encode(output_of(secret.command, folder)).decode()
+        data = base64.b64encode(output_of(secret.command, _folder(secret, folder))).decode()
     except InvalidArgument as error:
         raise ComposeError(secret.node, f"{error}. Nothing was changed") from error
     return replace(secret, spec=msgspec.structs.replace(secret.spec, data=data), command="")

@@ -344,4 +344,6 @@ class _Checker:
             if payload.get("external"):
                 yield Payload(payload.get("name", key), node, None)
             elif spec := self._checked(partial(make, key), payload, f"{kind}s", key):
-                yield Payload(spec.name, node, spec, payloads.command_of(payload))
+                command = payloads.command_of(payload)
+                written = self._files.at(f"{kind}s", key, X_SHOAL, "command") if command else None
+                yield Payload(spec.name, node, spec, command, written)

@@ -33,10 +33,12 @@ class BoundFile:
     owner: tuple[int, int] | None
     """Only a file that others may not read has its user and group here."""
     secret: bool
+    private: bool
+    """Others may not read it, by its own permissions or a folder's."""
 
 
 def read_bound(
-    path: Path, hidden: Collection[Path], confidential: Collection[Path], *, writable: bool
+    path: Path, project: Path, hidden: Collection[Path], confidential: Collection[Path], *, writable: bool
 ) -> tuple[list[BoundFile], list[Path]]:
     """Read a file, or those in a folder but the `hidden` ones, and return them with the empty subfolders.
 
@@ -49,7 +51,7 @@ def read_bound(
             if each.is_dir():
                 empty.append(each)
                 continue
-            found.append(_file(each, confidential, writable=writable))
+            found.append(_file(each, project, confidential, writable=writable))
             if len(found) > MAX_FILES or sum(len(file.data) for file in found) > MAX_BYTES:
                 raise InvalidArgument(
                     f"has more than {MAX_FILES} files or {MAX_BYTES >> 20} MiB: {_ELSEWHERE}"
@@ -69,11 +71,20 @@ def _within(folder: Path, top: Path, hidden: Collection[Path]) -> Iterator[Path]
         yield from _within(path, top, hidden) if has_more else [path]
 
 
-def _file(path: Path, confidential: Collection[Path], *, writable: bool) -> BoundFile:
+def _in_closed_folder(file: Path, project: Path) -> bool:
+    """Return whether others may not enter a folder on the way to a file. The project's folder and those
+    around it don't count: they say nothing of one file."""
+    folders = {each.resolve() for each in file.parents}.union(file.resolve().parents)
+    around = project.resolve()
+    return any(not each.stat().st_mode & stat.S_IXOTH for each in folders - {around, *around.parents})
+
+
+def _file(path: Path, project: Path, confidential: Collection[Path], *, writable: bool) -> BoundFile:
     status = path.stat()
     if not stat.S_ISREG(status.st_mode):
         raise InvalidArgument(f"can't travel to the nodes, as {path.name} is no regular file")
-    private = not status.st_mode & stat.S_IROTH
+    owned = not status.st_mode & stat.S_IROTH
+    private = owned or _in_closed_folder(path, project)
     with path.open("rb") as file:
         data = file.read(MAX_CONFIG_SIZE)
     secret = private or is_confidential(path, data, confidential)
@@ -87,6 +98,7 @@ def _file(path: Path, confidential: Collection[Path], *, writable: bool) -> Boun
         )
     if len(data) >= limit:
         raise InvalidArgument(f"is too large, as {path.name} has {limit >> 10} KiB or more: {_ELSEWHERE}")
-    if private:
-        return BoundFile(path, data, status.st_mode & 0o550, (status.st_uid, status.st_gid), secret)
-    return BoundFile(path, data, 0o555 if os.name == "nt" or status.st_mode & 0o111 else 0o444, None, secret)
+    if owned:
+        return BoundFile(path, data, status.st_mode & 0o550, (status.st_uid, status.st_gid), secret, private)
+    mode = 0o555 if os.name == "nt" or status.st_mode & 0o111 else 0o444
+    return BoundFile(path, data, mode, None, secret, private)

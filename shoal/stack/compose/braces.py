@@ -19,18 +19,25 @@ def note_templates(work: Translation) -> None:
             work.note(key, work.files.at("volumes", key, "name"), _TEMPLATE)
 
 
+def _with_braces(node: Node) -> Node:
+    """Return the first text with braces in a list or mapping, whose items may come from several files."""
+    return next((each for each in node.within() if isinstance(each.value, str) and "{{" in each.value), node)
+
+
 def escape(work: Translation) -> None:
     """Escape the braces in variables, mounts' paths, and volumes' labels and options."""
 
     def literal(owner: str, node: Node, text: str) -> str:
         if "{{" in text:
-            work.note(owner, node, _TEXT)
+            work.note(owner, _with_braces(node), _TEXT)
         return escaped(text)
 
     def values(owner: str, given: Config, part: str, key: str) -> None:
         if key in given:
-            node = work.files.at(part, owner, key)
-            given[key] = {name: literal(owner, node, text) for name, text in given[key].items()}
+            given[key] = {
+                name: literal(owner, work.files.at(part, owner, key, name), text) if "{{" in text else text
+                for name, text in given[key].items()
+            }
 
     for name, given in work.services.items():
         values(name, given, "services", "environment")

@@ -1,13 +1,15 @@
 """Find the files that must not become configs, whose content anyone who may inspect them can read."""
 
+import os
 import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from itertools import product
 from pathlib import Path
 
-from shoal.stack.compose.origin import path
+from shoal.stack.compose.origin import origin, path
 from shoal.stack.node import ComposeError, Node
+from shoal.stack.reading import X_SHOAL
 
 _NAME = re.compile(
     r"(.*\.)?env([._-].*|rc)?|.*\.(key|p12|pfx|jks|keystore|tfvars)"
@@ -19,6 +21,7 @@ _COPY = re.compile(
     re.IGNORECASE,
 )
 """Editors and people give such names to the copy of a file; the group is the original's name."""
+_WORD = re.compile(r""""([^"]+)"|'([^']+)'|((?:\\.|[^\s"'<>|&;()=`])+)""")
 _PRIVATE_KEY = re.compile(rb"BEGIN [A-Z0-9 ]{0,30}PRIVATE KEY|PuTTY-User-Key-File-|AGE-SECRET-KEY-1")
 
 
@@ -30,6 +33,8 @@ def declared(root: Node, start: Path) -> Iterator[Path]:
     named: list[Node | None] = []
     for secret in root.items.get("secrets", root.of(None)).items.values():
         named.append(secret.items.get("file"))
+        if command := secret.items.get(X_SHOAL, root.of(None)).items.get("command"):
+            yield from _named_by(command)
         if "content" in secret.items:
             yield start / secret.items["content"].file
     for service in root.items.get("services", root.of(None)).items.values():
@@ -39,6 +44,22 @@ def declared(root: Node, start: Path) -> Iterator[Path]:
     for each in filter(None, named):
         with suppress(ComposeError):  # its reader reports it, if it is in use
             yield path(each)
+
+
+def _named_by(command: Node) -> Iterator[Path]:
+    """Yield the files that a secret's command names: it may print them."""
+    for node in command.within():
+        for word in _words(node.value) if isinstance(node.value, str) else ():
+            if os.path.isfile(file := origin(node).folder / os.path.expanduser(word)):
+                yield file
+
+
+def _words(text: str) -> set[str]:
+    """Return what may be a path in a text: all of it, and its words, also those within quotes."""
+    found = {text}
+    for double, single, plain in _WORD.findall(text.replace("\0", " ")):
+        found |= {plain, plain.replace("\\", "")} if plain else _words(double or single)
+    return found
 
 
 def is_confidential(file: Path, data: bytes, known: Collection[Path]) -> bool:

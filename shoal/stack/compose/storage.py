@@ -38,7 +38,7 @@ _RECURSIVE = {
 }
 _SHARED_BY_NODES = ("nfs", "cifs", "smb", "ceph")
 _READABLE = (
-    "anyone who may inspect configs, viewers included, can read the bound files that become configs: "
+    "admins and the stack's deployers can read the bound files that become configs: "
     "`chmod o-r` makes a file a secret that only its owner and group may read"
 )
 _NAMED = 5
@@ -80,7 +80,30 @@ def translate(work: Translation, written_by_inactive: Collection[Path]) -> None:
             given["volumes"] = [
                 made for each in given["volumes"] for made in _mounts(work, name, each, written)
             ]
+    _check_devices(work)
     _keep_together(work)
+
+
+def _check_devices(work: Translation) -> None:
+    """Refuse a volume that binds a relative path, which only this machine could resolve."""
+    used = {mount.get("source") for given in work.services.values() for mount in given.get("volumes", ())}
+    for key, volume in work.part("volumes").items():
+        options = volume.get("driver_opts", {})
+        binds = {"bind", "rbind"} & {each.strip() for each in options.get("o", "").split(",")}
+        if (
+            key not in used
+            or volume.get("driver", "local") != "local"
+            or not binds
+            or "device" not in options
+        ):
+            continue
+        device, node = options["device"], work.files.at("volumes", key, "driver_opts", "device")
+        cure = "bind it under the service's `volumes`"
+        if not device.startswith("/"):
+            words = f"{device} is a path on this machine, which no node has: {cure}"
+            work.refuse(node, f"{words}, or write a node's absolute path")
+        elif Path(device).is_relative_to(work.folder):
+            work.note(key, node, f"this is a path on the task's node: for its files to travel, {cure}")
 
 
 def _hash(text: str) -> str:
@@ -202,7 +225,7 @@ def _of_user(work: Translation, name: str, mount: Config, *, writable: bool) -> 
     if path.exists() or path.is_symlink():
         others = (PurePosixPath(each) for each in _targets(work.services[name]))
         hidden = {path / other.relative_to(target) for other in others if target in other.parents}
-        files, empty = read_bound(path, hidden, work.confidential, writable=writable)
+        files, empty = read_bound(path, work.folder, hidden, work.confidential, writable=writable)
     elif _FILE_ENDINGS.search(path.name) or not mount.get("bind", {}).get("create_host_path", True):
         raise InvalidArgument("does not exist: create it")
     for file in files:
@@ -217,7 +240,7 @@ def _of_user(work: Translation, name: str, mount: Config, *, writable: bool) -> 
             raise InvalidArgument(
                 "is empty, so a program is to write it, and would fail: bind a folder instead"
             )
-        cause = "others may not read it" if files[0].owner else "it may hold credentials"
+        cause = "others may not read it" if files[0].private else "it may hold credentials"
         kind = f"secret, as {cause}" if secret else "config"
         work.note(name, node, f"{label} becomes a {kind}" + "; the program can't write it" * writable)
     elif files and not writable:

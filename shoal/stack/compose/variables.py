@@ -79,7 +79,7 @@ def fill(values: Mapping[str, str], remarks: Remarks, text: str, node: Node) -> 
         made = substitute(text, values, lambda name: remarks.tell(_unset(name)))
     except InvalidArgument as error:
         raise ComposeError(node, str(error)) from error
-    return text if made == text else Filled(made)
+    return Filled.of(made, text)
 
 
 def _unset(name: str) -> str:

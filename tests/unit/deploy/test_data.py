@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,8 +13,10 @@ from shoal.cli.credentials import Credentials
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.refusals import check_groups, check_plan
 from shoal.deploy.registries import Registries
-from shoal.deploy.result import Result
+from shoal.deploy.result import Result, Status
+from shoal.deploy.rollout import Rollout
 from shoal.deploy.run import Choices, Run
+from shoal.stack.deploy import Options
 from shoal.stack.namespace import Namespace
 from shoal.stack.node import ComposeError
 from shoal.stack.project import load_project
@@ -157,3 +160,23 @@ def test_a_group_is_refused_while_a_manager_would_spread_it(
     fake.on("GET", "/shoal/cluster/format", {"Nodes": nodes})
     with pytest.raises(Conflict, match="manager m is too old") if refused else nullcontext():
         check_groups(engine, load_project(tmp_path, name="s", environ={}).stack({}))
+
+
+def test_a_service_of_an_inactive_profile_is_watched_if_it_is_updated(
+    fake: FakeEngine, engine: Engine, tmp_path: Path
+) -> None:
+    (tmp_path / "compose.yml").write_text("services: {a: {image: x}, p: {image: x, profiles: [x]}}")
+    project = load_project(tmp_path, name="s", environ={})
+    spec = {"Name": "s_p", "Mode": {"Replicated": {"Replicas": 1}}, "TaskTemplate": {"ContainerSpec": {}}}
+    update = {"State": "rollback_completed", "Message": "rollback completed"}
+    service = {"ID": "1", "Version": {"Index": 1}, "Spec": spec, "UpdateStatus": update}
+    for path in ("/networks", "/secrets", "/configs", "/nodes", "/tasks"):
+        fake.on("GET", path, [])
+    fake.on("GET", "/services", [service])
+    fake.on("GET", "/services/1", service)
+    stack = replace(project.stack({}), services=(), networks={})
+    fake.on("POST", "/shoal/plan", {})
+    result = Result()
+    Rollout(engine, stack, Options(timeout=5, tell=lambda _: None), lambda: None, ["s_p"]).run(result)
+    assert result.status is Status.ROLLED_BACK
+    assert "service s_p is back at its previous version" in result.error

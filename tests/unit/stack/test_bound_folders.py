@@ -143,7 +143,7 @@ def test_a_copy_of_a_declared_file_is_a_secret_and_the_rest_is_called_readable(f
         folder.write(f"c/{name}", b"A=b")
     web = "volumes: ['./c:/c:ro'], env_file: c/vars"
     assert set(files(folder.task(web), "Secrets")) == {"/c/vars", "/c/vars~", "/c/.vars.swp"}
-    assert "viewers included, can read" in notes(folder, web)
+    assert "deployers can read" in notes(folder, web)
     assert "viewers" not in notes(folder, "volumes: ['./c/vars:/v:ro'], env_file: c/vars")
 
 
