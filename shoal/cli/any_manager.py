@@ -139,6 +139,9 @@ class AnyManager(Engine):
             pass  # such as a wrong token, which the command's own request will be told
         else:
             if swarm.get("Cluster"):
+                if not self._stays_with(swarm["Cluster"]["ID"]):
+                    self._settled = True
+                    return
                 self._cluster = swarm["Cluster"]["ID"]
                 self._known.note(self.host, swarm)
             if _is_no_manager(swarm) and not self._of_cluster:
@@ -149,6 +152,44 @@ class AnyManager(Engine):
                 except _NoManager:
                     self._settled = True
         self._settled = True
+
+    def _stays_with(self, cluster: str) -> bool:
+        """Compare the first host's cluster with the memory. Return False after a move to the remembered one.
+
+        Raises _NoManager if a list's first host has changed its cluster, and no other vouches for it.
+        """
+        changed = self._cluster not in ("", cluster)
+        why = f"{self.host} belongs to another cluster ({cluster}, not {self._cluster})"
+        listed = [host for host in self._hosts if host != self.host]
+        if changed and self._of_cluster:
+            try:
+                self._move(why)
+            except _NoManager as error:
+                if not [host for host in listed if self._is_of(host, cluster)]:
+                    hint = f"To use its new cluster, name it alone: --host {self.host}"
+                    raise _NoManager(f"{error}\n{hint}") from None
+            else:
+                return False
+        if changed:
+            say(f"warning: {why} since its last use")
+        for host in listed:
+            if self._known.cluster_at(host) not in ("", cluster) and not self._is_of(host, cluster):
+                say(f"warning: using {self.host}, but {host} was last seen in another cluster")
+        return True
+
+    def _is_of(self, host: str, cluster: str) -> bool:
+        """Return whether another listed host now manages this cluster, and remember it if so."""
+        before = self.host
+        try:
+            self._aim(host, known_only=False)
+            swarm = self._look()
+        except ShoalError:
+            return False
+        finally:
+            self._aim(before, known_only=False)
+        if same := (swarm.get("Cluster") or {}).get("ID") == cluster:
+            self._known.note(host, swarm)
+        return bool(same)
 
     def _others(self) -> list[str]:
         remembered = self._known.other_managers(self._hosts[0]) if self._remembered else []

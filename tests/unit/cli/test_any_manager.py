@@ -132,6 +132,47 @@ def test_another_cluster_is_never_used(pair: tuple[Manager, Manager]) -> None:
     assert set(pair[1].asked) == {"GET info"}
 
 
+def test_a_first_host_that_has_changed_its_cluster_is_not_used(
+    pair: tuple[Manager, Manager], capsys: pytest.CaptureFixture[str]
+) -> None:
+    client(pair).get("/nodes")
+    pair[0].swarm = swarm("a", "theirs")
+    for _ in range(2):
+        client(pair).post("/services/create")
+        assert "belongs to another cluster (theirs, not ours)" in capsys.readouterr().err
+    assert pair[1].asked.count("POST create") == 2
+    pair[1].path.unlink()
+    with pytest.raises(Unreachable, match="name it alone"):
+        client(pair).post("/services/create")
+    assert "POST create" not in pair[0].asked
+
+
+def test_a_cluster_that_was_made_anew_is_used_after_one_warning(
+    pair: tuple[Manager, Manager], capsys: pytest.CaptureFixture[str]
+) -> None:
+    for each in pair:
+        KnownClusters(each.path.parent).note(each.host, each.swarm)
+        each.swarm = swarm(each.path.name, "new")
+    for warnings in (1, 0):
+        client(pair).post("/services/create")
+        assert capsys.readouterr().err.count("warning") == warnings
+    assert pair[0].asked.count("POST create") == 2
+
+
+def test_a_changed_host_alone_and_a_list_of_two_clusters_get_warnings(
+    pair: tuple[Manager, Manager], capsys: pytest.CaptureFixture[str]
+) -> None:
+    known = KnownClusters(pair[0].path.parent)
+    for each in pair:
+        known.note(each.host, each.swarm)
+    pair[0].swarm = swarm("a", "theirs")
+    AnyManager([pair[0].host], known, remembered=False).post("/services/create")
+    assert "belongs to another cluster" in capsys.readouterr().err
+    client(pair).post("/services/create")
+    assert f"{pair[1].host} was last seen in another cluster" in capsys.readouterr().err
+    assert pair[0].asked.count("POST create") == 2
+
+
 def test_a_manager_without_a_leader_is_left_only_for_a_better_one(pair: tuple[Manager, Manager]) -> None:
     for index, answering in ((0, 1), (1, 0)):
         pair[index].swarm["Error"] = "no leader"
