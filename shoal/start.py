@@ -2,9 +2,14 @@
 
 import atexit
 import gc
+import os
+import signal
 import sys
+import time
 
 from shoal.install import collisions
+
+_CLEAN_UP_SECONDS = 2.0
 
 
 def shoal() -> None:
@@ -12,12 +17,21 @@ def shoal() -> None:
     gc.set_threshold(50_000)  # what a command imports is no garbage, also when it exits
     atexit.register(gc.freeze)
     try:
-        collisions.refuse("shoal")
-        from shoal.cli.main import main
+        try:
+            collisions.refuse("shoal")
+            from shoal.cli.main import main
 
-        main()
+            main()
+        finally:
+            _shield_clean_up()
     except KeyboardInterrupt:
         sys.exit(130)
+
+
+def _shield_clean_up() -> None:
+    """Let no Ctrl-C break into the exit handlers, which end ssh logins. If they hang, it exits quietly."""
+    deadline = time.monotonic() + _CLEAN_UP_SECONDS
+    signal.signal(signal.SIGINT, lambda *_: os._exit(130) if time.monotonic() > deadline else None)
 
 
 def shoald() -> None:

@@ -119,3 +119,15 @@ def test_a_list_is_the_same_command_with_and_without_its_group(name: str) -> Non
         assert isinstance(alone, click.Group)
         assert alone is not whole
         assert alone.commands[str(command.name)] is whole.commands[str(command.name)]
+
+
+def test_ctrl_c_does_not_break_into_the_clean_up() -> None:
+    program = """
+import atexit, signal
+from shoal.start import shoal
+signal.signal(signal.SIGINT, signal.default_int_handler)
+atexit.register(lambda: (signal.raise_signal(signal.SIGINT), print("cleaned")))
+shoal()
+"""
+    done = subprocess.run([sys.executable, "-c", program, "-h"], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr, done.stdout.split()[-1]) == (0, "", "cleaned")
