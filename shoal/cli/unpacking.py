@@ -50,6 +50,7 @@ def unpack(source: IO[bytes], top: str, target: Path, *, owners: bool, note: Cal
                 if entry.isdir():
                     if _make_directory(path) or path != target:
                         directories.append((path, entry))
+                        _open_to_owner(path)
                 elif entry.isreg() or entry.issym() or entry.islnk():
                     _put(tar, entry, path, top, target, owners)
                 elif path == target:
@@ -86,6 +87,12 @@ def _make_directory(path: Path) -> bool:
     if not kind:
         path.mkdir(0o700)
     return not kind
+
+
+def _open_to_owner(directory: Path) -> None:
+    """Let a read-only directory of an earlier copy be filled. It gets its mode at the end."""
+    if ~(mode := stat.S_IMODE(directory.lstat().st_mode)) & stat.S_IRWXU:
+        directory.chmod(mode | stat.S_IRWXU)
 
 
 def _put(

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
+from worker import syscalls
 from worker.images import attributes
 from worker.images.rootdir import split
 from worker.images.tarstream import Entry, Kind, TarReader
@@ -20,6 +21,8 @@ from worker.runtime.rootfs import Root, change_mode
 
 Write = Callable[[bytes], object]
 _CHUNK = 256 << 10
+_OF_THE_KERNEL = (0x9FA0, 0x62656572)
+"""These are the magic numbers of proc and sysfs, whose files can't be read to a size."""
 _GO_KINDS = {
     stat.S_IFDIR: 1 << 31,
     stat.S_IFLNK: 1 << 27,
@@ -60,7 +63,10 @@ def top_name(path: str) -> str:
 
 
 def write_tar(root: Root, path: str, write: Write, *, exact: bool = False) -> None:
-    """Write a tar of a path. `exact`: raise Conflict for a socket, or a file whose size is wrong."""
+    """Write a tar of a path, in which a /proc or /sys below it is empty.
+
+    `exact`: raise Conflict for a socket, or a file whose size is wrong.
+    """
     with _located(root, path) as (parent, name):
         if exact and stat.S_ISSOCK(os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode):
             raise Conflict(f"{path} is a socket, which can't be copied")
@@ -103,6 +109,17 @@ def _located(root: Root, path: str) -> Iterator[tuple[int, str]]:
         raise
 
 
+@contextmanager
+def _naming(path: str) -> Iterator[None]:
+    """Let an error name its file: a call on a descriptor knows no path."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno and not isinstance(error, ConnectionError):
+            error.filename = path
+        raise
+
+
 class _Archive:
     """A tar that is being written."""
 
@@ -111,10 +128,14 @@ class _Archive:
         self._seen: dict[tuple[int, int], str] = {}
         """Files with several names: device and inode → the first of them."""
 
-    def add(self, parent: int, name: str, path: str) -> None:
-        """Add what is called `name` in an open directory, with all below, as `path`."""
+    def add(self, parent: int, name: str, path: str, device: int | None = None) -> None:
+        """Add what is called `name` in an open directory, with all below, as `path`.
+
+        `device` is that of the directory, if that is in the tar too.
+        """
         try:
-            info = os.stat(name, dir_fd=parent, follow_symlinks=False)
+            with _naming(path):
+                info = os.stat(name, dir_fd=parent, follow_symlinks=False)
         except FileNotFoundError:
             return  # it went while we were here
         member = _member(path, info)
@@ -122,23 +143,29 @@ class _Archive:
             return
         member.uid, member.gid = self._root.inside(info.st_uid, info.st_gid)
         if member.issym():
-            member.linkname = os.readlink(name, dir_fd=parent)
+            with _naming(path):
+                member.linkname = os.readlink(name, dir_fd=parent)
         if member.isreg() and info.st_nlink > 1:
             first = self._seen.setdefault((info.st_dev, info.st_ino), path)
             if first != path:  # another name of a file that is in the archive already
                 member.type, member.linkname, member.size = tarfile.LNKTYPE, first, 0
         if member.isreg():
-            self._add_file(parent, name, member)
+            with _naming(path):
+                self._add_file(parent, name, member)
         elif not member.isdir():
             self._write(_header(member))
         else:
             flags = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-            directory = os.open(name, flags, dir_fd=parent)
+            with _naming(path):
+                directory = os.open(name, flags, dir_fd=parent)
             try:
-                member.pax_headers = attributes.headers(directory, self._root.outside(0, 0)[0])
+                with _naming(path):
+                    member.pax_headers = attributes.headers(directory, self._root.outside(0, 0)[0])
+                    mounted = device not in (None, info.st_dev)
+                    names = [] if mounted and _is_of_the_kernel(directory) else os.listdir(directory)
                 self._write(_header(member))
-                for each in sorted(os.listdir(directory)):
-                    self.add(directory, each, f"{path.rstrip('/')}/{each}")
+                for each in sorted(names):
+                    self.add(directory, each, f"{path.rstrip('/')}/{each}", info.st_dev)
             finally:
                 os.close(directory)
 
@@ -163,6 +190,10 @@ class _Archive:
             self._write(bytes(-member.size % tarfile.BLOCKSIZE))
         finally:
             os.close(file)
+
+
+def _is_of_the_kernel(directory: int) -> bool:
+    return syscalls.filesystem_type(f"/proc/self/fd/{directory}") in _OF_THE_KERNEL
 
 
 def _header(member: tarfile.TarInfo) -> bytes:
@@ -223,13 +254,22 @@ def extract(root: Root, path: str, read: Callable[[int], bytes], how: Extraction
         _check_writable(root, top)
     finally:
         os.close(top)
+    directories: dict[str, Entry] = {}
     with root.making_files():
-        _extract(root, path, read, how)
+        try:
+            _extract(root, path, read, how, directories)
+        except Exception:
+            with suppress(OSError):
+                _finish(root, directories)
+            raise
+        _finish(root, directories)
 
 
-def _extract(root: Root, path: str, read: Callable[[int], bytes], how: Extraction) -> None:
+def _extract(
+    root: Root, path: str, read: Callable[[int], bytes], how: Extraction, directories: dict[str, Entry]
+) -> None:
+    """Write the entries. Directories stay open to their owner, and are added to `directories`."""
     reader = TarReader(read)
-    times: list[tuple[str, int]] = []
     for entry in reader:
         parts = split(entry.name)
         if not parts:
@@ -243,15 +283,23 @@ def _extract(root: Root, path: str, read: Callable[[int], bytes], how: Extractio
                 raise
             raise InvalidArgument(f"can't write {entry.name}: {error.strerror}") from error
         if entry.kind is Kind.DIRECTORY:
-            times.append((f"{where}/{parts[-1]}", entry.mtime))
+            directories[f"{where}/{parts[-1]}"] = entry
+        else:
+            directories.pop(f"{where}/{parts[-1]}", None)
     if how.whole_files and not reader.complete:
         raise InvalidArgument("the tar is empty or cut short: it has no end mark, so files may be missing")
     while read(_CHUNK):
         pass  # what follows the end mark
-    for name, mtime in reversed(times):
+
+
+def _finish(root: Root, directories: dict[str, Entry]) -> None:
+    """Give directories their modes and times, each after all that is in it."""
+    for name, entry in sorted(directories.items(), key=lambda each: each[0], reverse=True):
         directory = root.open(name, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            os.utime(directory, ns=(mtime, mtime))
+            if ~entry.mode & stat.S_IRWXU:
+                os.chmod(directory, entry.mode)
+            os.utime(directory, ns=(entry.mtime, entry.mtime))
         finally:
             os.close(directory)
 
@@ -293,18 +341,24 @@ def _put(
                     os.mknod(name, kind | 0o600, os.makedev(*entry.device), dir_fd=parent)
         owner = root.outside(*(how.owner or (entry.uid, entry.gid)))
         os.chown(name, *owner, dir_fd=parent, follow_symlinks=False)
-        if entry.kind is not Kind.SYMLINK:
-            change_mode(parent, name, entry.mode)
         if entry.kind in (Kind.FILE, Kind.DIRECTORY) and entry.xattrs:
-            # After the owner, whose change takes capabilities away.
-            file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
-            try:
-                attributes.restore(file, entry.xattrs, root.outside(0, 0)[0])
-            finally:
-                os.close(file)
+            _put_attributes(root, parent, name, entry)  # after the owner, whose change takes capabilities
+        if entry.kind is not Kind.SYMLINK:
+            change_mode(parent, name, entry.mode | (stat.S_IRWXU if entry.kind is Kind.DIRECTORY else 0))
         os.utime(name, ns=(entry.mtime, entry.mtime), dir_fd=parent, follow_symlinks=False)
     finally:
         os.close(parent)
+
+
+def _put_attributes(root: Root, parent: int, name: str, entry: Entry) -> None:
+    """Set extended attributes. A user's own take the permission to write, which an ACL may end."""
+    change_mode(parent, name, entry.mode & 0o777 | stat.S_IRUSR | stat.S_IWUSR)
+    file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
+    try:
+        ordered = sorted(entry.xattrs.items(), key=lambda each: not each[0].startswith("user."))
+        attributes.restore(file, dict(ordered), root.outside(0, 0)[0])
+    finally:
+        os.close(file)
 
 
 def _put_whole(

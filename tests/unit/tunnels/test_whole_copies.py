@@ -1,6 +1,7 @@
 """A copy is whole, or it fails and leaves no half file."""
 
 import bz2
+import errno
 import gzip
 import io
 import lzma
@@ -8,6 +9,7 @@ import os
 import signal
 import tarfile
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -20,7 +22,7 @@ from shoal.cli.signals import exit_on_signals
 from shoal.cli.unpacking import unpack
 from tests.unit.tunnels.tars import tar_of, unpacked
 from worker.containers import archive
-from worker.runtime.rootfs import Root
+from worker.runtime.rootfs import Credentials, Root
 
 TAR = tar_of(("top", tarfile.REGTYPE, "x" * 50_000))
 WHOLE = archive.Extraction(True, (os.getuid(), os.getgid()), whole_files=True)
@@ -105,3 +107,58 @@ def test_a_path_that_is_not_utf_8_is_refused_in_plain_words() -> None:
     assert json_body("é") == '"é"'.encode()
     with pytest.raises(InvalidArgument, match="not valid UTF-8"):
         json_body({"Path": "caf\udce9"})
+
+
+def read_only_tree() -> bytes:
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w") as tar:
+        for name, mode in (("top", 0o755), ("top/ro", 0o555), ("top/ro/in", 0o500), ("top/ro/in/f", 0o444)):
+            entry = tarfile.TarInfo(name)
+            entry.type, entry.mode = tarfile.REGTYPE if name.endswith("f") else tarfile.DIRTYPE, mode
+            entry.pax_headers = {"SCHILY.xattr.user.k": "v"}
+            tar.addfile(entry)
+    return data.getvalue()
+
+
+@pytest.mark.parametrize("inwards", [True, False])
+def test_a_plain_user_copies_read_only_directories_again_and_again(
+    root: Root, tmp_path: Path, inwards: bool
+) -> None:
+    def copy() -> None:
+        if os.getuid() == 0:
+            root.confine_thread(Credentials(0, os.getgid(), (), ()))
+        for _ in range(2):
+            if inwards:
+                archive.extract(root, "/", io.BytesIO(read_only_tree()).read, WHOLE)
+            else:
+                unpacked(read_only_tree(), tmp_path / "top")
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(copy).result()
+    modes = [(tmp_path / "top" / name).stat().st_mode & 0o777 for name in ("ro", "ro/in", "ro/in/f")]
+    assert modes == [0o555, 0o500, 0o444]
+
+
+def test_proc_and_sys_are_empty_in_a_copy_of_the_root(monkeypatch: pytest.MonkeyPatch) -> None:
+    top, listdir, data = os.stat("/"), os.listdir, io.BytesIO()
+    with monkeypatch.context() as patch, root_at(Path("/")) as whole:
+        patch.setattr(
+            os, "listdir", lambda at: ["proc", "sys"] if os.path.samestat(os.stat(at), top) else listdir(at)
+        )
+        archive.write_tar(whole, "/", data.write, exact=True)
+    with tarfile.open(fileobj=io.BytesIO(data.getvalue())) as tar:
+        assert tar.getnames()[1:] == ["/proc", "/sys"]
+
+
+def test_a_file_that_cannot_be_read_is_named(
+    root: Root, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: int) -> bytes:
+        raise OSError(errno.EINVAL, "Invalid argument")
+
+    (tmp_path / "a").mkdir()
+    (tmp_path / "a" / "odd").write_text("x")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "read", fail)
+        with pytest.raises(OSError, match="a/odd"):
+            archive.write_tar(root, "/a", len, exact=True)
