@@ -11,19 +11,21 @@ from cluster.ids import new_id
 from cluster.objects import Task
 from cluster.objects.formats import TASK_RIGHTS
 from cluster.protocol.one_offs import RunRequest
-from cluster.protocol.tunnels import TunnelRequest
 from cluster.rbac import UserRole
 from cluster.states import TaskState
 from manager.admission.lookup import find_service
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
-from manager.audit.uses import record_use
+from manager.audit.uses import record_refused_run
 from manager.one_offs.task import one_off_task
 from manager.orchestrator.snapshot import TaskFactory
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction
 from manager.store.format import check_allows
+
+_RECORD = web.RequestKey("refusal_record", str)
+"""The leader decides a refused request twice, and this id makes one audit record of both."""
 
 
 @documented(body=RunRequest, returns=Json, status=201)
@@ -49,8 +51,8 @@ async def create_one_off(request: web.Request) -> web.Response:
     try:
         return answer(await writes(request).update_retrying(create), status=201)
     except Forbidden as error:
-        id, asked, why = new_id(access.rng), TunnelRequest("attach", what), str(error)
-        await access.store.update_retrying(lambda tx: record_use(tx, id, who, asked, None, why))
+        id, why = request.setdefault(_RECORD, new_id(access.rng)), str(error)
+        await access.store.update_retrying(lambda tx: record_refused_run(tx, id, who, what, wanted, why))
         raise
 
 

@@ -1,5 +1,6 @@
 """The audit log has a record of each change that users notice, written in the same transaction."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate, islice, takewhile
 from operator import eq
@@ -208,7 +209,9 @@ def describe_change(old: StoreObject | None, new: StoreObject | None) -> Iterato
         yield f"Image: {_cut(container.image if container else '', _MAX_NAMES)}"
     elif isinstance(new, Task) and old is None and new.one_off and (container := new.spec.container_spec):
         words = (*(container.command or ()), *(container.args or ()))
-        yield f"Command: {_cut(words[0])}{' …' if words[1:] else ''}" if words else "the image's command"
+        program = program_in(words[0]) if words else ""
+        more = words[1:] and not program.endswith("…")
+        yield f"Command: {_cut(program)}{' …' if more else ''}" if words else "the image's command"
     elif isinstance(old, Service) and isinstance(new, Service):
         yield from _sentences(with_defaults(old.spec), with_defaults(new.spec))
         if new.rollout and new.rollout.promoted not in ("", old.rollout and old.rollout.promoted):
@@ -331,6 +334,12 @@ def _text(value: object) -> str:
     plain = _without_secrets(msgspec.to_builtins(value))
     text = plain if isinstance(plain, str) else msgspec.json.encode(plain).decode()
     return _cut(" ".join(text.split()) or '""')
+
+
+def program_in(word: str) -> str:
+    """Return a command's first word without the arguments or the variable's value that it may hold."""
+    program, *rest = re.split(r"[\s=]", word.strip(), maxsplit=1)
+    return f"{program} …" if rest else program
 
 
 def _cut(text: str, limit: int = _MAX_TEXT) -> str:

@@ -3,9 +3,10 @@
 from msgspec.structs import replace
 
 from cluster.objects import AuditRecord, Task
+from cluster.protocol.one_offs import RunRequest
 from cluster.protocol.tunnels import RIGHT_FOR, TunnelRequest
 from cluster.rbac import Caller
-from manager.audit.records import KEPT
+from manager.audit.records import KEPT, program_in
 from manager.store import Transaction
 from manager.store.tables import stack_of
 
@@ -19,10 +20,30 @@ def record_use(
     tx: Transaction, tunnel: str, caller: Caller, request: TunnelRequest, task: Task | None, refusal: str = ""
 ) -> None:
     """Add a record of a tunnel, once however often it is asked for."""
+    _add(tx, tunnel, caller, request, task, _described(request), refusal)
+
+
+def record_refused_run(
+    tx: Transaction, id: str, caller: Caller, service: str, wanted: RunRequest, refusal: str
+) -> None:
+    """Add a record of a one-off that was refused, once for each `id`."""
+    told = _of_command((*wanted.entrypoint, *wanted.command), "the service's command", wanted)
+    _add(tx, id, caller, TunnelRequest("attach", service), None, told, refusal)
+
+
+def _add(
+    tx: Transaction,
+    tunnel: str,
+    caller: Caller,
+    request: TunnelRequest,
+    task: Task | None,
+    described: list[str],
+    refusal: str,
+) -> None:
     id = f"{tunnel}.{'refused' if refusal or task is None else task.id}"
     if tx.get(AuditRecord, id) is not None:
         return
-    told = [*_described(request), *([REFUSED + refusal] if refusal else [])]
+    told = [*described, *([REFUSED + refusal] if refusal else [])]
     alike = [
         each
         for each in tx.all(AuditRecord)
@@ -64,7 +85,11 @@ def _described(request: TunnelRequest) -> list[str]:
             return [f"{'from' if request.purpose == 'download' else 'to'} {request.path}"]
         case "attach":
             return ["attach"]
-    program, *arguments = request.command or ("a shell",)
+    return _of_command(request.command, "a shell", request)
+
+
+def _of_command(command: tuple[str, ...], default: str, request: TunnelRequest | RunRequest) -> list[str]:
+    program, arguments = program_in(command[0]) if command else default, command[1:]
     names = ", ".join(each.partition("=")[0] for each in request.env)
     return [
         program + (f" with {len(arguments)} argument{'s' * (len(arguments) > 1)}" if arguments else ""),

@@ -148,6 +148,7 @@ def test_a_team_enters_its_own_tasks_with_their_power_while_it_has_the_right(
         assert "no service or task other" in ran(cluster, "exec", "other", "true", **tina)[2]
         assert "it has the network host" in ran(cluster, "exec", "shop_agent", "true", **tina)[2]
         assert "only an admin" in ran(cluster, "exec", "-u", "0", "shop_web", "true", **tina)[2]
+        assert ran(cluster, "exec", "shop_web", "mysql -pword", **tina)[0] == 127
         assert "Permission denied" in ran(cluster, "cp", "shop_web:/open/root", str(tmp_path), **tina)[2]
         (tmp_path / "file").write_text("mine")
         assert "Permission denied" in ran(cluster, "cp", f"{tmp_path}/file", "shop_web:/etc", **tina)[2]
@@ -161,7 +162,8 @@ def test_a_team_enters_its_own_tasks_with_their_power_while_it_has_the_right(
         eventually("its process is gone", lambda: "sleep 1000" not in cluster.enter(task, "ps"))
         records = cluster.curl("host3", "GET", '/shoal/audit?filters=%7B"user":%5B"tina"%5D%7D')[1]
         uses = [(each["Action"], each["Differences"][-1].startswith("refused")) for each in records]
-        refused = [(action, True) for action in ("forward", "exec", "exec", "exec", "cp", "cp")]
+        refused = [(action, True) for action in ("forward", "exec", "exec", "exec", "exec", "cp", "cp")]
+        assert "pword" not in str(records)
         assert uses == [*refused, ("cp", False), ("exec", False)]
     finally:
         cluster.curl("host1", "DELETE", "/shoal/users/tina")

@@ -19,6 +19,11 @@ GRACE_SECONDS = 2.0
 """A command whose client is gone has so long between SIGHUP and SIGKILL."""
 _KILLED = 128 + signal.SIGKILL
 _MAX_PENDING = 64
+NO_START = "the command could not start"
+"""The audit log gets no more than this, as the runtime's reason quotes the command."""
+
+Report = Callable[[str], Awaitable[None]]
+"""The audit log gets the reason of a refusal through this."""
 
 
 class _Streams(Protocol):
@@ -29,7 +34,7 @@ class _Streams(Protocol):
     async def close_input(self) -> None: ...
 
 
-async def execute(entered: Entered, channel: Channel) -> int:
+async def execute(entered: Entered, channel: Channel, refused: Report) -> int:
     """Run the request's command, and return its exit code. If cancelled, end it and what it has started."""
     request, told = entered.request, listen(channel)
     await entered.ready()
@@ -62,6 +67,7 @@ async def execute(entered: Entered, channel: Channel) -> int:
         await whole(_end(session))
     if session.failure:
         entered.must_run()
+        await refused(NO_START)
         what = request.command[0] if request.command else "a shell"
         await channel.write(f"shoal: can't run {what}: {session.failure}\r\n".encode(), Kind.STDERR)
     elif code == _KILLED:

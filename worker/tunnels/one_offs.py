@@ -10,7 +10,7 @@ from cluster.protocol.frames import Kind
 from worker.containers.one_offs import OneOffs, Streams
 from worker.runtime.session import STDERR
 from worker.tunnels.channels import Channel
-from worker.tunnels.commands import listen, obey
+from worker.tunnels.commands import NO_START, Report, listen, obey
 from worker.tunnels.entered import Entered
 
 _LOOK_SECONDS = 0.05
@@ -21,7 +21,7 @@ _NOT_STARTED = 125
 
 
 async def attach(
-    entered: Entered, channel: Channel, one_offs: OneOffs, task: Callable[[], Task | None]
+    entered: Entered, channel: Channel, one_offs: OneOffs, task: Callable[[], Task | None], refused: Report
 ) -> int:
     """Carry the streams of a one-off until it ends, and return its exit code. `task` returns its task."""
     runtime, id, told = entered.runtime, entered.id, listen(channel)
@@ -62,6 +62,7 @@ async def attach(
                 await runtime.settled(id)
             if entered.state().started_at:
                 return (await runtime.wait(id)).exit_code
+            await refused(NO_START)
             return await _not_started(entered, channel, task)
         finally:
             await cancel_and_wait(*beside)

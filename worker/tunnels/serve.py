@@ -2,7 +2,8 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
+from functools import partial
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import FailedPrecondition, Forbidden, ShoalError
@@ -14,14 +15,12 @@ from worker.model.task_ids import container_id
 from worker.runtime.oci import OCIRuntime
 from worker.tunnels import commands, copies
 from worker.tunnels.channels import Channels, Wire
+from worker.tunnels.commands import Report
 from worker.tunnels.entered import Entered
 from worker.tunnels.forwarding import Forwarder
 from worker.tunnels.one_offs import attach
 
 log = logging.getLogger("shoal.tunnels")
-
-Report = Callable[[str], Awaitable[None]]
-"""The audit log gets the reason of a refusal through this."""
 
 
 def is_refusal(error: Exception) -> bool:
@@ -54,9 +53,10 @@ class TunnelServer:
         try:
             match request.purpose:
                 case "exec":
-                    code = await commands.execute(entered, main)
+                    code = await commands.execute(entered, main, refused)
                 case "attach":
-                    code = await attach(entered, main, self._one_offs, lambda: self._task_of(wanted.task_id))
+                    task = partial(self._task_of, wanted.task_id)
+                    code = await attach(entered, main, self._one_offs, task, refused)
                 case "download":
                     code = await copies.download(entered, main)
                 case "upload":
@@ -70,7 +70,8 @@ class TunnelServer:
         except (ShoalError, OSError) as error:
             why = str(error)
             if isinstance(error, OSError):
-                why = f"{request.path or request.target}: {error.strerror or error}"
+                file = error.filename if request.purpose == "download" else ""
+                why = f"{file or request.path or request.target}: {error.strerror or error}"
             if is_refusal(error):
                 await refused(why)  # first, because the manager forgets a tunnel when its client goes
             await main.fail(why)

@@ -72,6 +72,21 @@ async def test_it_takes_the_right_and_the_stack(api: Api) -> None:
     await api.ok("DELETE", f"/shoal/runs/{own['ID']}", **team("run"))
 
 
+async def test_a_refusal_has_one_record_with_the_program(api: Api) -> None:
+    await web(api)
+    for body in ({"Command": ["id", "-u"], "User": "0"}, {}):
+        assert (await api("POST", RUN, body, **team()))[0] == 403
+    records = [each for each in api.manager.store.view().all(AuditRecord) if each.action == "run"]
+    told = {each.differences[:-1] for each in records}
+    assert (len(records), told) == (2, {("id with 1 argument", "as 0"), ("the service's command",)})
+
+
+async def test_a_command_in_one_word_is_recorded_without_its_arguments(api: Api) -> None:
+    await web(api)
+    await one_off(api, Command=["mysql -ps3cr3t"])
+    assert list(api.manager.store.view().all(AuditRecord))[-1].differences == ("Command: mysql …",)
+
+
 async def test_only_an_admin_chooses_its_user(api: Api) -> None:
     await web(api, User="1000")
     deployer = {CALLER: Caller("kim", UserRole.DEPLOYER, ("s",), allow=("run",)).header()}

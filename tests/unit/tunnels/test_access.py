@@ -128,6 +128,15 @@ async def test_refusals_push_only_refusals_out_of_the_audit_log(monkeypatch: pyt
     assert records[1].differences == ("psql with 1 argument", "Env: KEY")
 
 
+@pytest.mark.parametrize(
+    ("word", "told"), [("mysql -pword", "mysql …"), (" a\tword", "a …"), ("KEY=word psql", "KEY …")]
+)
+async def test_a_command_in_one_word_is_recorded_without_its_arguments(word: str, told: str) -> None:
+    store = await store_with()
+    await store.update(lambda tx: uses.record_use(tx, "used", ANN, replace(EXEC, command=(word,)), task(1)))
+    assert [each.differences for each in store.view().all(AuditRecord)] == [(told,)]
+
+
 async def test_a_nodes_refusal_marks_the_use_once() -> None:
     store = await store_with()
     await store.update(lambda tx: uses.record_use(tx, "used", ANN, replace(EXEC, user="0"), task(1)))
