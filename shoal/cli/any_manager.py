@@ -156,7 +156,7 @@ class AnyManager(Engine):
     def _stays_with(self, cluster: str) -> bool:
         """Compare the first host's cluster with the memory. Return False after a move to the remembered one.
 
-        Raises _NoManager if a list's first host has changed its cluster, and no other vouches for it.
+        Raises _NoManager if a list's first host has changed its cluster, and no other has followed it.
         """
         changed = self._cluster not in ("", cluster)
         why = f"{self.host} belongs to another cluster ({cluster}, not {self._cluster})"
