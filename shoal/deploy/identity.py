@@ -27,6 +27,8 @@ _OF_GIT = ("remote", "commit")
 _MAX_MARKS = 40
 _GIT_SECONDS = 10
 _REMOTE = re.compile(r"(?:[a-z+]+://[^/]+/|[^/:\\]{2,}:(?!//))/*(.+?)(?:\.git)?/*")
+_OF_SERVER = re.compile(r"^(?:git|scm|v3)/(?=.+/)|(?<=/)_git/")
+"""Git servers add these parts to a repository's path for only one of their protocols."""
 
 
 @dataclass(frozen=True)
@@ -54,9 +56,9 @@ def origin_of(folder: Path) -> Origin:
 
 
 def repository_of(url: str) -> str:
-    """Return `owner/name` of a remote's URL, whatever its host, protocol and login; "" for a local path."""
+    """Return the path in a remote's URL, whatever its host, protocol and login; "" for a local path."""
     found = _REMOTE.fullmatch(url.strip().lower())
-    return "/".join(found[1].split("/")[-2:]) if found and not url.startswith("file:") else ""
+    return _OF_SERVER.sub("", found[1]) if found and not url.startswith("file:") else ""
 
 
 def _mark(kind: str, text: str) -> str:

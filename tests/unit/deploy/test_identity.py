@@ -74,3 +74,9 @@ def test_clones_agree_and_the_folders_of_one_repository_do_not(tmp_path: Path) -
     assert first.words == "the repository ann/shop/a"
     for folder, another in (("two/a", False), ("shallow/a", False), ("one/b", True)):
         assert is_another(origin_of(tmp_path / folder).marks, first.marks, {"x": ""}, BLOG) is another
+
+
+def test_nested_groups_count_and_a_server_s_own_parts_do_not() -> None:
+    assert repository_of("git@example.org:client/acme/site.git") == "client/acme/site"
+    assert repository_of("https://example.org/scm/acme/site.git") == "acme/site"
+    assert repository_of("https://example.org/a/b/_git/c") == repository_of("git@example.org:v3/a/b/c")
