@@ -23,7 +23,22 @@ from shoal.stack.secret_commands import commands_option
 _INTERRUPTED = "interrupted: what is deployed stays, and what has begun goes on. The same command resumes"
 
 
-@click.command()
+class _Command(click.Command):
+    """With --json, this command prints a result for a mistake in its arguments, too."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments. Raises ClickException."""
+        as_json = "--json" in args and not ctx.resilient_parsing
+        try:
+            return super().parse_args(ctx, args)
+        except (click.ClickException, ShoalError) as error:
+            if as_json:
+                words = error.format_message() if isinstance(error, click.ClickException) else str(error)
+                print_json(msgspec.to_builtins(Result(error=words)))
+            raise
+
+
+@click.command(cls=_Command)
 @click.option("-f", "--file", "files", multiple=True, help="A Compose file; repeatable.")
 @click.option("-p", "--project-name", "name", help="The stack's name (default: the file's, or its folder's).")
 @click.option("--profile", "profiles", multiple=True, help="Also deploy this profile, * for all; repeatable.")
