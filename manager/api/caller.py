@@ -8,8 +8,9 @@ from typing import TypeVar
 from aiohttp import web
 from msgspec.structs import replace
 
+from cluster.api.stack_lease import HEADER as LEASE
 from cluster.cancellation import whole
-from cluster.errors import ShoalError
+from cluster.errors import ShoalError, Unavailable
 from cluster.objects import Service
 from cluster.rbac import CALLER, Caller, caller_in
 from cluster.seams import MILLISECOND, Clock, Random
@@ -39,7 +40,16 @@ def writes(request: web.Request) -> "Writes":
     """Return the store as a handler writes to it: checked and audited."""
     access = request.app[ACCESS]
     trace = parse(request.headers.get(TRACEPARENT, "")) if access.tracer.on else None
-    return Writes(access.store, access.rng, caller(request), access.tracer, trace, request.app[QUOTA_TURN])
+    turn, fence = request.app[QUOTA_TURN], partial(_check_lease, request)
+    return Writes(access.store, access.rng, caller(request), access.tracer, trace, turn, fence)
+
+
+def _check_lease(request: web.Request) -> None:
+    """Raise Unavailable if the request names a lease that is not in force: its holder may yet renew it."""
+    if named := request.headers.get(LEASE):
+        access, (stack, _, id) = request.app[ACCESS], named.rpartition("/")
+        if not access.board.leases.is_in_force(stack, id, caller(request).name, access.clock.monotonic()):
+            raise Unavailable("this deployment's lease is not in force")
 
 
 class Writes:
@@ -53,6 +63,7 @@ class Writes:
         tracer: Tracer,
         trace: Context | None,
         turn: asyncio.Lock,
+        fence: Callable[[], None] = lambda: None,
     ) -> None:
         self._store = store
         self._rng = rng
@@ -60,6 +71,7 @@ class Writes:
         self._tracer = tracer
         self._trace = trace
         self._turn = turn
+        self._fence = fence
 
     async def update(self, change: Callable[[Transaction], R]) -> R:
         """Commit a change, as `Store.update`. Raises Forbidden, or NotFound for what the caller can't see."""
@@ -89,6 +101,7 @@ class Writes:
                     raise
 
     def _fill(self, changes: Sequence[Callable[[Transaction], R]], clock: Clock, tx: Transaction) -> list[R]:
+        self._fence()
         results: list[R] = []
         until = clock.monotonic() + _FILLING
         for change in changes:
@@ -121,6 +134,7 @@ class Writes:
 
     def _checked(self, change: Callable[[Transaction], R]) -> Callable[[Transaction], R]:
         def checked(tx: Transaction) -> R:
+            self._fence()
             result = change(scoped(tx, self._caller))
             check_changes(tx, self._caller)
             self._record(tx)

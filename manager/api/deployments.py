@@ -1,5 +1,6 @@
 """`shoal deploy` takes its stack's lease here, and asks at which addresses the stack is reached."""
 
+import hashlib
 from typing import Annotated
 
 import msgspec
@@ -8,7 +9,8 @@ from aiohttp import web
 from cluster.api.documented import Query, documented
 from cluster.api.request import body
 from cluster.errors import Forbidden, InvalidArgument
-from cluster.rbac import UserRole
+from cluster.objects import Service
+from cluster.rbac import STACK, UserRole
 from cluster.seams import SECOND
 from manager.api.access import ACCESS
 from manager.api.answer import answer
@@ -16,16 +18,21 @@ from manager.api.caller import caller
 from manager.api.reads import read
 from manager.controller.stack_leases import Lease
 from manager.explain.addresses import Addresses, addresses
+from manager.store import View
 
 _MAX_NAME = 64
 
 
 class _Wanted(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
-    """The client makes up an id, and says who it is. `renewal`: it has been granted this lease before."""
+    """The client makes up an id, and says who it is. `renewal`: it has been granted this lease before.
+
+    `revision` is that of its last grant, if the lease may have ended since.
+    """
 
     id: Annotated[str, msgspec.Meta(min_length=1, max_length=64)] = msgspec.field(name="ID")
     holder: Annotated[str, msgspec.Meta(max_length=200)] = ""
     renewal: bool = False
+    revision: Annotated[str, msgspec.Meta(max_length=64)] = ""
 
 
 class LeaseState(msgspec.Struct, frozen=True, rename="pascal"):
@@ -37,6 +44,14 @@ class LeaseState(msgspec.Struct, frozen=True, rename="pascal"):
     holder: str = ""
     age: float = 0.0
     idle: float = 0.0
+    revision: str = ""
+    overtaken: bool = False
+
+
+def _revision(view: View, stack: str) -> str:
+    """Return a text that changes when a service of the stack is created, changed or removed."""
+    own = (each for each in view.all(Service) if (each.spec.labels or {}).get(STACK) == stack)
+    return hashlib.sha256(repr(sorted((each.id, each.spec_version) for each in own)).encode()).hexdigest()
 
 
 def _stack(request: web.Request, role: UserRole) -> str:
@@ -53,20 +68,26 @@ def _stack(request: web.Request, role: UserRole) -> str:
 async def take_lease(request: web.Request) -> web.Response:
     """Take or renew the lease for deploying a stack.
 
-    It ends 10 seconds after its last renewal. It is advisory: writes need none. A new leader grants only
-    renewals for its first seconds, and answers others with neither `Granted` nor `Held`.
+    It ends 10 seconds after its last renewal. Writes need none, but one with `X-Shoal-Lease: STACK/ID` is
+    made only while that lease is in force. A lease that has ended is not renewed if somebody has deployed
+    since (`Overtaken`). A new leader grants only renewals for its first seconds, and answers others with
+    neither `Granted` nor `Held`.
     """
     stack, access = _stack(request, UserRole.DEPLOYER), request.app[ACCESS]
     wanted, user = await body(request, _Wanted), caller(request).name
     await access.confirmed()  # a leader that is cut off grants nothing
     now = access.clock.monotonic()
     asked = Lease(wanted.id, user, wanted.holder, now, now)
+    revision = _revision(access.store.view(), stack)
+    changed = wanted.revision not in ("", revision)
+    if wanted.renewal and access.board.leases.is_overtaken(stack, asked, changed=changed):
+        return answer(LeaseState(granted=False, overtaken=True))
     held = access.board.leases.take(stack, asked, renewal=wanted.renewal)
     if held is None:
         return answer(LeaseState(granted=False))
     granted = (held.id, held.user) == (asked.id, user)
     age, idle = (now - held.taken) / SECOND, (now - held.renewed) / SECOND
-    return answer(LeaseState(granted, True, held.user, held.holder, age, idle))
+    return answer(LeaseState(granted, True, held.user, held.holder, age, idle, revision))
 
 
 @documented(Query("id", "The id with which the lease was taken"), status=204)

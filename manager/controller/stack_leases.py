@@ -5,10 +5,10 @@ A new leader learns them from their holders' renewals, and so grants no new one 
 
 from typing import NamedTuple
 
+from cluster.api.stack_lease import DURATION_SECONDS
 from cluster.seams import SECOND
 
-DURATION = 10 * SECOND
-"""A lease ends by itself so long after its last renewal."""
+DURATION = DURATION_SECONDS * SECOND
 GRACE = 4 * SECOND
 """Holders renew theirs every second, so within this time all of them have found a new leader."""
 MAX_LEASES = 10_000
@@ -32,6 +32,8 @@ class Leases:
 
     def __init__(self) -> None:
         self._held: dict[str, Lease] = {}
+        self._last: dict[str, tuple[str, str]] = {}
+        """Each stack's latest lease had this id and user, also if it has ended."""
         self.since: int | None = None
         """The term began then."""
 
@@ -50,7 +52,22 @@ class Leases:
         if (early and not renewal) or len(self._held) >= MAX_LEASES:
             return None
         self._held[stack] = wanted
+        self._last.pop(stack, None)
+        self._last[stack] = (wanted.id, wanted.user)
+        if len(self._last) > MAX_LEASES:
+            del self._last[next(iter(self._last))]
         return wanted
+
+    def is_in_force(self, stack: str, id: str, user: str, now: int) -> bool:
+        """Return whether this lease holds the stack now."""
+        held = self._held.get(stack)
+        return held is not None and (held.id, held.user) == (id, user) and now - held.renewed < DURATION
+
+    def is_overtaken(self, stack: str, wanted: Lease, *, changed: bool) -> bool:
+        """Return whether a lease has ended, and the stack has `changed` or had another lease since."""
+        if self.is_in_force(stack, wanted.id, wanted.user, wanted.renewed):
+            return False
+        return changed or self._last.get(stack) not in (None, (wanted.id, wanted.user))
 
     def release(self, stack: str, id: str, user: str) -> None:
         """End a lease, if it still is this one."""

@@ -6,7 +6,7 @@ Synchronous, and made of the standard library only, because a command line is wa
 import json
 import re
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote, urlencode
@@ -84,6 +84,8 @@ class Engine:
         headers: Mapping[str, str] | None = None,
     ) -> None:
         self.labels: list[str] = []
+        self.on_write: Callable[[str], Mapping[str, str]] | None = None
+        """This gets the path of each `request` that is no GET, and returns further headers for it."""
         self._standing = {**(headers or {}), **({CONSISTENCY: STALE} if stale else {})}
         self._timeout = timeout
         self._files = tls
@@ -267,6 +269,8 @@ class Engine:
             Unreachable: no engine answers.
             EngineError: it answers with an error.
         """
+        if method != "GET" and (on_write := self.on_write):
+            headers = {**(headers or {}), **on_write(path)}
         answer = self._exchange(method, self._prefixed(path, query), body, headers or {}, self._timeout)
         if not answer.body:
             return None

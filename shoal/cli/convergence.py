@@ -58,6 +58,8 @@ class Convergence:
     """This is why the service will not converge without a person, or empty."""
     trial: str = ""
     """This says what a canary waits for and how to end that, or is empty."""
+    unproven: bool = False
+    """A task runs, but not yet for long enough to rule out a crash loop."""
 
     @property
     def done(self) -> bool:
@@ -80,6 +82,7 @@ def combined(states: Mapping[str, Convergence]) -> Convergence:
         stopped="; ".join(stopped),
         stuck="; ".join(f"{name}: {state.stuck}" for name, state in states.items() if state.stuck),
         trial="; ".join(state.trial for state in states.values() if state.trial),
+        unproven=any(state.unproven for state in states.values()),
     )
 
 

@@ -4,6 +4,7 @@ import math
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from cluster.errors import NotFound, ShoalError
@@ -17,6 +18,9 @@ if TYPE_CHECKING:  # rich takes its time: only who shows something waits for it
 
 STABLE_SECONDS = 2.0
 """All tasks must have run for this long before a service counts as stable."""
+
+Unproven = Callable[[Json, list[Json]], bool]
+"""This tells whether a service with these tasks has yet to show that it keeps running."""
 
 _POLL_SECONDS = 0.2
 _MAX_ROWS = 20
@@ -51,7 +55,9 @@ def naming_removal(name: str) -> Iterator[None]:
         raise NotFound(f"service {name} was removed while this command waited for it") from error
 
 
-def observe(engine: Engine, service_id: str, *, rollback: bool = False) -> Convergence:
+def observe(
+    engine: Engine, service_id: str, *, rollback: bool = False, unproven: Unproven | None = None
+) -> Convergence:
     """Return the service's current convergence, or that of its rollback if one was asked for.
 
     Raises:
@@ -59,7 +65,8 @@ def observe(engine: Engine, service_id: str, *, rollback: bool = False) -> Conve
     """
     service, tasks = service_and_tasks(engine, service_id)
     nodes = {node["ID"]: node for node in engine.get("/nodes")}
-    return measure(service, tasks, nodes, rollback=rollback)
+    state = measure(service, tasks, nodes, rollback=rollback)
+    return replace(state, unproven=unproven(service, tasks)) if unproven else state
 
 
 def render(state: Convergence) -> "Group":
@@ -165,7 +172,7 @@ def wait(
             if not state.done and clock() > deadline:
                 raise ShoalError(f"waited {timeout:.0f} s: {_missing(state)}. The cluster goes on with it")
             stable_since = (stable_since if stable_since is not None else clock()) if state.done else None
-            if stable_since is not None and clock() - stable_since >= stable:
+            if stable_since is not None and clock() - stable_since >= stable and not state.unproven:
                 if last:
                     console.print(last)
                 return
@@ -178,13 +185,18 @@ def wait_for_service(engine: Engine, service_id: str, *, quiet: bool, rollback: 
 
 
 def wait_for_services(
-    engine: Engine, services: Mapping[str, str], *, quiet: bool, timeout: float = math.inf
+    engine: Engine,
+    services: Mapping[str, str],
+    *,
+    quiet: bool,
+    timeout: float = math.inf,
+    unproven: Unproven | None = None,
 ) -> None:
     """Wait for several services together; `services` maps names to ids."""
 
     def see(name: str) -> Convergence:
         with naming_removal(name):
-            return observe(engine, services[name])
+            return observe(engine, services[name], unproven=unproven)
 
     _wait_for(lambda: combined({name: see(name) for name in services}), quiet=quiet, timeout=timeout)
 

@@ -23,6 +23,7 @@ from shoal.stack.compose_file import read, read_files, without_collector
 from shoal.stack.deploy import RESOLVE, Deployment, Options
 from shoal.stack.namespace import Namespace
 from shoal.stack.node import Remarks
+from shoal.stack.probation import Probation
 from shoal.stack.profiles import with_profiles
 from shoal.stack.remove import remove
 from shoal.stack.secret_commands import commands_option, with_values
@@ -157,7 +158,8 @@ def deploy(
     try:
         deployment.run()
         if wait or not detach:
-            wait_for_services(session.engine, deployment.awaited, quiet=quiet, timeout=timeout)
+            awaited, unproven = deployment.awaited, Probation(session.engine).lasts
+            wait_for_services(session.engine, awaited, quiet=quiet, timeout=timeout, unproven=unproven)
     except KeyboardInterrupt:
         say("interrupted: what is deployed stays, and a step that runs goes on. The same command resumes")
         raise

@@ -35,13 +35,21 @@ def crashing(failed: Iterable[Json], tasks: Iterable[Json]) -> str:
 class Failures:
     """This collects the failed tasks of a stack's services from now on; the managers keep only a few."""
 
-    def __init__(self, engine: Engine, stack: Stack, others: Collection[str] = ()) -> None:
+    def __init__(
+        self, engine: Engine, stack: Stack, others: Collection[str] = (), paused: Collection[str] = ()
+    ) -> None:
+        """The earlier failures of the `paused` services explain their state, too."""
         self._engine, self._filter = engine, stack.namespace.filter
         self._names = {each.spec.name for each in stack.services if SCHEDULE not in (each.spec.labels or {})}
         self._names.update(others)
-        self._earlier = {task["ID"] for task in self._tasks() if task["Status"]["State"] in _FAILED}
+        earlier = [task for task in self._tasks() if task["Status"]["State"] in _FAILED]
+        self._earlier = {task["ID"] for task in earlier}
         self._failed: dict[str, Json] = {}
-        self._services: dict[str, str] = {}
+        self._services = self._listed() if paused else {}
+        self._causes = [task for task in earlier if self._services.get(task["ServiceID"]) in paused]
+
+    def _listed(self) -> dict[str, str]:
+        return {each["ID"]: name_of(each) for each in self._engine.get("/services", filters=self._filter)}
 
     def _tasks(self) -> list[Json]:
         return list(self._engine.get("/tasks", filters=self._filter))
@@ -51,15 +59,14 @@ class Failures:
         tasks = self._tasks()
         failed = [t for t in tasks if t["Status"]["State"] in _FAILED and t["ID"] not in self._earlier]
         if any(task["ServiceID"] not in self._services for task in failed):
-            listed = self._engine.get("/services", filters=self._filter)
-            self._services |= {each["ID"]: name_of(each) for each in listed}
+            self._services |= self._listed()
         self._failed |= {t["ID"]: t for t in failed if self._services.get(t["ServiceID"]) in self._names}
         return self._services.get(crashing(self._failed.values(), tasks), "")
 
     def latest(self, settled: Collection[str] = ()) -> list[Failure]:
         """Return each service's latest failure, but for the services that have `settled` since."""
         self.look()
-        ordered = sorted(self._failed.values(), key=lambda task: task["CreatedAt"])
+        ordered = sorted((*self._causes, *self._failed.values()), key=lambda task: task["CreatedAt"])
         newest = {self._services[task["ServiceID"]]: task for task in ordered}
         hosts = {node["ID"]: node["Description"].get("Hostname", "") for node in self._engine.get("/nodes")}
         return [

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
+from cluster.api.stack_lease import DURATION_SECONDS, HEADER
 from cluster.errors import Conflict, ShoalError, Unavailable
 from shoal.cli.client import Engine, Json
 
@@ -35,6 +36,9 @@ class Lease:
         self._path = f"/shoal/stacks/{stack}/lease"
         self._body = {"ID": secrets.token_hex(16), "Holder": _whoami()[:200]}
         self._renewed = 0.0
+        self._revision = ""
+        """The stack had this revision at the last renewal."""
+        self._wrote = False
         self._lost_to = ""
 
     def take(self) -> None:
@@ -81,26 +85,45 @@ class Lease:
             releasing.start()
             releasing.join(_TRUSTED_SECONDS)
 
+    @contextmanager
+    def fencing(self) -> Iterator[None]:
+        """Have the managers refuse the engine's writes unless the lease is in force."""
+
+        def on_write(path: str) -> dict[str, str]:
+            if path != self._path:
+                self._wrote = True
+            return {HEADER: f"{self._stack}/{self._body['ID']}"}
+
+        self._engine.on_write = on_write
+        try:
+            yield
+        finally:
+            self._engine.on_write = None
+
     def check(self) -> None:
-        """Raise Conflict if the lease has gone to another deployment."""
-        if not self._lost_to and self._clock() - self._renewed > _TRUSTED_SECONDS:
-            self._renew()
+        """Raise Conflict if the lease has ended, and somebody else has deployed since."""
+        if not self._lost_to and (self._wrote or self._clock() - self._renewed > _TRUSTED_SECONDS):
+            self._renew()  # after a write, too: its revision is not somebody else's
+            self._wrote = False
         if self._lost_to:
             raise Conflict(
-                f"while this command was cut off, {self._lost_to} began to deploy stack {self._stack}. "
-                "This deployment stops here, and that one goes on"
+                f"while this command was cut off, {self._lost_to} deployed or changed stack {self._stack}. "
+                "This deployment stops here, so as not to overwrite that"
             )
 
     def _renew(self) -> None:
         state = self._ask(renewal=True)
-        if state["Held"] and not state["Granted"]:
+        if state.get("Overtaken"):
+            self._lost_to = "somebody else"
+        elif state["Held"] and not state["Granted"]:
             self._lost_to = _holder(state)
 
     def _ask(self, *, renewal: bool) -> Json:
         asked = self._clock()
-        state: Json = self._engine.post(self._path, {**self._body, "Renewal": renewal})
-        if state["Granted"]:
-            self._renewed = asked
+        revision = self._revision if asked - self._renewed >= DURATION_SECONDS else ""
+        state: Json = self._engine.post(self._path, {**self._body, "Renewal": renewal, "Revision": revision})
+        if state["Granted"] and (asked >= self._renewed or self._clock() < self._renewed):
+            self._renewed, self._revision = asked, state.get("Revision", "")
         return state
 
 

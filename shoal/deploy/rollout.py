@@ -14,12 +14,11 @@ from shoal.deploy.failures import CRASHES, Failures
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.result import Result, Status
 from shoal.stack.deploy import Deployment, Options
+from shoal.stack.probation import NEW_SECONDS, Probation
 from shoal.stack.stack import Stack
 from shoal.stack.state import name_of
 from shoal.stack.waiting import Hopeless
 
-NEW_SECONDS = 5.0
-"""A new service must run so long before it counts as deployed. An update has its own monitoring period."""
 _UPDATED_SECONDS = 0.5
 _LOOK_SECONDS = 1.0
 _MAX_EXPLAINED = 3
@@ -28,9 +27,11 @@ _MAX_EXPLAINED = 3
 class Standing:
     """A standing is a service's state at one instant."""
 
-    def __init__(self, service: Json, tasks: list[Json], nodes: Mapping[str, Json]) -> None:
+    def __init__(
+        self, service: Json, tasks: list[Json], nodes: Mapping[str, Json], *, unproven: bool = False
+    ) -> None:
         self.id = str(service["ID"])
-        self.convergence = measure(service, tasks, nodes)
+        self.convergence = replace(measure(service, tasks, nodes), unproven=unproven)
         self.update: str = (service.get("UpdateStatus") or {}).get("State", "")
         self.waits = bool(promotion_text(service, list(newest_tasks(service, tasks).values())))
         """Its canary waits for a person."""
@@ -44,16 +45,19 @@ class Standing:
     def awaited(self) -> Convergence:
         """Return the convergence for a wait, in which a service that has ended lacks nothing."""
         now = self.convergence
-        return replace(now, wanted=now.running, updating=False, stopped="", stuck="") if self.ended else now
+        if not self.ended:
+            return now
+        return replace(now, wanted=now.running, updating=False, stopped="", stuck="", unproven=False)
 
 
-def standings(engine: Engine, services: Mapping[str, str]) -> dict[str, Standing]:
+def standings(engine: Engine, services: Mapping[str, str], probation: Probation) -> dict[str, Standing]:
     """Return the standings of services, which are given as ids by name."""
     nodes = {node["ID"]: node for node in engine.get("/nodes")}
     found = {}
     for name, id in services.items():
         with naming_removal(name):
-            found[name] = Standing(*service_and_tasks(engine, id), nodes)
+            service, tasks = service_and_tasks(engine, id)
+        found[name] = Standing(service, tasks, nodes, unproven=probation.lasts(service, tasks))
     return found
 
 
@@ -89,7 +93,8 @@ class Rollout:
         self._engine, self._stack, self._check, self._others = engine, stack, check, others
         self._tell = options.tell
         self._options = replace(options, tell=self._tell_checked, sleep=self._pause)
-        self._failures = reconnecting(lambda: Failures(engine, stack, others), self._tell)
+        self._failures = reconnecting(lambda: Failures(engine, stack, others, options.paused), self._tell)
+        self._probation = Probation(engine)
         self._deployment = Deployment(engine, stack, self._options)
         self._looked = time.monotonic()
 
@@ -117,6 +122,11 @@ class Rollout:
             changed = {each.name for each in result.services if each.action in ("create", "update")}
             if ahead := ", ".join(name for name in well if name in changed):
                 result.error += f"\nThese have the new version: {ahead}"
+            for name in self._options.paused:
+                result.error += (
+                    f"\nThe last update of {name} has failed, and this deployment does not change it: "
+                    f"correct it, or try again with `shoal service update --force {name}`"
+                )
 
     def _add(self, error: ShoalError, found: Mapping[str, Standing], result: Result) -> None:
         """Add why the rollout broke off. A dependency's rollback or canary stays the status."""
@@ -151,7 +161,7 @@ class Rollout:
         if self._others:
             listed = self._engine.get("/services", filters={"name": list(self._others)})
             ids |= {name_of(each): each["ID"] for each in listed if name_of(each) in self._others}
-        return standings(self._engine, ids)
+        return standings(self._engine, ids, self._probation)
 
     def _settled(self) -> dict[str, Standing]:
         """Return the standings when no rollback is under way any more, or after the timeout."""

@@ -30,6 +30,7 @@ from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
 from shoal.stack.deploy import NEVER, Deployment, Options
 from shoal.stack.namespace import Namespace
+from shoal.stack.probation import Probation
 from shoal.stack.project import Project
 from shoal.stack.secret_commands import with_values
 from shoal.stack.stack import Stack
@@ -227,8 +228,10 @@ class Run:
         _again(self._lease.check)
         if changes or not _again(lambda: self._is_settled(stack)):
             anew = self._choices.take_over or not self._services()
-            _again(lambda: self._record.write(anew=anew))
-            Rollout(self._engine, stack, self._options, self._lease.check, self._others(stack)).run(result)
+            options = replace(self._options, paused=_again(lambda: self._paused(stack)))
+            with self._lease.fencing():
+                _again(lambda: self._write_record(anew=anew))
+                Rollout(self._engine, stack, options, self._lease.check, self._others(stack)).run(result)
             if result.status is Status.DEPLOYED and not changes:
                 result.status = Status.UNCHANGED
         else:
@@ -240,11 +243,28 @@ class Run:
             result.warnings += found["Warnings"]
             result.warnings += self._unkept() if changes else ()  # new tasks may have shown more
 
+    def _write_record(self, *, anew: bool) -> None:
+        self._lease.check()
+        self._record.write(anew=anew)
+
+    def _paused(self, stack: Stack) -> list[str]:
+        """Return the services whose update has failed, and that get neither a change nor a login."""
+        kept = {each.name for each in self._result.services if each.action == "keep"}
+        states = {name_of(each): (each.get("UpdateStatus") or {}).get("State") for each in self._services()}
+        return [
+            name
+            for each in stack.services
+            if (name := each.spec.name) in kept
+            and states.get(name) in ("paused", "rollback_paused")
+            and not self._registries.login(each.image)
+        ]
+
     def _is_settled(self, stack: Stack) -> bool:
         """Return whether there is nothing to wait for, and no login to renew."""
         names = {each.spec.name for each in stack.services}
         ids = {name_of(each): each["ID"] for each in self._services() if name_of(each) in names}
-        done = all(each.convergence.done for each in standings(self._engine, ids).values())
+        found = standings(self._engine, ids, Probation(self._engine)).values()
+        done = all(each.convergence.done and not each.convergence.unproven for each in found)
         return done and not any(self._registries.login(each.image) for each in stack.services)
 
 

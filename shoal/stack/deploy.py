@@ -54,6 +54,8 @@ class Options:
     prune: bool = False
     spared: Collection[str] = ()
     """Pruning leaves the services of these own names alone."""
+    paused: Collection[str] = ()
+    """The services of these full names are not written, as that would clear their paused update."""
     resolve: str = ALWAYS
     auth: Callable[[str], str] = lambda image: ""
     pin: Callable[[Engine, Json, str, str], bool] = pin
@@ -248,6 +250,8 @@ class Deployment:
 
         def is_independent(service: Service) -> bool:
             name = service.spec.name
+            if name in self.options.paused:
+                return False
             if service.is_step or service.depends_on or name in self._restarting or moves.takes_over(service):
                 return False
             if name in there:  # it waits for the steps before it, and another mode takes two writes
@@ -335,6 +339,9 @@ class Deployment:
             return self._create(service, spec, headers)
         # A handover, or an older manager with a secret's new version, may just have written it.
         found = dict(self.engine.get(f"/services/{found['ID']}"))
+        if spec["Name"] in self.options.paused:
+            self._stored[service.name] = found
+            return str(found["ID"])
         self._keep_image(service, spec, found["Spec"], auth, self.options.resolve)
         spec = with_restart(self.engine, service, spec, found, self._stored, self._changed)
         if service.is_step:

@@ -105,3 +105,24 @@ async def test_replicas_that_a_move_has_split_are_reported(api: Api) -> None:
     await api.put(replace(task, id="t2", slot=2, node_id="n2"))
     (warning,) = (await api.ok("GET", "/shoal/stacks/shop/addresses"))["Warnings"]
     assert "run on host1, host2, and each node has its own volume shop_data" in warning
+
+
+async def test_a_lease_that_another_followed_neither_writes_nor_is_renewed(api: Api) -> None:
+    spec = {"Name": "shop_web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}}
+    for id in ("1", "2"):
+        await api.ok("POST", LEASE, {"ID": id})
+        await api.ok("DELETE", f"{LEASE}?id={id}")
+    assert (await api.ok("POST", LEASE, {"ID": "1", "Renewal": True}))["Overtaken"]
+    assert (await api.ok("POST", LEASE, {"ID": "2", "Renewal": True}))["Granted"]
+    for path, body in (("/services/create", spec), ("/shoal/services/batch", {"Writes": [{"Spec": spec}]})):
+        assert (await api("POST", path, body, **{"X-Shoal-Lease": "shop/1"}))[0] == 503
+    await api.ok("POST", "/services/create", spec, **{"X-Shoal-Lease": "shop/2"})
+
+
+async def test_a_lease_that_has_ended_is_renewed_only_for_an_unchanged_stack(api: Api) -> None:
+    revision = (await api.ok("POST", LEASE, {"ID": "1"}))["Revision"]
+    for stack, granted in (("blog", True), ("shop", False)):
+        await api.ok("DELETE", f"{LEASE}?id=1")
+        await api.service(f"{stack}_web", Labels={STACK: stack})
+        state = await api.ok("POST", LEASE, {"ID": "1", "Renewal": True, "Revision": revision})
+        assert state["Granted"] is granted

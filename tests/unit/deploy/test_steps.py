@@ -165,3 +165,20 @@ def test_a_timeout_is_a_duration_or_seconds() -> None:
     for text in ("-1", "nan", "15 s", ""):
         with pytest.raises(click.BadParameter):
             SECONDS(text)
+
+
+def test_a_command_that_slept_stops_if_the_stack_was_deployed(fake: FakeEngine, engine: Engine) -> None:
+    time = Time()
+    lease = Lease(engine, "shop", print, time.clock, time.sleep)
+    fake.on("POST", LEASE, {**GRANTED, "Revision": "before"})
+    lease.take()
+    fake.on("POST", LEASE, {**GRANTED, "Revision": "own"})
+    fake.on("POST", "/services/create", {})
+    with lease.fencing():
+        engine.post("/services/create", {})
+        lease.check()
+    fake.on("POST", LEASE, {"Granted": False, "Held": False, "Overtaken": True})
+    time.sleep(60)
+    with pytest.raises(Conflict, match="somebody else deployed"):
+        lease.check()
+    assert [call.body["Revision"] for call in fake.asked("POST", LEASE)] == ["", "", "own"]

@@ -1,0 +1,66 @@
+"""A deployment does not take a task that has only just started as proof that its service runs."""
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+from functools import cached_property
+
+from cluster.errors import ShoalError
+from cluster.extensions.cron import LABEL as SCHEDULE
+from shoal.cli.client import Engine, Json
+from shoal.cli.task_ends import is_job, is_retired, newest_tasks, slot_key
+
+NEW_SECONDS = 5.0
+"""A new service's task must run so long. An update has its own monitoring period."""
+CRASH_SECONDS = 60.0
+"""A task that has failed sooner after its creation may be part of a crash loop."""
+
+
+def probations(service: Json, tasks: Sequence[Json]) -> Iterator[tuple[Json, float]]:
+    """Yield running tasks with the seconds that they must have run. `tasks` are up to date. Pure.
+
+    The successor of a task that has crashed must outlive it.
+    """
+    if is_job(service) or SCHEDULE in (service["Spec"].get("Labels") or {}):
+        return
+    retired = newest_tasks(service, filter(is_retired, tasks))
+    for task in tasks:
+        if task["Status"]["State"] != "running" or is_retired(task):
+            continue
+        before = retired.get(slot_key(service, task))
+        if before and before["Status"]["State"] == "failed" and (life := _life(before)) < CRASH_SECONDS:
+            yield task, max(life, 0) + NEW_SECONDS
+        elif not service.get("UpdateStatus"):
+            yield task, NEW_SECONDS
+
+
+def _life(task: Json) -> float:
+    return _seconds(task["Status"].get("Timestamp")) - _seconds(task.get("CreatedAt"))
+
+
+def _seconds(text: str | None) -> float:
+    return datetime.fromisoformat(text).timestamp() if text else 0.0
+
+
+class Probation:
+    """A probation times running tasks by the cluster's clock, as this machine's may be wrong."""
+
+    def __init__(self, engine: Engine, clock: Callable[[], float] = time.monotonic) -> None:
+        self._engine, self._clock = engine, clock
+        self._started: dict[str, float] = {}
+
+    @cached_property
+    def _offset(self) -> float:
+        now = 0.0
+        with suppress(ShoalError):
+            now = _seconds(self._engine.get("/info").get("SystemTime"))
+        return (now or time.time()) - self._clock()
+
+    def lasts(self, service: Json, tasks: Sequence[Json]) -> bool:
+        """Return whether one of the service's tasks has yet to run long enough."""
+        return sum(self._age(task) < needed for task, needed in probations(service, tasks)) > 0
+
+    def _age(self, task: Json) -> float:
+        started = _seconds(task["Status"].get("Timestamp")) - self._offset
+        return self._clock() - self._started.setdefault(task.get("ID", ""), min(started, self._clock()))
