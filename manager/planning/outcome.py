@@ -18,7 +18,7 @@ from manager.planning.binds import doubtful_binds
 from manager.planning.proposal import Applied, Refused
 from manager.planning.quotas import QuotaOutcome, quota_outcomes
 from manager.planning.simulation import Simulation
-from manager.planning.volumes import emptied, not_shared, unknown, unreached
+from manager.planning.volumes import emptied, left_over, not_shared, unknown, unreached
 from manager.store import View
 from manager.task_versions import dirty
 
@@ -130,6 +130,7 @@ def outcome(before: View, simulation: Simulation, applied: Applied) -> Outcome:
         warnings=[
             *applied.warnings,
             *unavailable(simulation.view, applied.services),
+            *left_over(before, simulation.view, applied.services),
             *not_shared(simulation.view, applied.services),
             *doubtful_binds(before, simulation.view, applied.services),
         ],

@@ -1,8 +1,10 @@
 """A plan warns of data that a service would lack, and of local volumes that are not shared."""
 
+import re
 from collections.abc import Collection, Iterator
 
 from cluster.objects import Node, ReplicatedVolume, Service, Volume
+from cluster.values.stack_label import STACK
 from cluster.volumes.local_data import local_volumes
 from manager.orchestrator.orchestrator import runs_everywhere
 from manager.planning.proposal import Refused
@@ -49,6 +51,40 @@ def unknown(before: View, after: View, ids: Collection[str]) -> list[str]:
 
 def _sources(service: Service) -> set[str]:
     return {mount.source for mount in local_volumes(service.spec.task_template.container_spec)}
+
+
+def left_over(before: View, after: View, ids: Collection[str]) -> Iterator[str]:
+    """Yield a warning for each stack that gains a service or volume, and has data that no service mounts."""
+    stacks = set()
+    for id in ids:
+        old, new = before.get(Service, id), after.get(Service, id)
+        if new is not None and (old is None or _sources(new) - _sources(old)):
+            stacks.add((new.spec.labels or {}).get(STACK, ""))
+    found: dict[str, dict[str, str]] = {}
+    for node in before.all(Node) if stacks - {""} else ():
+        for name in node.description.local_volumes:
+            by_name = name.partition("_")[0] if name.count("_") == 1 else ""
+            if (stack := node.description.volume_stacks.get(name, by_name)) and stack in stacks:
+                found.setdefault(stack, {})[name] = hostname(before, node.id)
+    services = (*before.all(Service), *after.all(Service)) if found else ()
+    mounted = {each for service in services for each in _patterns(service)}
+    for stack, places in sorted(found.items()):
+        left = [name for name in sorted(places) if not any(re.fullmatch(each, name) for each in mounted)]
+        if left:
+            named = ", ".join(f"{name} on {places[name]}" for name in left[:_SHOWN])
+            more = f" and {len(left) - _SHOWN} more" if len(left) > _SHOWN else ""
+            yield (
+                f"stack {stack} has data in volumes that no service would mount ({named}{more}): it is kept, "
+                "and is not copied to any other mount"
+            )
+
+
+def _patterns(service: Service) -> Iterator[str]:
+    """Yield a regular expression for the names that each of a service's mounts may have."""
+    container = service.spec.task_template.container_spec
+    for mount in (container.mounts if container else None) or ():
+        parts = re.split(r"\{\{[^{}]*\}\}", mount.source)
+        yield re.escape(parts[0]) + (f".*{re.escape(parts[-1])}" if len(parts) > 1 else "")
 
 
 def not_shared(after: View, ids: Collection[str]) -> Iterator[str]:

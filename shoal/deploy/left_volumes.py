@@ -24,7 +24,7 @@ class HiddenFiles(NamedTuple):
 
 
 def left_volumes(stack: Stack, deployed: Sequence[Json], spared: Collection[str]) -> Iterator[str]:
-    """Yield a note for each such volume. The `spared` services are in the files, and are not deployed now."""
+    """Yield a warning for each such volume. The `spared` services are in the files, but inactive."""
     containers = (each.spec.task_template.container_spec or ContainerSpec() for each in stack.services)
     told = {mount.source for container in containers for mount in container.mounts or ()}
     told.update(mount["Source"] for each in deployed if name_of(each) in spared for mount in _volumes(each))

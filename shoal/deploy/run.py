@@ -157,7 +157,8 @@ class Run:
         own = [each for each in plan["Services"] if each["Name"] in images or each["Action"] != "keep"]
         result.services = [Planned(each["Name"], _action(each), images.get(each["Name"], "")) for each in own]
         left = self._left(stack, deployed)
-        result.notes = list(dict.fromkeys((*self._project.notes, *stack.warnings, *left)))
+        notes = dict.fromkeys((*self._project.notes, *stack.warnings, *left))
+        result.notes = [note for note in notes if note not in self._project.warnings]
         result.plan = [each for each in plan["Sentences"] if " would stay as it is: " not in each]
         changes = bool(plan["Objects"]) or any(each.action != "keep" for each in result.services)
         if not changes and _NOTHING not in result.plan:
@@ -165,7 +166,9 @@ class Run:
         self._planned = proposal["Services"]
         hidden = list(hidden_data(stack, deployed))
         covered = list(hidden_files(stack, deployed))
-        warnings = (*self._exposed(stack), *self._unkept(), *(each[1] for each in (*hidden, *covered)))
+        spared = set(map(self._namespace.scope, self._project.inactive))
+        warnings = [*self._project.warnings, *left_volumes(stack, deployed, spared), *self._exposed(stack)]
+        warnings += [*self._unkept(), *(words for _, words in hidden), *(each.words for each in covered)]
         result.plan += [f"Warning: {words}." for words in warnings]
         hidden += [(each.service, each.words) for each in covered if each.first]
         self._show(f"Plan for stack {self._project.name}:")
@@ -205,9 +208,8 @@ class Run:
             raise
 
     def _left(self, stack: Stack, deployed: list[Json]) -> Iterator[str]:
-        """Yield notes on the services, volumes and configs that the files no longer have."""
+        """Yield notes on the services and configs that the files no longer have."""
         spared = set(map(self._namespace.scope, self._project.inactive))
-        yield from left_volumes(stack, deployed, spared)
         yield from left_configs(stack, deployed)
         others = self._others(stack)
         for name in others:

@@ -71,6 +71,12 @@ def other_source(payload: Config) -> str:
     return next((key for key in (*_SOURCES, "external", "driver") if key in payload), "")
 
 
+def ignored_command(payload: Config) -> str:
+    """Say why a secret's command is not run; "" if it is, or if there is none."""
+    source = other_source(payload) if X_SHOAL in payload else ""
+    return source and f"the command is not run, as {source} gives the secret its content"
+
+
 def command_of(payload: Config) -> SecretCommand:
     """Return the command that gives a secret its value, or "". Beside another source it has no effect:
     earlier releases took such files, and ran nothing."""

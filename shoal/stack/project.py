@@ -14,6 +14,7 @@ from shoal.stack.builds import Build
 from shoal.stack.compose import braces, confidential, connections, settings, storage
 from shoal.stack.compose.building import UNBUILT, read_builds
 from shoal.stack.compose.discovery import PROJECT_NAME, absolute, discover, listed, project_name
+from shoal.stack.compose.inactive import storage_of
 from shoal.stack.compose.origin import origin
 from shoal.stack.compose.selection import used_payloads, with_profiles
 from shoal.stack.compose.service import ServiceReader, refused
@@ -43,6 +44,8 @@ class Project:
     _variables: Mapping[str, str] = field(repr=False)
     inactive: tuple[str, ...] = ()
     """These services are in the files, but none of their profiles is active."""
+    warnings: tuple[str, ...] = ()
+    """These say where a service gets other data, or more access, than the files seem to give it."""
 
     @property
     def external_volumes(self) -> dict[str, Node]:
@@ -94,12 +97,15 @@ def load_project(
         )
         private = {*found.env_files, *trees.env_files, *confidential.declared(whole, start)}
         read = _read(root, Source((), found.folder, variables), remarks)
-        work = Translation(name, found.folder, read, remarks, private)
-        builds = _translate(work, {key: whole.items["services"].items[key] for key in left_out})
+        inactive = {key: whole.items["services"].items[key] for key in left_out}
+        stored = {key: storage_of(service) for key, service in inactive.items()}
+        work = Translation(name, found.folder, read, remarks, private, stored)
+        builds = _translate(work, inactive)
         _check_names(work)
     translated = ComposeFiles(work.files.config, [_without_translated(root)])
     notes = (*remarks.warnings, *work.notes())
-    project = Project(name, found.folder, builds, notes, translated, variables, tuple(left_out))
+    warnings = tuple(dict.fromkeys(work.warnings))
+    project = Project(name, found.folder, builds, notes, translated, variables, tuple(left_out), warnings)
     try:
         project.stack(dict.fromkeys(builds, UNBUILT))
     except ComposeError as error:
@@ -141,11 +147,14 @@ def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Bui
     for part in ("secrets", "configs"):
         work.files.config[part] = used_payloads(work.files.config, part)
         _check_not_empty(work, part)
+    for key, secret in work.part("secrets").items():
+        if words := payloads.ignored_command(secret):
+            work.warn(work.files.at("secrets", key), words)
     for name, given in work.services.items():
         settings.translate(work, name, given)
     connections.translate(work, left_out)
     braces.note_templates(work)
-    storage.translate(work, storage.written_by(left_out.values()))
+    storage.translate(work)
     braces.escape(work)
     return builds
 

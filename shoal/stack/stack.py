@@ -339,8 +339,8 @@ class _Checker:
 
         for key, payload in self._config.get(f"{kind}s", {}).items():
             node = self._files.at(f"{kind}s", key)
-            if X_SHOAL in payload and (source := payloads.other_source(payload)):
-                self._remarks.warn(node, f"the command is not run, as {source} gives the secret its content")
+            if words := payloads.ignored_command(payload):
+                self._remarks.warn(node, words)
             if payload.get("external"):
                 yield Payload(payload.get("name", key), node, None)
             elif spec := self._checked(partial(make, key), payload, f"{kind}s", key):

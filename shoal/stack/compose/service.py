@@ -171,6 +171,11 @@ class ServiceReader:
             found = reading.section(item, _MOUNT, mounts.OPTIONS)
         else:
             found = mounts.short(item)
+            if re.match("[A-Za-z]:/", text := reading.text(item)) and not found["target"].startswith("/"):
+                words = (
+                    f"{text[:2]} is read as a Windows drive: give the volume a name of two letters or more"
+                )
+                raise ComposeError(item, words)
             if {"z", "Z"} & set(reading.text(item).rpartition(":")[2].split(",")):
                 found.setdefault("bind", {})["selinux"] = "z"
         if found.setdefault("type", "volume") != "bind":

@@ -11,8 +11,8 @@
 import hashlib
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 from cluster.errors import InvalidArgument
@@ -20,10 +20,10 @@ from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.options import NAMESPACE
 from cluster.volumes import bound_folder
 from shoal.stack.compose.bound_files import MAX_FILES, BoundFile, read_bound
+from shoal.stack.compose.inactive import STORAGE_KEYS
 from shoal.stack.compose.origin import home, origin, shown
-from shoal.stack.compose.service import ServiceReader
 from shoal.stack.compose.translation import Translation
-from shoal.stack.node import ComposeError, Node, Remarks
+from shoal.stack.node import Node, Remarks
 from shoal.stack.reading import X_SHOAL, Config
 
 _FILE_ENDINGS = re.compile(
@@ -45,21 +45,28 @@ _NAMED = 5
 """A note names so many files."""
 
 
-def written_by(services: Iterable[Node]) -> set[Path]:
-    """Return the paths that these services bind writable. Their mistakes show when they are deployed."""
-    found: set[Path] = set()
-    for service in services:
-        node = service.items.get("volumes")
-        for item in node.value if node is not None and isinstance(node.value, list) else ():
-            with suppress(ComposeError):
-                (mount,) = ServiceReader(Remarks())("", service.of({"volumes": item.of([item])}))["volumes"]
-                if mount["type"] == "bind" and not mount.get("read_only"):
-                    found.add(mount["path"])
-    return found
+def translate(work: Translation) -> None:
+    """Translate the mounts of all services. Volumes and groups are the same whichever profiles are active."""
+    whole = _with_inactive(work) if work.inactive else work
+    _translate_mounts(work)
+    if whole is not work:
+        _translate_mounts(whole)
+    _check_devices(work)
+    _keep_together(work, _groups(whole))
 
 
-def translate(work: Translation, written_by_inactive: Collection[Path]) -> None:
-    """Translate the mounts of all services. A folder is the same volume whichever profiles are active."""
+def _with_inactive(work: Translation) -> Translation:
+    """Return a copy of the storage of all services, active or not. Its notes and mistakes are not told."""
+    services = {
+        name: {key: given[key] for key in STORAGE_KEYS if key in given}
+        | {"volumes": [dict(mount) for mount in given.get("volumes", ())]}
+        for name, given in {**work.services, **work.inactive}.items()
+    }
+    files = replace(work.files, config={"services": services, "volumes": dict(work.part("volumes"))})
+    return Translation(work.name, work.folder, files, Remarks(), work.confidential)
+
+
+def _translate_mounts(work: Translation) -> None:
     for name, given in work.services.items():
         for mount in given.get("volumes", ()):
             if mount["type"] == "volume" and "source" not in mount:
@@ -73,15 +80,14 @@ def translate(work: Translation, written_by_inactive: Collection[Path]) -> None:
         if mount["type"] == "bind" and _is_users(work, mount)
     ]
     written = {mount["path"] for _, mount in binds if not mount.get("read_only")}
-    written.update(written_by_inactive)
+    inactive = (mount for given in work.inactive.values() for mount in given["volumes"])
+    written.update(each["path"] for each in inactive if each["type"] == "bind" and not each.get("read_only"))
     _check_nesting(work, binds, written)
     for name, given in work.services.items():
         if "volumes" in given:
             given["volumes"] = [
                 made for each in given["volumes"] for made in _mounts(work, name, each, written)
             ]
-    _check_devices(work)
-    _keep_together(work)
 
 
 def _check_devices(work: Translation) -> None:
@@ -174,7 +180,10 @@ def _check_nesting(work: Translation, binds: list[tuple[str, Config]], written: 
             words = f"{_label(work, inner)} lies in {_label(work, outer)}"
             if other != name and written & {inner["path"], outer["path"]}:
                 if not any(each == name and mount["path"] == outer["path"] for each, mount in binds):
-                    words += f", which {other} binds, but volumes can't nest: bind the same folder in both"
+                    words += (
+                        f", which {other} binds, but volumes can't nest: if only {name} needs this data, use "
+                        "a named volume or a folder elsewhere; to share it, bind the same folder in both"
+                    )
                     work.refuse(inner["place"], words)
                     break
             elif other == name and inner["path"] in written:
@@ -263,6 +272,12 @@ def _of_user(work: Translation, name: str, mount: Config, *, writable: bool) -> 
                 f"{volume}, where anything in a file's way is renamed to NAME{bound_folder.ASIDE}"
             )
         work.note(name, node, words)
+        if files and mount.get("read_only"):
+            work.warn(
+                node,
+                f"{label} is not read-only here: {name} can change and delete what other services write to "
+                "it. To prevent that, keep the files that travel in another folder than those written",
+            )
         for words in _differences(work, name, mount, empty, has_files=bool(files)):
             work.note(name, node, words)
         yield {
@@ -288,9 +303,8 @@ def _differences(
             "`name:` in each, and constrain its services to one node"
         )
     if mount.get("read_only"):
-        if has_files:
-            yield f"{label} is not read-only here: its files are mounted into a volume that others write"
-    elif user not in ("0", "root") and (user or _is_open_to_users(path)) and not _access(work, path):
+        return
+    if user not in ("0", "root") and (user or _is_open_to_users(path)) and not _access(work, path):
         owner = "root" if has_files else "root, or to the owner of that path in the image"
         who = f"user {user}" if user else "an image's user other than root"
         yield (
@@ -308,7 +322,8 @@ def _access(work: Translation, folder: Path) -> bound_folder.Access | None:
         return None
     status = folder.stat()
     mode = status.st_mode & 0o1777
-    if any(each.get("user", "").partition(":")[0] == str(status.st_uid) for each in work.services.values()):
+    services = (*work.services.values(), *work.inactive.values())
+    if any(each.get("user", "").partition(":")[0] == str(status.st_uid) for each in services):
         return bound_folder.Access(mode, status.st_uid, status.st_gid)
     return bound_folder.Access(mode) if mode & 0o002 else None
 
@@ -349,26 +364,39 @@ def _add_file(work: Translation, name: str, label: str, target: str, file: Bound
     work.services[name].setdefault(part, []).append(reference)
 
 
-def _keep_together(work: Translation) -> None:
-    """Put the tasks that share a volume of a node on one node: elsewhere each would have its own."""
+def _local_sources(work: Translation, given: Config) -> list[str]:
+    mounts = given.get("volumes", ())
+    return [each["source"] for each in mounts if each["type"] == "volume" and _is_local(work, each["source"])]
+
+
+def _is_global(given: Config) -> bool:
+    return bool(given.get("deploy", {}).get("mode", "").startswith("global"))
+
+
+def _groups(work: Translation) -> list[set[str]]:
+    """Return the sets of services whose tasks share local volumes."""
     users: dict[str, set[str]] = {}
     for name, given in work.services.items():
-        for mount in given.get("volumes", ()):
-            if mount["type"] != "volume" or not _is_local(work, mount["source"]):
-                continue
-            if given.get("deploy", {}).get("mode", "").startswith("global"):
-                work.note(name, work.at(name, "volumes"), "each node has its own copy of a local volume")
-            else:
-                users.setdefault(mount["source"], set()).add(name)
+        for source in () if _is_global(given) else _local_sources(work, given):
+            users.setdefault(source, set()).add(name)
     groups: list[set[str]] = []
     for key, names in users.items():
         one = work.services[min(names)]
-        replicas = one.get("deploy", {}).get("replicas", 1) > 1 or "scale.max" in one.get(X_SHOAL, {})
+        count = one.get("deploy", {}).get("replicas", one.get("scale", 1))
+        replicas = count > 1 or "scale.max" in one.get(X_SHOAL, {})
         if len(names) > 1 or (replicas and "{{" not in work.part("volumes")[key].get("name", "")):
             joined = names.union(*(group for group in groups if group & names))
             groups = [*(group for group in groups if not group & names), joined]
+    return groups
+
+
+def _keep_together(work: Translation, groups: list[set[str]]) -> None:
+    """Put the tasks that share a volume of a node on one node: elsewhere each would have its own."""
+    for name, given in work.services.items():
+        if _is_global(given) and _local_sources(work, given):
+            work.note(name, work.at(name, "volumes"), "each node has its own copy of a local volume")
     for group in groups:
-        for name in sorted(group):
+        for name in sorted(group & work.services.keys()):
             given = work.services[name]
             if AFFINITY.removeprefix(NAMESPACE) not in given.get(X_SHOAL, {}):
                 given.setdefault("deploy", {}).setdefault("labels", {}).setdefault(AFFINITY, min(group))

@@ -1,6 +1,6 @@
 """A translation changes a project's long form into a stack's, and keeps notes of what it has changed."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -22,6 +22,9 @@ class Translation:
     remarks: Remarks
     confidential: Collection[Path]
     """These are the project's env files, and the sources of its secrets."""
+    inactive: Mapping[str, Config] = field(default_factory=dict)
+    """This is what the services of inactive profiles say about storage."""
+    warnings: list[str] = field(default_factory=list)
     _notes: dict[str, dict[str, Node]] = field(default_factory=dict)
 
     @property
@@ -42,6 +45,10 @@ class Translation:
     def note(self, owner: str, node: Node, words: str) -> None:
         """Remember how something of a service or network was translated. The same words are told once."""
         self._notes.setdefault(words, {}).setdefault(owner, node)
+
+    def warn(self, node: Node, words: str) -> None:
+        """Remember that a service gets other data, or more access, than the file seems to give it."""
+        self.warnings.append(node.place + words)
 
     def refuse(self, node: Node, words: str) -> None:
         """Remember that something has no translation."""

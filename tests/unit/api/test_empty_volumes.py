@@ -164,9 +164,24 @@ async def test_a_new_service_away_from_its_data_is_only_warned_of(api: Api, drai
     plan = await api.ok("POST", "/shoal/plan", {"Services": [new]})
     (told,) = plan["UnreachedVolumes"]
     assert "empty volume s_old: its data is on host1" in told["Message"]
-    assert (plan["EmptyVolumes"], plan["Sentences"][-1]) == ([], f"Warning: {told['Message']}.")
+    assert plan["EmptyVolumes"] == []
+    assert f"Warning: {told['Message']}." in plan["Sentences"]
     status, said = await api("POST", "/services/create", new, **GUARD)
     assert (status, said["Warnings"]) == (201, [told["Message"]])
+
+
+async def test_a_plan_warns_of_the_data_that_a_removed_stack_left(api: Api) -> None:
+    async def warnings(spec: Json) -> list[str]:
+        return list((await api.ok("POST", "/shoal/plan", {"Services": [spec]}))["Warnings"])
+
+    await host(api, 1, "s_old", "s_slot-1", "other_db", "s_x_db")
+    slots = mount("s_slot-{{.Task.Slot}}", "", "/e")
+    assert await warnings(db(LOCAL, slots)) == []
+    changed = db(mount("s_new", ""), slots)
+    (told,) = await warnings(changed)
+    assert "no service would mount (s_old on host1)" in told
+    await api.ok("POST", "/services/create", changed)
+    assert await warnings(changed) == []
 
 
 async def test_a_plan_names_the_volumes_that_nobody_has(api: Api) -> None:

@@ -149,6 +149,22 @@ def test_a_run_keeps_a_secret_and_hides_data_only_with_consent(
     assert any("/v in db stays a secret" in line for line in shown)
 
 
+def test_a_renamed_service_s_volume_is_a_warning(fake: FakeEngine, engine: Engine, tmp_path: Path) -> None:
+    (tmp_path / "compose.yml").write_text("services: {new: {image: pg}}")
+    for path in ("/networks", "/configs", "/secrets", "/nodes", "/tasks"):
+        fake.on("GET", path, [])
+    container = {"Image": "pg", "Mounts": [{"Type": "volume", "Source": "s_old.d.1", "Target": "/d"}]}
+    spec = {"Name": "s_old", "Labels": {}, "Mode": {}, "TaskTemplate": {"ContainerSpec": container}}
+    fake.on("GET", "/services", [{"ID": "1", "Version": {"Index": 1}, "Spec": spec}])
+    fake.on("GET", "/images/pg/json", {"Config": {"Volumes": {"/d": {}}}})
+    fake.on("POST", "/shoal/plan", PLAN | {"Objects": [], "Sentences": []})
+    off = dict.fromkeys(("yes", "allow_empty_volumes", "allow_commands"), False)
+    choices = Choices(dry_run=True, take_over=True, prune=True, resolve="never", timeout=1, **off)
+    shown: list[str] = []
+    Run(engine, load_project(tmp_path, name="s", environ={}), choices, Result(), shown.append).deploy()
+    assert shown[-1].startswith("  Warning: s_old has the volume s_old.d.1 at /d")
+
+
 @pytest.mark.parametrize(
     ("release", "group", "refused"), [(2, "g", True), (2, "off", False), (3, "g", False)]
 )

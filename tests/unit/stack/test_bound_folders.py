@@ -71,7 +71,40 @@ def test_a_reader_keeps_the_volume_of_an_inactive_writer(folder: Folder) -> None
     folder.write("pub/index", b"a")
     web, more = "volumes: ['./pub:/d:ro']", "  w: {image: a, profiles: [t], volumes: [':', './pub:/d']}"
     assert mounts(folder.task(web, more)) == [("volume", "p_bind.pub", "/d")]
-    assert "pub is not read-only here" in notes(folder, web, more)
+    (warning,) = folder.load(web, more).warnings
+    assert "pub is not read-only here: web can change and delete" in warning
+
+
+@pytest.mark.parametrize(
+    ("web", "gen"),
+    [
+        ("volumes: ['./certs:/c:ro']", "volumes: ['./certs:/c']"),
+        ("volumes: ['./certs:/c:ro']", "volumes: ['./certs:/c:ro']"),
+        ("volumes: ['data:/c']", "volumes: ['data:/c'], scale: 2"),
+        ("volumes: [/c]", "volumes_from: [web]"),
+        ("volumes: ['./own:/c']", "volumes: ['./own:/c'], user: 'UID'"),
+    ],
+)
+def test_profiles_change_neither_volumes_nor_groups(folder: Folder, web: str, gen: str) -> None:
+    folder.write("own/file", b"a")
+    gen = gen.replace("UID", str((folder.path / "own").stat().st_uid))
+    without = folder.specs(web, f"  gen: {{image: a, profiles: [t], {gen}}}\nvolumes: {{data: {{}}}}")
+    stack = load_project(folder.path, name="p", profiles=["t"], environ={}).stack({})
+    assert without == {"web": spec_json(next(each.spec for each in stack.services if each.name == "web"))}
+    assert without["web"]["Labels"]["shoal.affinity"] == "gen"
+
+
+def test_a_command_that_loses_to_a_file_is_a_warning(folder: Folder) -> None:
+    folder.write("pw", b"a")
+    project = folder.load("secrets: [k]", "secrets: {k: {file: pw, x-shoal: {command: vault}}}")
+    assert project.warnings == project.stack({}).warnings
+    assert "the command is not run, as file" in project.warnings[0]
+
+
+def test_a_refused_mount_names_its_cure(folder: Folder) -> None:
+    assert "use a named volume" in folder.refusal(ALL, "  db: {image: a, volumes: ['./pg:/d']}")
+    for mount in ("m:/m", "m:/m:ro"):
+        assert "m: is read as a Windows drive" in folder.refusal(f"volumes: ['{mount}']", "volumes: {m: {}}")
 
 
 def test_empty_subfolders_are_kept_or_named(folder: Folder) -> None:
