@@ -3,6 +3,7 @@
 Synchronous, and made of the standard library only, because a command line is waited for by a person.
 """
 
+import errno
 import json
 import re
 import socket
@@ -16,6 +17,7 @@ from cluster.api.versions import MAX_API_VERSION, parsed, written
 from cluster.errors import InvalidArgument, ShoalError
 from shoal.cli import plain_http
 from shoal.cli.engine_errors import EngineError, OlderEngine, Unreachable
+from shoal.cli.keepalive import UPLOAD_TIMEOUT_SECONDS, keep_alive
 from shoal.cli.plain_http import SWITCHING_PROTOCOLS, Answer
 from shoal.cli.transport import CERTIFICATES, DEFAULT_HOST, TLSFiles, Transport, default_host
 
@@ -44,6 +46,8 @@ _NO_ROUTE = "page not found"
 _OWN_ROUTE = re.compile(r"/v[0-9.]+(/shoal/[^?]*)")
 _FORMAT = "/shoal/cluster/format"
 _AGAIN = "see what was done, and run the command again"
+_NO_WAY = (errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH, errno.ENETDOWN, errno.ENETRESET)
+"""A connection that times out fails with one of these if the network has said why."""
 
 Json = dict[str, Any]
 """This is one object as the Engine API writes it. The command line only displays such objects."""
@@ -170,6 +174,8 @@ class Engine:
         with ExitStack() as closing:
             connection = closing.enter_context(self.connect(timeout))
             tunnel = self._transport.tunnel
+            if hasattr(body, "read") and not tunnel:
+                keep_alive(connection, UPLOAD_TIMEOUT_SECONDS)
             try:
                 response = ask(connection, method, target, self._addressed(sent), data)
             except (OSError, HTTPException) as error:
@@ -181,7 +187,11 @@ class Engine:
                         head._replace(body=response.read()) if head.status >= 400 else head, target
                     )
                     yield head, response
-                except (HTTPException, ConnectionResetError, TimeoutError) as error:
+                except (HTTPException, ConnectionResetError, ConnectionAbortedError, TimeoutError) as error:
+                    raise self._broke_off(error) from error
+                except OSError as error:
+                    if error.errno not in _NO_WAY:
+                        raise  # the caller's own, such as a full disk
                     raise self._broke_off(error) from error
                 if tunnel and timeout is not None and head.reusable and response.isclosed():
                     closing.pop_all()

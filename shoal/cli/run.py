@@ -113,7 +113,13 @@ def _attend(engine: Engine, task_id: str, terminal: bool) -> int:
                 return converse(tunnel.main, terminal=terminal, stdin=stdin)
         except Lost:
             say("the connection was lost: attaching again. Output of the meantime is missing")
-        tunnel, stdin = _attach(engine, task_id), terminal
+        try:
+            tunnel, stdin = _attach(engine, task_id), terminal
+        except ShoalError as error:
+            why = "the cluster no longer has it" if error.status == NotFound.status else str(error)
+            raise ShoalError(
+                f"the command's exit code is unknown ({why}): check what it did before you run it again"
+            ) from error
 
 
 def _attach(engine: Engine, task_id: str) -> Tunnel:

@@ -27,7 +27,7 @@ FAILED = 255
 _HOST = re.compile(r"\w[\w.:%-]*", re.ASCII)
 _USER = re.compile(r"\w[\w.@+-]*", re.ASCII)
 """Neither can be taken for an option, or means anything to the shell of a ProxyCommand."""
-_TIMEOUTS = {"connecttimeout": ("none", "10"), "serveraliveinterval": ("0", "10")}
+_TIMEOUTS = {"connecttimeout": ("none", "10"), "serveraliveinterval": ("0", "5")}
 """These options notice a dead machine. Each has ssh's default, and our value where the user has set none."""
 _LINGER_SECONDS = 60
 """A shared login ends by itself this long after its last use, should the command be killed."""
@@ -101,7 +101,10 @@ class Login:
     @cached_property
     def settings(self) -> dict[str, str]:
         """Return what the user's configuration says about this machine, such as its `hostname`."""
-        lines = self._quietly("-G").stdout.decode(errors="replace").splitlines()
+        return self._configuration()
+
+    def _configuration(self, *options: str) -> dict[str, str]:
+        lines = self._quietly("-G", *options).stdout.decode(errors="replace").splitlines()
         return {name: value for name, _, value in (line.partition(" ") for line in lines)}
 
     def start(self, words: list[str], errors: IO[bytes] | int) -> "subprocess.Popen[bytes]":
@@ -177,12 +180,16 @@ class Login:
         if process.returncode == FAILED:
             raise self.failure(said)
 
+    @cached_property
+    def _timeouts(self) -> list[str]:
+        """Return our timeouts for those that the user has not set."""
+        settings = self.settings
+        if settings.get("batchmode") == "yes":  # Debian's ssh then has a ServerAliveInterval of 300 by itself
+            settings = self._configuration("-o", "BatchMode=no")
+        return [f"{name}={ours}" for name, (usual, ours) in _TIMEOUTS.items() if settings.get(name) == usual]
+
     def _command(self, options: list[str], remote: str) -> list[str]:
-        ours = [
-            f"{name}={value}"
-            for name, (usual, value) in _TIMEOUTS.items()
-            if self.settings.get(name) == usual
-        ]
+        ours = list(self._timeouts)
         ours += ["ClearAllForwardings=yes", "RemoteCommand=none"]  # these are for the user's own sessions
         settings = [word for each in ours for word in ("-o", each)]
         return ["ssh", "-T", *self._strict, *settings, *options, *self.destination.words(), remote]

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from cluster.defaults import API_PORT, API_TLS_PORT
 from cluster.errors import InvalidArgument, Unavailable
 from shoal.cli.engine_errors import Unreachable
+from shoal.cli.keepalive import keep_alive
 
 if TYPE_CHECKING:
     import ssl
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 CERTIFICATES = "DOCKER_CERT_PATH, or --tlscacert, --tlscert and --tlskey (for an old swarm --from-certs)"
 """These settings say where the TLS files are."""
+CONNECT_SECONDS = 10.0
+"""A machine has this long to accept a TCP connection, however long its engine may take to answer."""
 _NAME_ONE = "set SHOAL_HOST=ssh://USER@MANAGER, or create a cluster with `shoal node add USER@HOST`"
 
 
@@ -158,18 +161,22 @@ class Transport:
 
     def open(self, timeout: float) -> socket.socket:
         """Return a new connection, or one that the tunnel has kept. Raises Unreachable."""
+        waited = timeout
         try:
             if self.tunnel:
                 return self.tunnel.connect(timeout)
             if self._unix:
                 return _unix_socket(self._address, timeout)
-            plain = socket.create_connection((self._address, self._port), timeout)
+            waited = min(timeout, CONNECT_SECONDS)
+            plain = socket.create_connection((self._address, self._port), waited)
+            plain.settimeout(waited := timeout)
+            keep_alive(plain)
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return self._tls.wrap_socket(plain, server_hostname=self._address) if self._tls else plain
         except Unavailable as error:
             raise Unreachable(str(error)) from error
         except OSError as error:
-            raise Unreachable(self.advice(error, timeout)) from error
+            raise Unreachable(self.advice(error, waited)) from error
 
     def close(self) -> None:
         """End the ssh login, if there is one."""
@@ -192,6 +199,6 @@ class Transport:
 
             if isinstance(error, ssl.SSLError):
                 return f"{what}: TLS failed ({error}); check {CERTIFICATES}"
-        if isinstance(error, TimeoutError):
+        if isinstance(error, TimeoutError) and error.errno is None:
             return f"{what}: no answer in {waited:.0f} s; it may be overloaded or without managers"
         return f"{what}: {str(error) or type(error).__name__}"

@@ -104,6 +104,7 @@ def _put(
     try:
         if entry.issym():
             partial.symlink_to(entry.linkname)
+            _set_link_attributes(partial, entry, owners)
         elif entry.islnk():
             other = _place(target, parts_below(entry.linkname, top))
             if _kind(other) != stat.S_IFREG:
@@ -119,6 +120,15 @@ def _put(
     finally:
         with suppress(OSError):
             partial.unlink()
+
+
+def _set_link_attributes(link: Path, entry: tarfile.TarInfo, owners: bool) -> None:
+    """Set a symbolic link's own owner and time, never its target's. Windows can do neither."""
+    if sys.platform != "win32":
+        if owners:
+            os.lchown(link, entry.uid, entry.gid)
+        with suppress(OverflowError, ValueError):
+            os.utime(link, (entry.mtime, entry.mtime), follow_symlinks=False)
 
 
 def _set_attributes(path: Path, entry: tarfile.TarInfo, owners: bool) -> None:
