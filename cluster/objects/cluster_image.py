@@ -10,6 +10,14 @@ COPIES = 2
 """So many nodes hold each image."""
 
 
+class BaseImage(Record, frozen=True):
+    """A name in a Dockerfile stood for this image, first on the manager `node_id`."""
+
+    id: str = ""
+    reference: str = ""  # by digest; empty if the image is from no registry
+    node_id: str = ""
+
+
 class BuildInputs(Record, frozen=True):
     """These digests say what an image was built from, so that no manager builds it again."""
 
@@ -17,6 +25,9 @@ class BuildInputs(Record, frozen=True):
     """This covers the Dockerfile, its options and the files; it is empty if the build read more."""
     bases: str = ""
     node_id: str = ""
+    base_images: dict[str, BaseImage] = {}
+    refreshed_at: int = 0
+    """No layer is from a cache older than the `no_cache` build of this time."""
 
 
 class ClusterImage(StoreObject, frozen=True):

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from cluster.objects.cluster_image import BuildInputs
+from cluster.objects.cluster_image import BaseImage, BuildInputs
 from cluster.spec import Platform
 
 
@@ -77,6 +77,14 @@ class Search(msgspec.Struct, frozen=True, rename="pascal"):
     services: list[str]
     inputs: BuildInputs
     pulled: bool
+
+
+class Baseline(msgspec.Struct, frozen=True, rename="pascal"):
+    """POST /shoal/images/baseline takes a `Search`, and says what its build must not fall behind."""
+
+    base_images: dict[str, BaseImage]
+    refreshed_at: int
+    next_refresh: int  # a build without cache gets this time
 
 
 class Loss(msgspec.Struct, frozen=True):

@@ -7,7 +7,7 @@ from cluster.api.builds import Services, check_builder
 from cluster.api.request import body
 from cluster.errors import Forbidden
 from cluster.objects import ClusterImage, Node, Quota, quota_of
-from cluster.protocol.images import Search
+from cluster.protocol.images import Baseline, Search
 from cluster.spec import Limits
 from manager.api.access import ACCESS
 from manager.api.answer import answer
@@ -43,27 +43,58 @@ async def find_images(request: web.Request) -> web.Response:
     return answer(built_before(await request.app[ACCESS].confirmed(), search))
 
 
+async def find_baseline(request: web.Request) -> web.Response:
+    """Return the base images and the last refresh that a stack's next build keeps."""
+    access, search = request.app[ACCESS], await body(request, Search)
+    check_builder(caller(request), search.stack)
+    return answer(msgspec.to_builtins(baseline(await access.confirmed(), search, access.clock.now())))
+
+
+def baseline(view: View, search: Search, now: int) -> Baseline:
+    """Return the stack's latest image of each base's name, and the services' last refresh.
+
+    Only new services take the stack's refresh: one that always has `no_cache` leaves the others their cache.
+    """
+    images = _of_stack(view, search.stack)
+    own = [image for image in images if image.service in search.services] or images
+    return Baseline(
+        {name: base for image in images for name, base in image.inputs.base_images.items()},
+        max((image.inputs.refreshed_at for image in own), default=0),
+        max([now, *(image.inputs.refreshed_at + 1 for image in images)]),
+    )
+
+
+def _of_stack(view: View, stack: str) -> list[ClusterImage]:
+    images = (image for image in view.all(ClusterImage) if image.stack == stack)
+    return sorted(images, key=lambda image: image.published_at)
+
+
 def built_before(view: View, search: Search) -> dict[str, str]:
     """Return each service's latest image of the same inputs, if a node that is up has it.
 
     Managers may have different images of one base's name. That counts as a change only after a pull, or on
-    the manager that built the image.
+    the manager that built the image. An image from before the service's last refresh or change of base is
+    not used again.
     """
-    wanted = search.inputs
-    same = (
-        image
-        for image in view.all(ClusterImage)
-        if wanted.key and (image.stack, image.inputs.key) == (search.stack, wanted.key)
-    )
-    latest = {image.service: image for image in sorted(same, key=lambda image: image.published_at)}
+    wanted, images = search.inputs, _of_stack(view, search.stack)
+    latest = {image.service: image for image in images if wanted.key and image.inputs.key == wanted.key}
+    bases = {
+        (each.service, name): base.id for each in images for name, base in each.inputs.base_images.items()
+    }
+    refreshes = sorted((image.inputs.refreshed_at, image.service) for image in images)
+    refreshed = {service: time for time, service in refreshes}
     return {
         service: image.id
         for service in search.services
         if (image := latest.get(service)) is not None
         and up(image.copies, view.by_id(Node))
+        and image.inputs.refreshed_at == refreshed[service]
         and (
             image.inputs.bases == wanted.bases
-            or not (search.pulled or image.inputs.node_id == wanted.node_id)
+            or (
+                not (search.pulled or image.inputs.node_id == wanted.node_id)
+                and all(base.id == bases[service, name] for name, base in image.inputs.base_images.items())
+            )
         )
     }
 

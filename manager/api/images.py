@@ -94,6 +94,8 @@ def _shown(view: View, image: ClusterImage) -> Json:
         "PublishedAt": rfc3339(image.published_at),
         "Holders": [hostname(nodes, each) for each in up(image.holders, nodes)],
         "Copies": len(up(image.copies, nodes)),
+        "Nodes": [hostname(nodes, each) for each in up(image.copies, nodes)],
+        "Bases": {name: base.id for name, base in image.inputs.base_images.items()},
         "Pending": [hostname(nodes, each) for each in pending(image)],
         "Problem": f"{problem.text}. {problem.advice}" if problem else "",
     }

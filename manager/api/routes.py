@@ -108,6 +108,7 @@ ROUTES = (
     ),
     Route("GET", "/shoal/images", VIEWER, Where.LOCAL, "images:list_images"),
     Route("GET", "/shoal/images/inspect", None, Where.LOCAL, "images:inspect_image"),
+    Route("POST", "/shoal/images/baseline", None, Where.LEADER, "builds:find_baseline"),
     Route("POST", "/shoal/images/find", None, Where.LEADER, "builds:find_images"),
     Route("POST", "/shoal/images/publish", None, Where.LEADER, "images:publish"),
     Route("POST", "/shoal/plan", DEPLOYER, Where.LOCAL, "plan:make_plan"),

@@ -57,12 +57,18 @@ def _list_of_cluster(images: list[Json], form: str, quiet: bool, whole: bool) ->
                 f"{found['Platform']['OS']}/{found['Platform']['Architecture'] or 'arm'}",
                 ago(datetime.fromisoformat(found["PublishedAt"])),
                 size(found["Size"]),
-                ", ".join(found["Holders"]) or "none",
+                holders(found),
                 ", ".join(found["Services"]),
             ]
             for found in images
         ]
         table(["IMAGE", "PLATFORM", "PUBLISHED", "SIZE", "HOLDERS", "SERVICES"], rows)
+
+
+def holders(found: Json) -> str:
+    """Return a cluster image's holders that are up, or else the nodes that still have a copy."""
+    copies = ", ".join(found.get("Nodes", ()))
+    return ", ".join(found["Holders"]) or (f"none (a copy is on {copies})" if copies else "none")
 
 
 def _rows(found: Json, whole: bool) -> list[list[str]]:

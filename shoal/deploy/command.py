@@ -13,6 +13,7 @@ from cluster.errors import InvalidArgument, ShoalError
 from shoal.cli.output import print_json, print_line, say, say_lines
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.cli.signals import exit_on_signals
 from shoal.deploy.identity import FLAG as TAKE_OVER
 from shoal.deploy.result import Result, Status
 from shoal.deploy.run import Choices, Run
@@ -20,7 +21,10 @@ from shoal.stack.deploy import CHANGED, RESOLVE
 from shoal.stack.project import load_project
 from shoal.stack.secret_commands import commands_option
 
-_INTERRUPTED = "interrupted: what is deployed stays, and what has begun goes on. The same command resumes"
+_INTERRUPTED = (
+    "interrupted: a build is cancelled, what is deployed stays, and a migration or update that has begun "
+    "goes on. The same command resumes"
+)
 
 
 class _Command(click.Command):
@@ -86,14 +90,15 @@ def deploy(
     choices = Choices(allow_empty_volumes=session.allow_empty_volumes, **chosen)
     result, show = Result(), say if as_json else print_line
     try:
-        session.engine.get("/nodes")  # a wrong address, or an engine without a cluster, is not tried again
-        project = load_project(
-            Path.cwd(), files, name=name, profiles=profiles, env_files=env_files, environ=os.environ
-        )
-        result.stack = project.name
-        Run(session.engine, project, choices, result, show).deploy()
+        with exit_on_signals():
+            session.engine.get("/nodes")  # a wrong address, or an engine without a cluster, is not retried
+            project = load_project(
+                Path.cwd(), files, name=name, profiles=profiles, env_files=env_files, environ=os.environ
+            )
+            result.stack = project.name
+            Run(session.engine, project, choices, result, show).deploy()
         code = result.status.exit_code
-    except (KeyboardInterrupt, click.Abort):
+    except (KeyboardInterrupt, click.Abort, SystemExit):
         result.status, result.error = Status.INTERRUPTED, _INTERRUPTED
         code = result.status.exit_code
     except ShoalError as error:

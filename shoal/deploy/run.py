@@ -16,6 +16,7 @@ from shoal.cli.failovers import failover_warnings
 from shoal.cli.older_managers import warn_of_ignored_options
 from shoal.cli.output import say
 from shoal.cli.planning import check_volumes, plan_of, stack_proposal
+from shoal.deploy.base_changes import base_changes
 from shoal.deploy.building import build_images
 from shoal.deploy.identity import Record, origin_of
 from shoal.deploy.image_volumes import ImageVolumes
@@ -28,7 +29,7 @@ from shoal.deploy.refusals import check_groups, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
-from shoal.stack.deploy import NEVER, Deployment, Options
+from shoal.stack.deploy import ALWAYS, NEVER, Deployment, Options
 from shoal.stack.namespace import Namespace
 from shoal.stack.probation import Probation
 from shoal.stack.project import Project
@@ -156,7 +157,7 @@ class Run:
         }
         own = [each for each in plan["Services"] if each["Name"] in images or each["Action"] != "keep"]
         result.services = [Planned(each["Name"], _action(each), images.get(each["Name"], "")) for each in own]
-        left = self._left(stack, deployed)
+        left = (*self._left(stack, deployed), *self._bases(deployed, images))
         notes = dict.fromkeys((*self._project.notes, *stack.warnings, *left))
         result.notes = [note for note in notes if note not in self._project.warnings]
         result.plan = [each for each in plan["Sentences"] if " would stay as it is: " not in each]
@@ -179,6 +180,13 @@ class Run:
         _again(lambda: check_plan(engine, plan, external, allow_empty=allowed))
         check_volumes({"EmptyVolumes": [{"Name": name} for name, _ in hidden]}, allowed=allowed)
         return changes
+
+    def _bases(self, deployed: list[Json], images: dict[str, str]) -> Iterator[str]:
+        """Yield notes on the base images of the built services."""
+        yield from base_changes(deployed, images, lambda: _again(lambda: self._engine.get("/shoal/images")))
+        unpulled = [key for key, build in self._project.builds.items() if not build.pull]
+        if unpulled and self._choices.resolve == ALWAYS:
+            yield f"--resolve-image keeps the base images of {', '.join(unpulled)}: `pull: true` renews them"
 
     def _others(self, stack: Stack) -> list[str]:
         """Return the services outside the stack that the plan updates, as they share a secret or config."""

@@ -155,6 +155,36 @@ def test_a_private_base_takes_the_clients_login_and_pull_sees_it_change(
         image(ann, "shop")
 
 
+def test_no_manager_undoes_a_refresh(cluster: Cluster, tmp_path: Path) -> None:
+    name = f"{OPEN}/test/fresh:1"
+
+    def publish(version: str) -> None:
+        (folder := tmp_path / version).mkdir()
+        push(cluster.playground, build_image(folder, name, config=ImageConfig(cmd=(version,))), name)
+
+    def made(host: str, text: str, **more: Any) -> tuple[str, list[str]]:
+        """The id of the base, and the layers."""
+        (tmp_path / "f").write_text(text)
+        steps = f"FROM {name}\nRUN head -c 9 /dev/urandom > /r\nCOPY f /"
+        engine, build = engine_of(cluster, host), Build(tmp_path, dockerfile_inline=steps, **more)
+        image = build_images(engine, "fresh", {"web": build}, print)["web"]
+        bases = next(each["Bases"] for each in engine.get("/shoal/images") if each["Reference"] == image)
+        return bases[name], engine.get(f"/images/{image}/json")["RootFS"]["Layers"]
+
+    publish("1")
+    old = made("host1", "a")[0]
+    publish("2")
+    assert made("host2", "b")[0] == old
+    new = made("host2", "b", pull=True)[0]
+    base, layers = made("host1", "c")
+    assert old != new == base == made("host1", "a")[0]
+    made("host2", "d", no_cache=True)
+    edited, reverted = made("host1", "e")[1], made("host1", "c")[1]
+    assert layers[-2] != edited[-2] == reverted[-2]
+    with pytest.raises(ShoalError, match=f"the Dockerfile's image {OPEN}/test/none:1: "):
+        built(engine_of(cluster), "fresh", tmp_path, f"FROM {OPEN}/test/none:1")
+
+
 def test_a_team_learns_the_volumes_of_its_own_and_of_a_registry_s_images(
     cluster: Cluster, ann: Engine, tmp_path: Path
 ) -> None:

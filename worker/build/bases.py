@@ -13,8 +13,9 @@ from worker.images.errors import NoSuchImage
 from worker.images.manifest import Platform, host_platform, satisfies
 from worker.images.model import Image
 from worker.images.private import may_use
+from worker.images.progress import Progress
 from worker.images.store import ImageStore
-from worker.images.tag_checks import follows_registry
+from worker.images.tag_checks import digests_in, follows_registry
 
 _LIKE_AN_ID = re.compile(r"[0-9a-f]{1,11}")
 
@@ -32,13 +33,30 @@ class Bases:
         key = name, str(platform)
         async with self._locks[key]:
             if key not in self._found:
-                self._found[key] = image = await self._find(name, platform)
+                with self._reports.loading(name) as progress:
+                    kept = await self._kept(name, platform, progress)
+                    self._found[key] = image = kept or await self._find(name, platform, progress)
                 self._stack.enter_context(self._images.held(image))
         return self._found[key]
 
-    def ids(self) -> list[str]:
-        """Return the ids of the images that were resolved, ordered by name."""
-        return [self._found[key].id for key in sorted(self._found)]
+    def found(self) -> list[tuple[str, Image]]:
+        """Return the names that were resolved, in order, with their images."""
+        return [(key[0], self._found[key]) for key in sorted(self._found)]
+
+    async def _kept(self, name: str, platform: Platform, progress: Progress) -> Image | None:
+        """Return the image that the stack's earlier builds had for a name, if this node's is another."""
+        owner = self._order.owner
+        if owner is None or (base := owner.bases.get(name)) is None or not base.reference:
+            return None
+        if (local := self._local(name)) is not None and local.id == base.id:
+            return None
+        if self._local(base.reference) is None:  # the client may have to be asked, which is no failure
+            await self._order.client.credentials(Reference.parse(base.reference).domain)
+        try:
+            return await self._find(base.reference, platform, progress)
+        except ShoalError as error:
+            self._reports.warn(f"the stack's last {name}, {base.reference}, can't be fetched: {error}")
+            return None
 
     def _local(self, name: str) -> Image | None:
         """Return the node's image of a name. For a team, others' private images are not here."""
@@ -55,53 +73,58 @@ class Bases:
                 return image
         return None
 
-    async def _find(self, name: str, platform: Platform) -> Image:
+    async def _find(self, name: str, platform: Platform, progress: Progress) -> Image:
         order, owner = self._order, self._order.owner
-        with self._reports.loading(name) as progress:
-            local = self._local(name)
-            fits = local is not None and is_for(local, platform)
-            if of_cluster := pinned(name):
-                if local is None:
-                    await self._images.copies.fetch(of_cluster)
-                return self._images.get(of_cluster)
-            if local is not None and fits and not order.pull:
-                return local
-            native = platform.architecture == host_platform().architecture
-            reference, stack = Reference.parse(name), owner.stack if owner else ""
-            if (
-                local
-                and fits
-                and owner
-                and not owner.admin
-                and not reference.digest
-                and not follows_registry(local, reference)
-            ):
-                self._reports.warn(
-                    f"{name} is not pulled: this node's image of that name is from no registry"
-                )
-                return local
-            auth = await order.client.credentials(reference.domain)
-            node_login = not (owner and owner.team) or self._images.helpers.granted(stack, reference)
-            try:
-                # A name keeps its platform, and a new name is for this machine: containers use it, too.
-                named = native if local is None else fits
-                return await self._images.pull(
-                    name,
-                    auth=auth,
-                    platform=str(platform),
-                    progress=progress,
-                    named=named,
-                    stack=stack,
-                    node_login=node_login,
-                )
-            except ShoalError as error:
-                if local is None or fits:
-                    raise
-                problem = f"{name} on this node is for {_platform(local)}, not for {platform}"
-                if order.pull or order.platform_given or not native:
-                    raise ShoalError(f"{problem}, and pulling it failed: {error}") from error
-                self._reports.warn(f"{problem}; it is used because pulling failed: {error}")
-                return local
+        local = self._local(name)
+        fits = local is not None and is_for(local, platform)
+        if of_cluster := pinned(name):
+            if local is None:
+                await self._images.copies.fetch(of_cluster)
+            return self._images.get(of_cluster)
+        if local is not None and fits and not order.pull:
+            return local
+        native = platform.architecture == host_platform().architecture
+        reference, stack = Reference.parse(name), owner.stack if owner else ""
+        if (
+            local
+            and fits
+            and owner
+            and not owner.admin
+            and not reference.digest
+            and not follows_registry(local, reference)
+        ):
+            self._reports.warn(f"{name} is not pulled: this node's image of that name is from no registry")
+            return local
+        auth = await order.client.credentials(reference.domain)
+        node_login = not (owner and owner.team) or self._images.helpers.granted(stack, reference)
+        try:
+            # A name keeps its platform, and a new name is for this machine: containers use it, too.
+            named = native if local is None else fits
+            return await self._images.pull(
+                name,
+                auth=auth,
+                platform=str(platform),
+                progress=progress,
+                named=named,
+                stack=stack,
+                node_login=node_login,
+            )
+        except ShoalError as error:
+            if local is None or fits:
+                raise
+            problem = f"{name} on this node is for {_platform(local)}, not for {platform}"
+            if order.pull or order.platform_given or not native:
+                raise ShoalError(f"{problem}, and pulling it failed: {error}") from error
+            self._reports.warn(f"{problem}; it is used because pulling failed: {error}")
+            return local
+
+
+def by_digest(name: str, image: Image) -> str:
+    """Return the reference at which other nodes can pull this very image of a name, or ""."""
+    with suppress(ShoalError):
+        for digest in sorted(digests_in(image, Reference.parse(name))):
+            return f"{re.sub(r':[^:/]*$', '', name)}@{digest.rpartition('@')[2]}"
+    return ""
 
 
 def unambiguous(name: str) -> str:

@@ -99,14 +99,14 @@ class Builder:
                         max_bytes or int(shutil.disk_usage(self.root).total * CACHE_DISK_SHARE)
                     )
 
-    async def inputs(self, order: BuildOptions, reports: Reports) -> tuple[Plan, list[str]]:
-        """Plan a build without running it; return the plan and the ids of the images that it reads, which
+    async def inputs(self, order: BuildOptions, reports: Reports) -> tuple[Plan, list[tuple[str, Image]]]:
+        """Plan a build without running it; return the plan and the named images that it reads, which
         are pulled if need be. Raises ShoalError, OSError."""
         read, escape = _stages(order)
         with ExitStack() as stack:
             bases = Bases(self.engine.images, order, reports, stack)
             try:
-                return await plan.make(read, order, escape, bases.resolve), bases.ids()
+                return await plan.make(read, order, escape, bases.resolve), bases.found()
             except ExceptionGroup as failures:
                 raise _first(failures) from None
 
@@ -221,8 +221,8 @@ class _Run:
     ) -> State:
         """The state with one more layer."""
         cache = self._builder.cache
-        if self.order.owner is not None:
-            key = cache_key(key, "of stack", self.order.owner.stack)
+        if (owner := self.order.owner) is not None:
+            key = cache_key(key, "of stack", owner.stack, owner.refreshed_at)
         found = cache.find(key) if cached else None
         if found is not None:
             report.cached()

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from cluster.errors import ShoalError
+from cluster.objects.cluster_image import BaseImage
 from worker.build.context_cache import CachedContext
 from worker.build.dockerfile import Instruction
 from worker.build.stages import Stage
@@ -68,6 +69,10 @@ class Owner:
     """The stack's commands run one at a time under this lock, so that together they keep to the limits."""
     dated: bool = False
     """Files' dates count for the cache of steps, so that no cached COPY brings an earlier date back."""
+    bases: Mapping[str, BaseImage] = field(default_factory=dict)
+    """These names keep the images that the stack's earlier builds had, if the node can get them."""
+    refreshed_at: int = 0
+    """Only steps that were cached since this refresh are used."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
+from cluster.errors import ShoalError
 from worker.build.dockerfile import Instruction
 from worker.build.stages import Stage
 from worker.images.progress import Progress
@@ -27,7 +28,11 @@ class ProgressLines:
             if str(line.get("status", "")).startswith("Pulling from"):
                 self.tell(f"pulling {image}")
 
-        yield progress
+        try:
+            yield progress
+        except (ShoalError, OSError) as error:
+            self.failure = self.failure or f"the Dockerfile's image {image}: {error}"
+            raise
 
     def of_stage(self, stage: Stage, instructions: Sequence[Instruction]) -> "_Steps":
         """Return the reporter for a stage that runs these instructions after its FROM."""

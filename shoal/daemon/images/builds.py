@@ -8,13 +8,14 @@ import msgspec
 
 from cluster.api.builds import MAIN, Entry, Line, Order, check_builder
 from cluster.errors import InvalidArgument, ShoalError, Unavailable
-from cluster.objects.cluster_image import BuildInputs
+from cluster.objects.cluster_image import BaseImage, BuildInputs
 from cluster.protocol.images import Search
 from cluster.rbac import Caller, UserRole
 from cluster.spec import Limits
 from shoal.daemon.images.publisher import Publisher
 from shoal.daemon.manager.proxy import ManagerProxy
 from worker.build import support
+from worker.build.bases import by_digest
 from worker.build.builder import Builder
 from worker.build.cache import key as cache_key
 from worker.build.context_cache import CachedContext
@@ -95,10 +96,15 @@ class StackBuilds:
             return Line(error=lines.failure or str(error))
 
     async def _images(self, caller: Caller, stack: str, order: Order, lines: ProgressLines) -> dict[str, str]:
+        node_id, before = self._builder.engine.id, await self._publisher.baseline(stack, order.services)
+        # On the manager that a base came from, another image of its name was put there on purpose.
+        kept = {name: base for name, base in before.base_images.items() if base.node_id != node_id}
         owner = Owner(
             stack=stack,
             team=bool(caller.stacks) or stack in self._teams(),
             admin=caller.may(UserRole.ADMIN),
+            bases={} if order.pull else kept,
+            refreshed_at=before.next_refresh if order.no_cache else before.refreshed_at,
         )
         options = _options(order, owner)
         # The bases are pulled once, by the orders that come before the listings.
@@ -111,7 +117,13 @@ class StackBuilds:
             raise InvalidArgument("a base image changed during the build: run the command again")
         await asyncio.to_thread(check_listings, order.listings)
         key = await asyncio.to_thread(_key, order, plan)
-        inputs = BuildInputs(key=key, bases=cache_key("", bases), node_id=self._builder.engine.id)
+        inputs = BuildInputs(
+            key=key,
+            bases=cache_key("", [image.id for _, image in bases]),
+            node_id=node_id,
+            base_images=_recorded(bases, before.base_images, node_id),
+            refreshed_at=owner.refreshed_at,
+        )
         search = Search(stack, order.services, inputs, order.pull)
         found = {} if order.no_cache else await self._publisher.built_before(search)
         if not (left := [service for service in order.services if service not in found]):
@@ -203,6 +215,19 @@ def _options(order: Order, owner: Owner, contexts: Mapping[str, CachedContext] |
         client=_Client(order),
         owner=owner,
     )
+
+
+def _recorded(
+    bases: Sequence[tuple[str, Image]], before: Mapping[str, BaseImage], node_id: str
+) -> dict[str, BaseImage]:
+    """Return the records of the bases whose names can move. An unchanged one keeps its record."""
+    return {
+        name: known
+        if (known := before.get(name)) and known.id == image.id and known.reference
+        else BaseImage(id=image.id, reference=by_digest(name, image), node_id=node_id)
+        for name, image in bases
+        if "@" not in name
+    }
 
 
 def _key(order: Order, plan: Plan) -> str:

@@ -8,7 +8,7 @@ import msgspec
 
 from cluster.errors import Forbidden, Unavailable
 from cluster.objects.cluster_image import COPIES, BuildInputs
-from cluster.protocol.images import Publication, Search
+from cluster.protocol.images import Baseline, Publication, Search
 from cluster.rbac import Caller, UserRole
 from cluster.seams import MILLISECOND, Clock
 from cluster.spec import Platform
@@ -69,6 +69,11 @@ class Publisher:
         if found["Copies"] < COPIES:
             tell(found["Problem"])
         return reference
+
+    async def baseline(self, stack: str, services: list[str]) -> Baseline:
+        """Return what a build of these services keeps of the stack's earlier builds."""
+        search = msgspec.to_builtins(Search(stack, services, BuildInputs(), pulled=False))
+        return msgspec.convert(await self._call("POST", "/shoal/images/baseline", search), Baseline)
 
     async def built_before(self, search: Search) -> dict[str, str]:
         """Return the references of the images that the cluster has of these inputs, by service."""
