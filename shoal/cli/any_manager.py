@@ -7,8 +7,9 @@ next manager. A write that got no answer may have been carried out, so it ends t
 import json
 import socket
 import threading
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 LOOK_SECONDS = 10.0
 """A manager has this long to say how it is, if there are others to ask."""
+SLOW_SECONDS = 2.0
+"""A failure that takes this long is remembered, so that the next commands don't wait for it again."""
 _NO_MANAGER = "This node is not a swarm manager."
 """A node says this in place of passing a request on, so nothing was carried out."""
 _T = TypeVar("_T")
@@ -131,9 +134,17 @@ class AnyManager(Engine):
 
     def _settle(self) -> None:
         """Stay with the first host if it is well, or if no other is: its answers then say what is wrong."""
+        if self._known.was_silent(self.host):
+            with suppress(_NoManager):
+                self._move(f"{self.host} did not answer a moment ago")
+                self._settled = True
+                return
+        began = time.monotonic()
         try:
             swarm = self._look()
         except Unreachable as error:
+            if time.monotonic() - began >= SLOW_SECONDS and self._others():
+                self._known.note_silence(self.host)
             self._move(str(error))
         except EngineError:
             pass  # such as a wrong token, which the command's own request will be told

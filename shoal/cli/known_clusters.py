@@ -5,6 +5,7 @@ The file has addresses and ids, and nothing secret.
 
 import json
 import os
+import time
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +16,9 @@ import msgspec
 from cluster.errors import InvalidArgument
 from cluster.values import json_text, text_file
 from shoal.cli.client import Json
+
+SILENT_SECONDS = 120
+"""Commands try a manager last for this long after one has waited for it in vain."""
 
 
 class _Host(msgspec.Struct, rename="pascal"):
@@ -29,6 +33,8 @@ class _File(msgspec.Struct, rename="pascal"):
     """This says which node has answered at each engine address."""
     managers: dict[str, dict[str, str]] = {}
     """This has the managers' IP addresses, by the cluster's id and the node's."""
+    silent: dict[str, float] = {}
+    """This says when a command last waited in vain at each engine address."""
 
 
 class KnownClusters:
@@ -94,6 +100,21 @@ class KnownClusters:
                 known.managers = {id: each for id, each in known.managers.items() if id in used}
                 self._write(known)
 
+    def note_silence(self, host: str) -> None:
+        """Remember that a command has just waited in vain for `host`."""
+        with suppress(InvalidArgument, OSError):
+            known = self._read()
+            known.silent = {each: at for each, at in known.silent.items() if _is_recent(at)}
+            known.silent[host] = time.time()
+            self._write(known)
+
+    def was_silent(self, host: str) -> bool:
+        """Return whether a command has lately waited in vain for `host`."""
+        try:
+            return _is_recent(self._read().silent.get(host, 0))
+        except InvalidArgument:
+            return False
+
     def forget(self, host: str) -> None:
         """Forget the cluster at an address where no manager is any more."""
         with suppress(InvalidArgument, OSError):
@@ -114,6 +135,10 @@ class KnownClusters:
         new = self.path.with_suffix(f".{os.getpid()}")
         new.write_text(json.dumps(msgspec.to_builtins(known), indent=2) + "\n", encoding="utf-8")
         new.replace(self.path)
+
+
+def _is_recent(moment: float) -> bool:
+    return 0 <= time.time() - moment < SILENT_SECONDS
 
 
 def _at(host: str, ip: str) -> str:

@@ -4,7 +4,6 @@ import importlib
 import io
 import os
 import sys
-from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
 
@@ -12,7 +11,7 @@ import click
 
 from cluster.errors import InvalidArgument, ShoalError
 from shoal.cli import systems
-from shoal.cli.output import say, say_lines
+from shoal.cli.output import drop_unwritable_output, say, say_lines
 from shoal.cli.session import Session
 from shoal.version import version_option
 
@@ -163,19 +162,9 @@ def main(arguments: list[str] | None = None) -> NoReturn:
         sys.exit(0)
     except ShoalError as error:
         say_lines(f"shoal: {error}")
-        _drop_unwritable_output()
+        drop_unwritable_output()
         sys.exit(2 if isinstance(error, InvalidArgument) else 1)
     sys.exit(status if isinstance(status, int) else 0)
-
-
-def _drop_unwritable_output() -> None:
-    """Keep Python from failing once more at its exit, with status 120, on output that a full disk refuses."""
-    try:
-        if sys.stdout is not None:
-            sys.stdout.flush()
-    except OSError:
-        with suppress(OSError):
-            sys.stdout.close()
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ import json
 import re
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 
 import click
@@ -103,3 +104,13 @@ def ago(then: datetime | None, now: datetime | None = None) -> str:
     if then is None:
         return ""
     return f"{in_words(int(((now or datetime.now(UTC)) - then).total_seconds()) * SECOND)} ago"
+
+
+def drop_unwritable_output() -> None:
+    """Keep Python from failing once more at its exit, with status 120, on output that a full disk refuses."""
+    try:
+        if sys.stdout is not None:
+            sys.stdout.flush()
+    except OSError:
+        with suppress(OSError):
+            sys.stdout.close()

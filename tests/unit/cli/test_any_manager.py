@@ -222,3 +222,21 @@ def test_a_managers_ip_address_tells_its_cluster(tmp_path: Path) -> None:
     known.note("ssh://one", {"Cluster": {"ID": "a"}, "NodeID": "n1", "RemoteManagers": managers})
     assert known.cluster_at("ssh://ann@192.0.2.11") == "a"
     assert known.cluster_at("ssh://192.0.2.12") == known.cluster_at("unix:///run/docker.sock") == ""
+
+
+def test_a_silent_manager_is_tried_last_for_a_while(
+    pair: tuple[Manager, Manager], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("shoal.cli.any_manager.SLOW_SECONDS", 0)
+    away = pair[0].path.rename(pair[0].path.with_name("away"))
+    client(pair).get("/nodes")
+    away.rename(pair[0].path)
+    client(pair).get("/nodes")
+    assert pair[0].asked == []
+    pair[1].path.rename(away)
+    client(pair).get("/nodes")
+    assert pair[0].asked.count("GET nodes") == 1
+    away.rename(pair[1].path)
+    monkeypatch.setattr("shoal.cli.known_clusters.SILENT_SECONDS", 0)
+    client(pair).get("/nodes")
+    assert pair[0].asked.count("GET nodes") == 2
