@@ -51,7 +51,8 @@ def _shown(command: Node) -> str:
     values = [each.value for each in command.within() if not isinstance(each.value, list)]
     words = [each.written if isinstance(each, Filled) else str(each) for each in values]
     text = shlex.join(words) if isinstance(command.value, list) else "".join(words).strip()
-    return text + " (with its variables filled in)" * any(isinstance(each, Filled) for each in values)
+    filled = any(isinstance(each, Filled) and each != each.written.replace("$$", "$") for each in values)
+    return text + " (with its variables filled in)" * filled
 
 
 def _folder(secret: Payload, usual: Path) -> Path:

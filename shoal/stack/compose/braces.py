@@ -1,6 +1,12 @@
 """Keep `{{…}}` as text, as Compose does, in the fields in which a node would expand it as a template."""
 
+from contextlib import suppress
+
+from cluster.errors import InvalidArgument
 from cluster.template import escaped
+from cluster.values import text_file
+from shoal.stack import reading
+from shoal.stack.compose.origin import path
 from shoal.stack.compose.translation import Translation
 from shoal.stack.node import Node
 from shoal.stack.reading import Config
@@ -24,6 +30,20 @@ def _with_braces(node: Node) -> Node:
     return next((each for each in node.within() if isinstance(each.value, str) and "{{" in each.value), node)
 
 
+def _place(work: Translation, part: str, owner: str, key: str, name: str) -> Node:
+    """Return where a variable, label or option is set: in the Compose file, or by one of its env files."""
+    node, whole = work.files.at(part, owner, key, name), work.files.at(part, owner)
+    files = whole.items.get("env_file")
+    if files is None or (key in whole.items and name in reading.pairs(whole.items[key])):
+        return node
+    for item in reversed(files.value if isinstance(files.value, list) else [files]):
+        with suppress(InvalidArgument):  # an optional file may be missing
+            lines = text_file.read(path(item.items.get("path", item))).splitlines()
+            if any(line.partition("=")[0].split()[-1:] == [name] for line in lines):
+                return item
+    return files
+
+
 def escape(work: Translation) -> None:
     """Escape the braces in variables, mounts' paths, and volumes' labels and options."""
 
@@ -35,7 +55,7 @@ def escape(work: Translation) -> None:
     def values(owner: str, given: Config, part: str, key: str) -> None:
         if key in given:
             given[key] = {
-                name: literal(owner, work.files.at(part, owner, key, name), text) if "{{" in text else text
+                name: literal(owner, _place(work, part, owner, key, name), text) if "{{" in text else text
                 for name, text in given[key].items()
             }
 

@@ -9,6 +9,7 @@ from cluster.values import text_file
 from shoal.stack import payloads, reading
 from shoal.stack.builds import Build
 from shoal.stack.compose.origin import origin, path
+from shoal.stack.compose.service import variable_pairs
 from shoal.stack.compose.translation import Translation
 from shoal.stack.node import ComposeError, Node
 
@@ -116,9 +117,7 @@ def _build(work: Translation, name: str) -> Build:
     if "dockerfile" in given and "dockerfile_inline" in given:
         raise ComposeError(node, "dockerfile and dockerfile_inline exclude each other: leave one out")
     variables = origin(node).variables
-    args = {
-        key: variables.get(key) if value is None else value for key, value in given.get("args", {}).items()
-    }
+    args = variable_pairs(node.items["args"]) if given.get("args") else {}
     given["args"] = {key: value for key, value in args.items() if value is not None}
     given["secrets"] = dict(_secret(work, node, each, variables) for each in given.get("secrets", ()))
     if platform := work.services[name].get("platform"):

@@ -56,7 +56,7 @@ def _cpus(node: Node) -> str:
     return reading.cpus(node) if reading.located(node, quantities.nano_cpus) else ""
 
 
-def _pairs(node: Node) -> dict[str, str | None]:
+def variable_pairs(node: Node) -> dict[str, str | None]:
     """Read variables; one without a value takes the project's, if that has one."""
     return {
         name: _origin_of(node, name).get(name) if value is None else value
@@ -86,7 +86,7 @@ class ServiceReader:
             **dict.fromkeys(("platform", "pull_policy", "pull_refresh_after", "runtime"), reading.text),
             **dict.fromkeys(("command", "entrypoint"), self._command),
             "cpus": _cpus,
-            "environment": _pairs,
+            "environment": variable_pairs,
             "mem_swappiness": reading.count,
             "networks": self._attachments,
             "ports": lambda node: [port for each in reading.items(node, self._ports) for port in each],

@@ -8,6 +8,7 @@ from cluster.errors import InvalidArgument
 from cluster.values import text_file
 from shoal.stack import reading
 from shoal.stack.compose.discovery import dot_env, with_env_files
+from shoal.stack.compose.meaning import same_meaning
 from shoal.stack.compose.merging import merge, unique, without_tags
 from shoal.stack.compose.origin import Origin, origin, path, shown
 from shoal.stack.compose.variables import fill
@@ -106,7 +107,7 @@ class Trees:
         for other in reading.items(node, partial(self._included, within=within)):
             for part in (*PARTS, "models"):
                 if part in other.items:
-                    found[part] = _joined(found.get(part), other.items[part])
+                    found[part] = _joined(part, found.get(part), other.items[part])
         return root.of(found)
 
     def _included(self, item: Node, within: Sequence[Path]) -> Node:
@@ -142,15 +143,17 @@ def _local_path(node: Node) -> Path:
     return path(node)
 
 
-def _joined(own: Node | None, included: Node) -> Node:
+def _joined(part: str, own: Node | None, included: Node) -> Node:
     """Return the services, networks … of a file with those that it includes. Raises ComposeError."""
     if own is None:
         return included
     for name, item in reading.mapping(included).items():
-        if (there := own.items.get(name)) is not None and reading.plain(there) != reading.plain(item):
+        if (there := own.items.get(name)) is not None and not same_meaning(part, there, item):
+            alike = reading.plain(there) == reading.plain(item)
+            why = " and has the same text, but another folder or other variables" * alike
             raise ComposeError(
                 there,
-                f"this conflicts with {item.file}:{item.line}, which is included: change an included file "
-                "by a second file under its `path`, or in the override file",
+                f"this conflicts with {item.file}:{item.line}, which is included{why}: rename one, or "
+                "change an included file by a second file under its `path`, or in the override file",
             )
     return own.of({**included.items, **reading.mapping(own)})

@@ -126,3 +126,8 @@ def test_a_note_on_braces_names_the_file_that_has_them(folder: Folder, web: str)
     folder.write("base.yml", b"services: {b: {environment: [A=1], tmpfs: [/t]}}")
     notes = folder.load(web + ", extends: {file: base.yml, service: b}").notes
     assert [each.split(": ")[0] for each in notes if "stays text" in each] == ["compose.yaml:2"]
+
+
+def test_an_escaped_dollar_is_no_filled_variable(folder: Folder, capsys: pytest.CaptureFixture[str]) -> None:
+    with_values(folder.load("secrets: [k]", secret("echo $$TOK-x")).stack({}), folder.path, allowed=True)
+    assert "filled in" not in capsys.readouterr().err
