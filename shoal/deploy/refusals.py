@@ -1,6 +1,6 @@
 """`shoal deploy` refuses a plan that would part a service from its data, or stop it for good."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from cluster.errors import Conflict
 from cluster.extensions.affinity import LABEL as AFFINITY
@@ -28,6 +28,13 @@ def check_plan(engine: Engine, plan: Json, external: Mapping[str, Node], *, allo
     if stopped and plan["Complete"]:
         advice = "Nothing was changed. Make room, change the placement, or remove the service first"
         raise Conflict("\n".join([*stopped, advice]))
+
+
+def check_hidden(services: Sequence[str], *, allowed: bool) -> None:
+    """Raise Conflict for services that keep a volume, but get new mounts or files over its data."""
+    if services and not allowed:
+        names = ", ".join(dict.fromkeys(services))
+        raise Conflict(f"this is refused without {FLAG}: new mounts or files may hide data from {names}")
 
 
 def check_groups(engine: Engine, stack: Stack) -> None:

@@ -15,7 +15,7 @@ from shoal.cli.credentials import Credentials
 from shoal.cli.failovers import failover_warnings
 from shoal.cli.older_managers import warn_of_ignored_options
 from shoal.cli.output import say
-from shoal.cli.planning import check_volumes, plan_of, stack_proposal
+from shoal.cli.planning import plan_of, stack_proposal
 from shoal.deploy.base_changes import base_changes
 from shoal.deploy.building import build_images
 from shoal.deploy.identity import Record, origin_of
@@ -25,7 +25,7 @@ from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
 from shoal.deploy.left_volumes import hidden_data, hidden_files, left_volumes
 from shoal.deploy.reconnecting import reconnecting
-from shoal.deploy.refusals import check_groups, check_plan
+from shoal.deploy.refusals import check_groups, check_hidden, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
@@ -178,7 +178,7 @@ class Run:
         warn_of_ignored_options(engine, {key for each in stack.services for key in each.spec.labels or ()})
         external, allowed = self._project.external_volumes, self._choices.allow_empty_volumes
         _again(lambda: check_plan(engine, plan, external, allow_empty=allowed))
-        check_volumes({"EmptyVolumes": [{"Name": name} for name, _ in hidden]}, allowed=allowed)
+        check_hidden([name for name, _ in hidden], allowed=allowed)
         return changes
 
     def _bases(self, deployed: list[Json], images: dict[str, str]) -> Iterator[str]:

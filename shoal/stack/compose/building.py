@@ -1,7 +1,6 @@
 """Read a service's `build` by the Compose specification."""
 
 import re
-from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.errors import InvalidArgument
@@ -116,23 +115,21 @@ def _build(work: Translation, name: str) -> Build:
             work.note(name, node.items[key], words)
     if "dockerfile" in given and "dockerfile_inline" in given:
         raise ComposeError(node, "dockerfile and dockerfile_inline exclude each other: leave one out")
-    variables = origin(node).variables
     args = variable_pairs(node.items["args"]) if given.get("args") else {}
     given["args"] = {key: value for key, value in args.items() if value is not None}
-    given["secrets"] = dict(_secret(work, node, each, variables) for each in given.get("secrets", ()))
+    given["secrets"] = dict(_secret(work, node, each) for each in given.get("secrets", ()))
     if platform := work.services[name].get("platform"):
         given["platforms"] = (platform,)
     return Build(**{"context": origin(node).folder, **given}, place=node)
 
 
-def _secret(
-    work: Translation, node: Node, reference: reading.Config, variables: Mapping[str, str]
-) -> tuple[str, bytes]:
+def _secret(work: Translation, node: Node, reference: reading.Config) -> tuple[str, bytes]:
+    """Return a build's secret. A variable that the secret's own file has is its content by now."""
     key: str = reference.get("source", "")
     secret = work.part("secrets").get(key, {})
     try:
         if not {"file", "environment", "content"} & secret.keys():
             raise InvalidArgument("define it under secrets at the top, with file or environment")
-        return reference.get("target") or key, payloads.data(secret, variables)
+        return reference.get("target") or key, payloads.data(secret, {})
     except InvalidArgument as error:
         raise ComposeError(node.items["secrets"], f"secret {key!r}: {error}") from error

@@ -72,3 +72,8 @@ def test_a_note_on_braces_names_the_env_file_that_has_them(tmp_path: Path) -> No
     (tmp_path / "t.env").write_text("T={{x}}")
     notes = load(tmp_path, service("environment: {A: b}, env_file: [../t.env, f]"), WEB).notes
     assert ["env_file[0]" in each for each in notes if "stays text" in each] == [True]
+
+
+def test_a_build_secret_takes_no_variable_of_another_project(tmp_path: Path) -> None:
+    with pytest.raises(ComposeError, match="the variable PW is not set"):
+        load(tmp_path, service("build: {context: ., secrets: [k]}"), WEB, "secrets: {k: {environment: PW}}")

@@ -6,8 +6,10 @@ from pathlib import Path
 import pytest
 
 from cluster.api.spec_json import spec_json
+from cluster.errors import Conflict
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs
 from shoal.deploy.left_volumes import hidden_files
+from shoal.deploy.refusals import check_hidden
 from shoal.stack.compose_file import read_files
 from shoal.stack.secret_commands import with_values
 from shoal.stack.stack import load
@@ -131,3 +133,10 @@ def test_a_note_on_braces_names_the_file_that_has_them(folder: Folder, web: str)
 def test_an_escaped_dollar_is_no_filled_variable(folder: Folder, capsys: pytest.CaptureFixture[str]) -> None:
     with_values(folder.load("secrets: [k]", secret("echo $$TOK-x")).stack({}), folder.path, allowed=True)
     assert "filled in" not in capsys.readouterr().err
+
+
+def test_hidden_data_is_not_called_an_empty_volume() -> None:
+    check_hidden(["p_db"], allowed=True)
+    check_hidden([], allowed=False)
+    with pytest.raises(Conflict, match=r"--allow-empty-volumes: .* may hide data from p_db$"):
+        check_hidden(["p_db", "p_db"], allowed=False)
