@@ -34,7 +34,7 @@ def check_hidden(services: Sequence[str], *, allowed: bool) -> None:
     """Raise Conflict for services that keep a volume, but get new mounts or files over its data."""
     if services and not allowed:
         names = ", ".join(dict.fromkeys(services))
-        raise Conflict(f"this is refused without {FLAG}: new mounts or files may hide data from {names}")
+        raise Conflict(f"this is refused without {FLAG}: {names} would get mounts or files over kept data")
 
 
 def check_groups(engine: Engine, stack: Stack) -> None:

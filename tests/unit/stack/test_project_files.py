@@ -138,5 +138,5 @@ def test_an_escaped_dollar_is_no_filled_variable(folder: Folder, capsys: pytest.
 def test_hidden_data_is_not_called_an_empty_volume() -> None:
     check_hidden(["p_db"], allowed=True)
     check_hidden([], allowed=False)
-    with pytest.raises(Conflict, match=r"--allow-empty-volumes: .* may hide data from p_db$"):
+    with pytest.raises(Conflict, match=r"--allow-empty-volumes: p_db would get .* over kept data"):
         check_hidden(["p_db", "p_db"], allowed=False)
