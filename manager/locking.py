@@ -10,7 +10,7 @@ import asyncio
 import logging
 import socket
 from collections.abc import Sequence
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
@@ -18,8 +18,10 @@ from cluster.errors import ShoalError, Unavailable
 from cluster.objects import Cluster
 from cluster.seams import SECOND, Clock
 from manager.keys.locks import UNLOCKED, Lock, format_unlock_key, lock_of, parse_unlock_key
-from manager.raft import Raft
 from manager.store import Store, WatchLagged
+
+if TYPE_CHECKING:
+    from manager.raft import Raft
 
 log = logging.getLogger("shoal.locking")
 
@@ -64,7 +66,7 @@ class NoKeyStore:
 class LockFollower:
     """The lock follower encrypts this manager's files as the cluster object says. Runs on every manager."""
 
-    def __init__(self, store: Store, raft: Raft, key_store: KeyStore, clock: Clock) -> None:
+    def __init__(self, store: Store, raft: "Raft", key_store: KeyStore, clock: Clock) -> None:
         self._store = store
         self._raft = raft
         self._key_store = key_store

@@ -37,6 +37,9 @@ def _shield_clean_up() -> None:
 def shoald() -> None:
     """Run the node daemon."""
     collisions.refuse("shoald")
+    from cluster import lazy
+
+    lazy.defer_init("pyroute2")
     from shoal.daemon.main import main
 
     main()

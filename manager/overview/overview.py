@@ -3,8 +3,6 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 
-import msgspec
-
 from cluster.extensions.http import routed_names
 from cluster.objects import Network, Node, Service, Task
 from cluster.protocol.usage import Rate
@@ -32,6 +30,7 @@ from manager.overview.failures import controller_problems
 from manager.overview.last_lines import LastLines, Logs
 from manager.overview.nodes import acting_role, node_problems, why_down
 from manager.overview.reasons import Reasons, service_reasons, with_job_reasons
+from manager.overview.rows import NodeRow, Overview, ServiceRow, TaskRow
 from manager.rbac.quotas import quota_problems
 from manager.replicated_volumes.problems import problems as volume_problems
 from manager.replicated_volumes.visible import visible_volumes
@@ -44,98 +43,6 @@ MAX_EXPLAINED = 20
 _MAX_VOLUME_PROBLEMS = 20
 _EXPLAIN_AGAIN = 5 * SECOND
 """Reasons say for how long something lasts."""
-
-
-class NodeRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """This row describes a node. `connected`: its agent has a session; a node whose daemon restarts is
-    `ready` without one. `cpu`: busy CPUs, None while that is not known. Memory and disk in bytes."""
-
-    id: str = msgspec.field(name="ID")
-    hostname: str
-    role: str
-    leader: bool
-    state: str
-    connected: bool
-    message: str
-    availability: str
-    tasks: int
-    cpu: float | None = msgspec.field(name="CPU")
-    cpus: int = msgspec.field(name="CPUs")
-    memory: int
-    memory_total: int
-    disk: int
-    disk_total: int
-
-
-class ServiceRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """This row describes a service. What it uses is of all its tasks; `why` and `advice` when it is not as
-    its spec asks.
-
-    `memory_limit`: of all of them together, 0 if one has none. `received`, `sent`, `read`, `written`: bytes a
-    second, over the network and of disks. `pids`: processes and threads.
-    """
-
-    id: str = msgspec.field(name="ID")
-    name: str
-    stack: str
-    image: str
-    mode: str
-    running: int
-    desired: int
-    restarts: int
-    ports: tuple[str, ...]
-    hosts: tuple[str, ...] = ()
-    """Host names, each with the path, whose HTTP requests are for it."""
-    networks: tuple[str, ...]
-    update: str
-    cpu: float = msgspec.field(name="CPU")
-    memory: int
-    memory_limit: int
-    received: float
-    sent: float
-    read: float
-    written: float
-    pids: int = msgspec.field(name="PIDs")
-    why: tuple[str, ...]
-    advice: tuple[str, ...]
-    load: str = ""
-    """What the load asks for, where that decides how many tasks there are."""
-
-
-class TaskRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """This row describes a task of the service that was asked for. `since`: when it came into its state, Unix
-    time in ns.
-
-    `memory_limit`: without one of its own, its node's memory. The rest is as of a service.
-    """
-
-    id: str = msgspec.field(name="ID")
-    name: str
-    node: str
-    state: str
-    since: int
-    error: str
-    cpu: float = msgspec.field(name="CPU")
-    memory: int
-    memory_limit: int
-    received: float
-    sent: float
-    read: float
-    written: float
-    pids: int = msgspec.field(name="PIDs")
-
-
-class Overview(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """This is the response of GET /shoal/overview. `problems`: what is wrong, the worst first. `note`: why
-    this is not all and where the rest is to be seen, or a reminder."""
-
-    index: int
-    problems: tuple[str, ...]
-    nodes: tuple[NodeRow, ...]
-    services: tuple[ServiceRow, ...]
-    tasks: tuple[TaskRow, ...] = ()
-    note: str = ""
-    floating_addresses: tuple[floating.Standing, ...] = ()
 
 
 class Overviews:

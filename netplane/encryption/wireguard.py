@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
-from pyroute2 import WireGuard
 from pyroute2.netlink.exceptions import NetlinkError as RouteError
+from pyroute2.netlink.generic.wireguard import WireGuard
 
 from netplane.errors import NetworkError
 from netplane.kernel import tunnel_links

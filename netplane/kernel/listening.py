@@ -8,7 +8,7 @@ import socket
 from collections.abc import Iterable
 from pathlib import Path
 
-from pyroute2 import DiagSocket
+from pyroute2.netlink.diag import DiagSocket
 from pyroute2.netlink.exceptions import NetlinkError
 
 _LISTEN, _UNCONNECTED = "0A", "07"

@@ -3,9 +3,10 @@
 import asyncio
 import base64
 import json
+from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
@@ -22,7 +23,6 @@ from worker.api.shielded import while_client_waits
 from worker.build import context, remote, support
 from worker.build.builder import Builder
 from worker.build.options import BuildClient, BuildOptions, CommandFailed
-from worker.buildkit.control import Control
 from worker.containers.request import HostConfig
 from worker.engine import Engine
 from worker.images.auth import RegistryAuth
@@ -32,10 +32,13 @@ from worker.images.errors import NoSuchImage
 from worker.images.manifest import Platform, parse_platform
 from worker.images.store import ImageStore
 
+if TYPE_CHECKING:
+    from worker.buildkit.control import Control
+
 _HUB = "index.docker.io/v1/"
 
 
-def routes(app: web.Application, engine: Engine, builder: Builder, control: Control) -> None:
+def routes(app: web.Application, engine: Engine, builder: Builder, control: "Callable[[], Control]") -> None:
     """Register the route of `POST /build`."""
     uploads = Uploads()
 
@@ -44,7 +47,7 @@ def routes(app: web.Application, engine: Engine, builder: Builder, control: Cont
         tags = [Reference.parse(tag) for tag in request.query.getall("t", []) if tag]
         warnings = _check(request)
         if request.query.get("version", "") == "2":
-            return await build_session.build(request, control, engine.images, tags, uploads, warnings)
+            return await build_session.build(request, control(), engine.images, tags, uploads, warnings)
         with ExitStack() as stack:
             folder = await asyncio.to_thread(stack.enter_context, builder.workspaces.folder())
             order = await _order(request, builder, folder)

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import IO
+from typing import IO, TYPE_CHECKING
 
 import msgspec
 from aiohttp import web
@@ -17,11 +17,13 @@ from cluster.api.request import flag
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.values.reference import Reference
 from worker.api.http import JSONStream
-from worker.buildkit.control import Control
 from worker.containers.request import UlimitSetting
 from worker.images.engine_json import error_line
 from worker.images.model import Image
 from worker.images.store import ImageStore
+
+if TYPE_CHECKING:
+    from worker.buildkit.control import Control
 
 _SAME = {
     "dockerfile": "filename",
@@ -92,7 +94,7 @@ async def _save(request: web.Request, path: Path) -> None:
 
 async def build(
     request: web.Request,
-    control: Control,
+    control: "Control",
     images: ImageStore,
     tags: Sequence[Reference],
     uploads: Uploads,

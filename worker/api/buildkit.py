@@ -1,5 +1,9 @@
 """`POST /grpc` and `POST /session` upgrade a connection to BuildKit's protocol."""
 
+from collections.abc import Callable
+from functools import cached_property
+from typing import TYPE_CHECKING
+
 from aiohttp import web
 
 from cluster.api.rules import ADMIN
@@ -7,31 +11,60 @@ from cluster.seams import Clock
 from worker.api.http import add_route
 from worker.api.shielded import while_client_waits
 from worker.build.builder import Builder
-from worker.buildkit.connection import Grpc, Service
-from worker.buildkit.control import Control
-from worker.buildkit.sessions import Sessions
 from worker.http.hijack import Done
 
-SERVICE: web.AppKey[Service] = web.AppKey("service", Service)
-"""This key holds the gRPC service for clients that speak gRPC without an upgrade."""
+if TYPE_CHECKING:
+    from worker.buildkit.connection import Service
+    from worker.buildkit.control import Control
+    from worker.buildkit.sessions import Sessions
+
+SERVICE: "web.AppKey[Callable[[], Service]]" = web.AppKey("service")
+"""This key holds what returns the gRPC service, for clients that speak gRPC without an upgrade."""
 
 
-def routes(app: web.Application, builder: Builder, clock: Clock) -> Control:
-    """Add the handlers, and return the control service that runs their builds."""
-    sessions = Sessions()
-    control = Control(builder, sessions, clock)
-    service = app[SERVICE] = control.service()
+class BuildKit:
+    """This class makes the parts of BuildKit's protocol for its first client: gRPC takes much memory."""
+
+    def __init__(self, builder: Builder, clock: Clock) -> None:
+        self._builder, self._clock = builder, clock
+
+    @cached_property
+    def sessions(self) -> "Sessions":
+        """Return the clients' sessions."""
+        from worker.buildkit.sessions import Sessions
+
+        return Sessions()
+
+    @cached_property
+    def control(self) -> "Control":
+        """Return the control service, which runs the builds."""
+        from worker.buildkit.control import Control
+
+        return Control(self._builder, self.sessions, self._clock)
+
+    @cached_property
+    def service(self) -> "Service":
+        """Return the gRPC methods of the control service."""
+        return self.control.service()
+
+
+def routes(app: web.Application, builder: Builder, clock: Clock) -> "Callable[[], Control]":
+    """Add the handlers, and return what gives the control service that runs their builds."""
+    parts = BuildKit(builder, clock)
+    app[SERVICE] = lambda: parts.service
 
     @while_client_waits
     async def grpc(request: web.Request) -> web.StreamResponse:
-        await Grpc(service).serve(request)
+        from worker.buildkit.connection import Grpc
+
+        await Grpc(parts.service).serve(request)
         return Done()
 
     @while_client_waits
     async def session(request: web.Request) -> web.StreamResponse:
-        await sessions.serve(request)
+        await parts.sessions.serve(request)
         return Done()
 
     add_route(app, "POST", "/grpc", grpc, ADMIN)
     add_route(app, "POST", "/session", session, ADMIN)
-    return control
+    return lambda: parts.control

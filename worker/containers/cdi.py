@@ -13,7 +13,6 @@ from itertools import chain
 from pathlib import Path
 
 import msgspec
-import yaml
 
 from cluster.api.field_case import spelled
 from cluster.errors import InvalidArgument, NotImplementedHere, ShoalError
@@ -25,10 +24,7 @@ FOLDERS = ("/etc/cdi", "/var/run/cdi")
 VERSIONS = ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "1.0.0", "1.1.0")
 _NAME = re.compile(r"[A-Za-z]([\w.-]*[A-Za-z0-9])?", re.ASCII)
 _DEVICE = re.compile(r"[A-Za-z0-9]([\w.:-]*[A-Za-z0-9])?", re.ASCII)
-_OCTAL = re.compile(r"[-+]?0[0-7_]+")
 _POINTS = ("prestart", "createRuntime", "createContainer", "startContainer", "poststart", "poststop")
-_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-_INT, _NULL = "tag:yaml.org,2002:int", "tag:yaml.org,2002:null"
 
 
 class IntelRdt(Part, frozen=True):
@@ -101,52 +97,16 @@ def parse(text: str) -> CDISpec:
     """Parse a CDI spec in YAML or JSON. Raises InvalidArgument."""
     if not text.strip():
         raise InvalidArgument("the file is empty")
+    from worker.containers import cdi_yaml  # most nodes have no spec, and need no YAML parser
+
     try:
-        top = _plain(yaml.compose(text, Loader=_LOADER), {})
-        found = msgspec.convert(spelled(top, CDISpec), CDISpec, strict=False)
-    except yaml.YAMLError as error:
-        words = " ".join(str(error).split()).replace('in "<unicode string>", ', "at ")
-        mark = getattr(error, "problem_mark", None)
-        hint = text_file.hint(text, mark.line + 1, tabs=False) if mark else ""
-        raise InvalidArgument(f"this is no YAML: {words}{hint}") from error
+        found = msgspec.convert(spelled(cdi_yaml.load(text), CDISpec), CDISpec, strict=False)
     except RecursionError as error:
         raise InvalidArgument("this is nested too deeply") from error
     except (msgspec.ValidationError, UnicodeError) as error:
         raise InvalidArgument(str(error)) from error
     _check(found)
     return found
-
-
-def _plain(node: yaml.Node | None, known: dict[int, object]) -> object:
-    """A node's value, all scalars as texts: the fields know which of them are numbers. Nulls are left out.
-
-    `known` has the values of nodes that aliases may name again.
-    """
-    if node is None or node.tag == _NULL:
-        return None
-    if isinstance(node, yaml.ScalarNode):
-        return _number(node.value) if node.tag == _INT else node.value
-    if id(node) not in known:
-        known[id(node)] = _several(node, known)
-    return known[id(node)]
-
-
-def _several(node: yaml.Node, known: dict[int, object]) -> object:
-    if isinstance(node, yaml.SequenceNode):
-        return [_plain(value, known) for value in node.value]
-    names = {key.value for key, _ in node.value if isinstance(key, yaml.ScalarNode)}
-    if len(names) < len(node.value):
-        raise InvalidArgument("a key is no text, or it is there twice")
-    values = {key.value: _plain(value, known) for key, value in node.value}
-    return {name: value for name, value in values.items() if value is not None}
-
-
-def _number(text: str) -> str:
-    """In decimals, as other programs write it: 0o666 and 0x1b6 are 438."""
-    try:
-        return str(int(text, 8 if _OCTAL.fullmatch(text) else 0))
-    except ValueError:
-        return text  # "1:30", say, which is a name
 
 
 def _check(found: CDISpec) -> None:

@@ -5,7 +5,8 @@ from typing import Any
 from cluster.objects import VolumeInfo
 from cluster.protocol.csi import Order, Outcome, Verb
 from cluster.spec import Topology, VolumeSpec
-from worker.csi.driver import CONTROLLER, CREATES, PUBLISHES, Driver, DriverError
+from worker.csi.driver import CONTROLLER, CREATES, PUBLISHES, Driver
+from worker.csi.errors import DriverError
 from worker.csi.messages import wire
 
 HANDLE = "shoal.volume-handle"

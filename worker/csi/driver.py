@@ -11,8 +11,8 @@ from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError, StreamTerminatedError
 
-from cluster.errors import ShoalError
 from cluster.objects import CSIDriver
+from worker.csi.errors import DriverError
 from worker.csi.messages import wire
 
 log = logging.getLogger("shoal.csi")
@@ -35,16 +35,6 @@ _UNDECIDED = {
     *(Status.ABORTED, Status.INTERNAL, Status.UNAVAILABLE),
 }
 """After these a volume may have been made all the same."""
-
-
-class DriverError(ShoalError):
-    """A driver refused or did not answer. `refused`: the failure is final, and nothing was done. `unserved`:
-    the driver does not implement the call."""
-
-    def __init__(self, message: str, *, refused: bool = False, unserved: bool = False) -> None:
-        super().__init__(message)
-        self.refused = refused
-        self.unserved = unserved
 
 
 class Driver:

@@ -5,7 +5,8 @@ from pathlib import Path
 
 from cluster.protocol.csi import Attachment, Order
 from worker.csi.controller import capability, read_only
-from worker.csi.driver import NODE, Driver, DriverError
+from worker.csi.driver import NODE, Driver
+from worker.csi.errors import DriverError
 from worker.csi.messages import wire
 from worker.runtime.mountinfo import is_mount_point
 

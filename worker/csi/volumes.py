@@ -4,13 +4,16 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from cluster.objects import CSIDriver
 from cluster.protocol.csi import Attachment, Order, Outcome, Verb
 from cluster.seams import SECOND, Clock
-from worker.csi import controller, mounts
-from worker.csi.driver import Driver, DriverError
-from worker.csi.mounts import MountPaths
+from worker.csi.errors import DriverError
+
+if TYPE_CHECKING:  # gRPC and protobuf are imported with the first driver: most nodes have none
+    from worker.csi.driver import Driver
+    from worker.csi.mounts import MountPaths
 
 PROBE_INTERVAL = 5 * SECOND
 
@@ -20,7 +23,7 @@ class CSIVolumes:
 
     def __init__(self, sockets: Mapping[str, str], root: Path) -> None:
         """`sockets` maps driver names to paths. Volumes are mounted below `root`."""
-        self._drivers = {name: Driver(name, socket) for name, socket in sockets.items()}
+        self._drivers = {name: _client(name, socket) for name, socket in sockets.items()}
         self._root = root
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
@@ -53,6 +56,8 @@ class CSIVolumes:
 
     async def carry_out(self, order: Order) -> Outcome:
         """Run a manager's request on the volume's driver, and return the outcome."""
+        from worker.csi import controller, mounts
+
         try:
             async with self._locks[order.id]:
                 driver = await self._driver(order.spec.driver)
@@ -67,11 +72,13 @@ class CSIVolumes:
 
     async def hold(self, volume: Attachment) -> Path:
         """Publish a volume for a task and return its path. Raises DriverError, OSError."""
+        from worker.csi import mounts
+
         async with self._locks[volume.id]:
             driver = await self._driver(volume.spec.driver)
             return await mounts.hold(driver, self._places(volume.spec.driver, volume.id), volume)
 
-    async def _driver(self, name: str) -> Driver:
+    async def _driver(self, name: str) -> "Driver":
         driver = self._drivers.get(name)
         if driver is None:
             raise DriverError(f"this node has no driver {name}: name it in csi-drivers in its daemon.json")
@@ -81,5 +88,13 @@ class CSIVolumes:
             raise DriverError(f"driver {name} does not answer on {driver.socket}")
         return driver
 
-    def _places(self, driver: str, id: str) -> MountPaths:
+    def _places(self, driver: str, id: str) -> "MountPaths":
+        from worker.csi.mounts import MountPaths
+
         return MountPaths(self._root, driver, id)
+
+
+def _client(name: str, socket: str) -> "Driver":
+    from worker.csi.driver import Driver
+
+    return Driver(name, socket)

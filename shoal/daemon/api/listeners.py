@@ -9,7 +9,9 @@ import socket
 import ssl
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 
@@ -19,7 +21,9 @@ from manager.guard import Guard
 from shoal.daemon.api.socket_holder import holder
 from shoal.daemon.settings.config import DaemonConfig, Listener, listeners
 from worker.api.buildkit import SERVICE
-from worker.api.http2 import Http2
+
+if TYPE_CHECKING:
+    from worker.api.http2 import Http2
 
 log = logging.getLogger("shoal.daemon.api")
 
@@ -48,13 +52,20 @@ async def serve(
     runner = guard.runner(app, "shoal.daemon.requests", handler_cancellation=True, shutdown_timeout=1.0)
     await runner.setup()
     stack.push_async_callback(runner.cleanup)
-    assert runner.server is not None, "the runner is set up"
-    http2 = Http2(runner.server, app[SERVICE])
-    stack.push_async_callback(http2.finish)
+    later = await stack.enter_async_context(AsyncExitStack())
+
+    @cache
+    def http2() -> "Http2":
+        from worker.api.http2 import Http2  # with its first client, as it takes much memory
+
+        assert runner.server is not None, "the runner is set up"
+        server = Http2(runner.server, app[SERVICE]())
+        later.push_async_callback(server.finish)
+        return server
 
     def change_to_http2(connection: asyncio.Protocol, transport: asyncio.Transport, data: bytes) -> None:
         if unlimited(transport):
-            http2.take_over(connection, transport, data)
+            http2().take_over(connection, transport, data)
         else:
             transport.abort()
 

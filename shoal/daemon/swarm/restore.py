@@ -18,7 +18,6 @@ from cluster.seams import Clock, Random
 from cluster.spec.naming import engine_name
 from cluster.states import Role
 from manager.backup.file import Contents, read_backup
-from manager.backup.restore import ManagerAddresses, restore
 from manager.keys.locks import lock_of
 from manager.raft.disk import SystemDisk
 from shoal.daemon.membership import Membership, MembershipStore
@@ -67,6 +66,8 @@ def verified(file: Path, secret: str) -> Contents:
 
 def stage(contents: Contents, where: Addresses, root: Path, clock: Clock, random: Random) -> Membership:
     """Write everything that the restored manager needs into `root`. Raises OSError."""
+    from manager.backup.restore import ManagerAddresses, restore  # with Raft's journal and the CA
+
     shutil.rmtree(root, ignore_errors=True)
     store = MembershipStore(root)
     root.mkdir(mode=0o700)

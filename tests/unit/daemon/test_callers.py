@@ -50,7 +50,7 @@ class Node:
 
         callers = Callers(self.users(), listeners(config), ask_all=config.require_token)
         app = web.Application(middlewares=[errors_middleware, callers.known_only])
-        app[SERVICE] = Service({})
+        app[SERVICE] = lambda: Service({})
         add_route(app, "GET", "/services", told, VIEWER)
         add_route(app, "POST", "/containers/create", told, ADMIN)
         await serve(app, config, self._stack, Guard(Bounds()), callers.unlimited)

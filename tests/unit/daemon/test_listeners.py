@@ -26,7 +26,7 @@ def application() -> web.Application:
         return web.Response(text="OK")
 
     app = web.Application()
-    app[SERVICE] = Service({})
+    app[SERVICE] = lambda: Service({})
     app.router.add_get("/_ping", ping)
     return app
 

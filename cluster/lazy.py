@@ -1,0 +1,36 @@
+"""These functions put off imports until they are needed, so that an idle daemon stays small."""
+
+import sys
+from collections.abc import Callable, Mapping
+from importlib import import_module
+from importlib.util import find_spec, module_from_spec
+
+
+def exports(package: str, modules: Mapping[str, str]) -> Callable[[str], object]:
+    """Return a package's `__getattr__` (PEP 562). `modules` maps each name to the submodule that has it."""
+
+    def find(name: str) -> object:
+        if name not in modules:
+            raise AttributeError(f"module {package!r} has no attribute {name!r}", name=name)
+        return getattr(import_module(f"{package}.{modules[name]}"), name)
+
+    return find
+
+
+def defer_init(package: str) -> None:
+    """Let a library's submodules be imported without its `__init__.py`, which imports all of them.
+
+    That file runs as soon as anybody asks the package for a name that is no submodule.
+    """
+    if package in sys.modules or (spec := find_spec(package)) is None or (loader := spec.loader) is None:
+        return
+    module = sys.modules[package] = module_from_spec(spec)
+
+    def find(name: str) -> object:
+        if (name.startswith("__") and name != "__version__") or find_spec(f"{package}.{name}") is not None:
+            raise AttributeError(f"module {package!r} has no attribute {name!r}", name=name)
+        del vars(module)["__getattr__"]
+        loader.exec_module(module)
+        return getattr(module, name)
+
+    vars(module)["__getattr__"] = find
