@@ -34,6 +34,17 @@ TOOLS = (
 DOCKER = "/srv/docker"
 """Where the packages of Docker's daemon are, for a machine that has it before Shoal."""
 _DOWNLOAD = "apt-get install --yes --no-install-recommends --download-only"
+ARCHIVE = f"""
+mkdir -p /srv/archive/partial; cd /srv/archive; apt-get update
+{_DOWNLOAD} -o Dir::Cache::archives=/srv/archive haproxy
+for each in *.deb; do
+  dpkg-deb --field $each; echo "Filename: ./$each"; echo "Size: $(stat -c %s $each)"
+  echo "SHA256: $(sha256sum <$each | cut -c -64)"; echo
+done >Packages
+rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/*
+echo 'deb [trusted=yes] file:/srv/archive ./' >/etc/apt/sources.list
+"""
+"""This script puts a folder in the package servers' place, with what an installation recommends."""
 NO_WHEEL = ("pysyncobj",)
 """Dependencies that are published as source only."""
 
@@ -76,7 +87,8 @@ def image() -> Image:
     system = _system()
     with scratch() as folder:
         packed = json.loads(output(sys.executable, str(PACK), str(SOURCE), str(folder)))
-        release = kept("release", _release, _clone, _wheels, WEB, AGENT, DEMO, system.name, packed["digest"])
+        parts = (_release, _clone, _wheels, WEB, AGENT, DEMO, ARCHIVE, system.name, packed["digest"])
+        release = kept("release", *parts)
         if not release.exists():
             _release(system, Path(packed["path"]), folder)
             folder.rename(release)
@@ -119,6 +131,7 @@ def _release(system: Path, source: Path, directory: Path) -> None:
     _wheels(source, root / "srv/wheels")
     (root / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /srv/wheels\n")
     _clone(root)
+    in_root(root, ARCHIVE)
     shutil.copy(docker_cli() or "", root / "usr/local/bin/docker")
     (root / "etc/systemd/system/agent.service").write_text(AGENT)
     in_root(root, "systemctl enable agent")

@@ -2,6 +2,8 @@
 
 import os
 import re
+import socket
+import ssl
 import subprocess
 import sys
 from pathlib import Path
@@ -148,8 +150,22 @@ def empty(machines: Formed) -> Cluster:
     return machines.cluster
 
 
+PROJECT = """
+mkdir -p /root/site; cd /root/site; echo hello >index.html
+printf 'FROM web\\nCOPY index.html /srv/\\nCMD ["httpd", "-f", "-h", "/srv"]\\n' >Dockerfile
+echo 'services: {web: {build: ., x-shoal: {http: {host: site.example.org, port: 80, tls: site-tls}}}}' \\
+  >compose.yml
+openssl req -x509 -newkey rsa:2048 -nodes -keyout ../site.key -out ../site.crt -subj /CN=site.example.org \\
+  -addext subjectAltName=DNS:site.example.org
+cat ../site.crt ../site.key | shoal secret create site-tls -
+shoal ingress enable
+shoal deploy --yes --resolve-image never
+"""
+
+
 def test_bare_machines_become_a_cluster_over_ssh(empty: Cluster) -> None:
-    """A client without a daemon installs on both machines, as a user with sudo; again, it changes nothing."""
+    """A client without a daemon installs on both machines, as a user with sudo; again, it changes nothing.
+    Then it takes a folder to HTTPS."""
     empty.run(f"{ANN}; echo 'ann ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ann")
     for machine in empty.machines:
         trust(empty.worker, machine)
@@ -157,12 +173,23 @@ def test_bare_machines_become_a_cluster_over_ssh(empty: Cluster) -> None:
     empty.worker.run("/srv/client/bin/pip install /srv/wheels/shoal-*.whl")
     text = block("docs/how-to/install.md", "shoal node add").text.replace(" ann@192.0.2.13", "")
     # The client's own machine becomes a node meanwhile, so the cluster is named.
-    text = f"export PATH=/srv/client/bin:$PATH SHOAL_HOST=ssh://ann@{empty.manager.address}\n{text}"
+    client = f"export PATH=/srv/client/bin:$PATH SHOAL_HOST=ssh://ann@{empty.manager.address}\n"
+    text = client + text
     assert empty.worker.type(text).count("Active") == 2
     state = "systemctl show --property MainPID shoald; readlink /opt/shoal/current"
     before = empty.run(state)
     assert empty.worker.type(text).count("is already a manager") == 2
     assert empty.run(state) == before
+    empty.run("docker load --input /srv/images/*.tar")
+    assert "https://site.example.org/" in empty.worker.type(client + PROJECT)
+    trusting = ssl.create_default_context(cadata=empty.worker.run("cat /root/site.crt"))
+    for machine in empty.machines:
+        with (
+            socket.create_connection((machine.address, 443), 20) as plain,
+            trusting.wrap_socket(plain, server_hostname="site.example.org") as secure,
+        ):
+            secure.sendall(b"GET / HTTP/1.0\r\nHost: site.example.org\r\n\r\n")
+            assert secure.makefile("rb").read().endswith(b"\r\nhello\n")
 
 
 def test_machines_move_from_docker(empty: Cluster) -> None:
