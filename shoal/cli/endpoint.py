@@ -47,6 +47,12 @@ def docker_folder(environ: Mapping[str, str] = os.environ) -> Path:
     return Path(environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
 
 
+def certificates_folder(environ: Mapping[str, str] = os.environ) -> Path:
+    """Return the usual folder of TLS files: `~/.docker` if it has any, as in every release; else docker's."""
+    home = Path.home() / ".docker"
+    return home if any(home.glob("*.pem")) else docker_folder(environ)
+
+
 def choose(host: str | None, context: str | None, environ: Mapping[str, str], *, node: bool) -> Endpoint:
     """Return the endpoint for the flags `--host` and `--context`, in docker's order of precedence.
 

@@ -13,6 +13,7 @@ from cluster.values import text_file
 from shoal.cli.client import Engine, TLSFiles
 from shoal.cli.credentials import Credentials
 from shoal.cli.docker_context import engine_of
+from shoal.cli.endpoint import certificates_folder
 from shoal.cli.output import print_line, say
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, pass_session
@@ -58,7 +59,7 @@ def _engine(source: str | None, certificates: Path | None) -> Engine:
         raise InvalidArgument(f"which swarm? Name a manager of it: --from HOST, or {FROM}")
     host, tls = (source, None) if "://" in source else engine_of(source)
     if host.startswith("tcp:") and os.environ.get("DOCKER_TLS_VERIFY"):
-        tls = tls or TLSFiles.in_folder(Path(os.environ.get("DOCKER_CERT_PATH") or Path.home() / ".docker"))
+        tls = tls or TLSFiles.in_folder(Path(os.environ.get("DOCKER_CERT_PATH") or certificates_folder()))
     return Engine(host, tls=TLSFiles.in_folder(certificates) if certificates else tls)
 
 

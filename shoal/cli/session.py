@@ -15,7 +15,7 @@ from cluster.errors import InvalidArgument, NotFound, Unavailable
 from cluster.volumes.empty_volumes import FLAG
 from shoal.cli.client import Engine, Json, TLSFiles
 from shoal.cli.credentials import Credentials
-from shoal.cli.endpoint import Endpoint, Source, choose, docker_folder, on_a_node
+from shoal.cli.endpoint import Endpoint, Source, certificates_folder, choose, docker_folder, on_a_node
 from shoal.cli.output import FORMATS, say
 
 ID_WIDTH = 12
@@ -103,7 +103,7 @@ class Session:
         given = (self.tls_ca, self.tls_cert, self.tls_key)
         if not (self.tls_verify or any(given)):
             return None
-        usual = TLSFiles.in_folder(self.tls_folder or Path.home() / ".docker")
+        usual = TLSFiles.in_folder(self.tls_folder or certificates_folder())
         none = _token() and self.tls_cert is None and usual.cert is not None and not usual.cert.exists()
         return TLSFiles(
             self.tls_ca or usual.ca, None if none else self.tls_cert or usual.cert, self.tls_key or usual.key

@@ -14,6 +14,7 @@ from cluster.protocol.messages import TunnelWanted
 from cluster.protocol.tunnels import Refusal
 from manager.keys.tls import MANAGER_NAME, client_context
 from manager.replicated_volumes.transfers import notice_loss
+from shoal.daemon.agent.lost_peer import end_when_lost
 from shoal.daemon.agent.volume_managers import Frames
 from shoal.daemon.membership import Membership, MembershipStore
 from worker.tunnels.serve import TunnelServer
@@ -63,7 +64,12 @@ class NodeTunnels:
                     )
                 async with socket:
                     notice_loss(socket.get_extra_info("socket"))
-                    await self._server.serve(wanted, Frames(socket), partial(_report, http, tunnels, wanted))
+                    watch = asyncio.create_task(end_when_lost(socket.get_extra_info("socket")))
+                    try:
+                        report = partial(_report, http, tunnels, wanted)
+                        await self._server.serve(wanted, Frames(socket), report)
+                    finally:
+                        await cancel_and_wait(watch)
         except (aiohttp.ClientError, OSError, ShoalError) as error:
             log.warning("can't open a tunnel", extra={"manager": wanted.address, "error": str(error)})
 

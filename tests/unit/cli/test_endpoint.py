@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
 from shoal.cli.client import DEFAULT_HOST
-from shoal.cli.endpoint import Source, choose
+from shoal.cli.endpoint import Source, certificates_folder, choose
 from shoal.cli.known_clusters import KnownClusters
 from shoal.cli.ssh import Destination
 
@@ -102,3 +102,11 @@ def test_an_ssh_address_is_refused_or_reads_as_it_is_written(text: str) -> None:
     assert Destination.parse(str(read)) == read
     assert not read.host.startswith("-")
     assert not read.user.startswith("-")
+
+
+def test_tls_files_are_sought_in_dockers_folder_unless_the_home_directory_has_some(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert str(certificates_folder({"DOCKER_CONFIG": "/elsewhere"})) == "/elsewhere"
+    (tmp_path / ".docker").mkdir()
+    (tmp_path / ".docker/ca.pem").touch()
+    assert certificates_folder({"DOCKER_CONFIG": "/elsewhere"}) == tmp_path / ".docker"
