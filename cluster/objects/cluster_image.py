@@ -41,6 +41,8 @@ class ClusterImage(StoreObject, frozen=True):
     manifest_size: int = 0
     published_at: int = 0  # when a deployment last handed it in
     inputs: BuildInputs = BuildInputs()
+    volumes: tuple[str, ...] | None = None
+    """The image declares volumes at these paths; None if that was not recorded."""
     copies: dict[str, int] = {}
     """These nodes have the image: id → the port at which the node serves it, or 0."""
     holders: tuple[str, ...] = ()

@@ -68,6 +68,7 @@ class Publication(msgspec.Struct, frozen=True, rename="pascal"):
     node_id: str
     port: int
     inputs: BuildInputs = BuildInputs()
+    volumes: tuple[str, ...] | None = None
 
 
 class Search(msgspec.Struct, frozen=True, rename="pascal"):

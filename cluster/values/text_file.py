@@ -19,7 +19,7 @@ _MARKS = (
 _LINE_END = re.compile(r"\r\n?")
 
 
-def read(path: str | os.PathLike[str], limit: int = MAX_BYTES) -> str:
+def read(path: str | os.PathLike[str], limit: int = MAX_BYTES, *, keep_cr: bool = False) -> str:
     """Read a file's text, as `decode` decodes it.
 
     Raises:
@@ -30,13 +30,14 @@ def read(path: str | os.PathLike[str], limit: int = MAX_BYTES) -> str:
             data = file.read(limit + 1)
     except OSError as error:
         raise InvalidArgument(f"{path}: can't be read: {error.strerror}") from error
-    return decode(data, str(path), limit)
+    return decode(data, str(path), limit, keep_cr=keep_cr)
 
 
-def decode(data: bytes, name: str, limit: int = MAX_BYTES) -> str:
+def decode(data: bytes, name: str, limit: int = MAX_BYTES, *, keep_cr: bool = False) -> str:
     r"""Decode a file called `name` from UTF-8, UTF-16 or UTF-32, without its byte-order mark.
 
     Every line ends with `\n`, whether it was saved on Windows, Unix or an old Mac.
+    With `keep_cr`, a text that has any `\n` keeps its carriage returns.
 
     Raises:
         InvalidArgument: there are more than `limit` bytes, or this is no text; with `name` and the line.
@@ -56,6 +57,8 @@ def decode(data: bytes, name: str, limit: int = MAX_BYTES) -> str:
         raise InvalidArgument(
             f"{name}:{_line(text[:nul])}: a NUL character is no text: save the file as UTF-8"
         )
+    if keep_cr and "\n" in text:
+        return text
     return _LINE_END.sub("\n", text) if "\r" in text else text
 
 

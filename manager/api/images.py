@@ -69,6 +69,7 @@ async def publish(request: web.Request) -> web.Response:
             manifest_size=given.manifest_size,
             published_at=now,
             inputs=given.inputs,
+            volumes=given.volumes,
             copies={**image.copies, given.node_id: given.port},
             holders=tuple(dict.fromkeys((*image.holders, given.node_id))),
             failures={},
@@ -96,6 +97,7 @@ def _shown(view: View, image: ClusterImage) -> Json:
         "Copies": len(up(image.copies, nodes)),
         "Nodes": [hostname(nodes, each) for each in up(image.copies, nodes)],
         "Bases": {name: base.id for name, base in image.inputs.base_images.items()},
+        "Volumes": image.volumes,
         "Pending": [hostname(nodes, each) for each in pending(image)],
         "Problem": f"{problem.text}. {problem.advice}" if problem else "",
     }

@@ -8,7 +8,7 @@ from cluster.values.stack_label import STACK
 from cluster.volumes.local_data import local_volumes
 from manager.orchestrator.orchestrator import runs_everywhere
 from manager.planning.proposal import Refused
-from manager.replicated_volumes.empty_volumes import empty_volumes, out_of_reach
+from manager.replicated_volumes.empty_volumes import empty_volumes, left_behind, out_of_reach
 from manager.replicated_volumes.problems import hostname
 from manager.store import View
 
@@ -26,13 +26,15 @@ def emptied(before: View, after: View, ids: Collection[str]) -> list[Refused]:
 
 
 def unreached(before: View, after: View, ids: Collection[str]) -> list[Refused]:
-    """Return where these services would begin to mount a local volume on another node than its data's."""
+    """Return where these services would run away from a local volume's data, or unmount it."""
     found = []
     for id in ids:
         if (new := after.get(Service, id)) is not None:
-            tasks = (task for task in after.tasks_of_service(id) if not task.desired_state.stops)
+            tasks = [task for task in after.tasks_of_service(id) if not task.desired_state.stops]
             placed = {task.node_id for task in tasks if task.node_id}
             told = out_of_reach(before, before.get(Service, id), new, placed)
+            if (old := before.get(Service, id)) is not None:
+                told += left_behind(before, old, new, placed if all(t.node_id for t in tasks) else ())
             found += [Refused("service", new.spec.name, words) for words in told]
     return found
 

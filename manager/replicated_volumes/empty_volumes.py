@@ -43,6 +43,15 @@ def out_of_reach(view: View, old: Service | None, new: Service, placed: Collecti
     return _told(new, [*change.new_mounts(placed), *change.other_mounts()])
 
 
+def left_behind(view: View, old: Service, new: Service, placed: Collection[str]) -> list[str]:
+    """Return a sentence for each volume with data that a plan unmounts, or whose node its tasks leave.
+
+    `placed` has the nodes of the service's tasks; it is empty unless the plan found one for each.
+    """
+    change = _Change(view, old, new, volume_names(new.id, new.spec))
+    return _told(new, [*change.removed_mounts(), *change.left_nodes(placed)])
+
+
 def _told(new: Service, found: list[str]) -> list[str]:
     more = [f"and so would {len(found) - MAX_TOLD} more of its volumes"] if len(found) > MAX_TOLD else []
     return [f"service {new.spec.name} would start {words}" for words in found[:MAX_TOLD]] + more
@@ -156,6 +165,47 @@ class _Change:
 
     def other_mounts(self) -> Iterator[str]:
         """Yield the volumes with data that give way to a tmpfs, or to an empty volume above or below."""
+        for name, was, target in self._unmounted():
+            if target:
+                yield (
+                    f"without the data that it has at {was}: that is in volume {name} on "
+                    f"{self._where(name)}, and the new mount at {target} does not have it. Keep the old "
+                    "mount, or copy the data first"
+                )
+
+    def removed_mounts(self) -> Iterator[str]:
+        """Yield the volumes with data that give way to nothing, or to a mount that is no volume."""
+        container = self._new.spec.task_template.container_spec or ContainerSpec()
+        kept = {mount.source for mount in container.mounts or ()}  # also without any replica
+        added = [_target(mount) for name, mount in self._after.items() if name not in self._before]
+        for name, was, target in self._unmounted():
+            succeeded = target or any(_are_nested(each, was) for each in added)
+            if not succeeded and self._before[name].source not in kept:
+                yield (
+                    f"without the data that it has at {was}: that is in volume {name} on "
+                    f"{self._where(name)}, which it would no longer mount. Keep the mount"
+                )
+
+    def left_nodes(self, placed: Collection[str]) -> Iterator[str]:
+        """Yield the kept local volumes whose nodes would have none of the updated service's tasks."""
+        old, spec = self._old, self._new.spec
+        if old is None or not placed or old.spec.task_template == spec.task_template:
+            return
+        if spec.mode.global_ is not None or spec.mode.global_job is not None:
+            return
+        ran = {task.node_id for task in self._view.tasks_of_service(old.id)}
+        for name, mount in self._after.items():
+            holders = self._holders.get(name, ())
+            if name not in self._before or not _is_local(mount) or any(n.id in placed for n in holders):
+                continue
+            if any(node.id in ran and not _why_not(spec, node) for node in holders):  # else: other_nodes
+                yield (
+                    f"without the data of its local volume {name}: that is on {self._where(name)}, where no "
+                    "task would be placed. Wait until that node can take the task"
+                )
+
+    def _unmounted(self) -> Iterator[tuple[str, str, str]]:
+        """Yield name and path of the volumes with data that go, and the path of an empty successor or ""."""
         container = self._new.spec.task_template.container_spec or ContainerSpec()
         tmpfs = {_target(mount) for mount in container.mounts or () if mount.type == "tmpfs"}
         empty = {
@@ -170,13 +220,8 @@ class _Change:
             was = _target(mount)
             if name in self._after or mount.source in kept or was in taken or not self._has_data(name):
                 continue
-            nested = (each for each in empty if each.startswith(f"{was}/") or was.startswith(f"{each}/"))
-            if target := was if was in tmpfs else min(nested, default=""):
-                yield (
-                    f"without the data that it has at {was}: that is in volume {name} on "
-                    f"{self._where(name)}, and the new mount at {target} does not have it. Keep the old "
-                    "mount, or copy the data first"
-                )
+            nested = (each for each in empty if _are_nested(each, was))
+            yield name, was, was if was in tmpfs else min(nested, default="")
 
     def _owner(self, name: str) -> str:
         volume = self._view.get(ReplicatedVolume, name)
@@ -225,6 +270,10 @@ def _why_elsewhere(spec: ServiceSpec, node: Node, placed: Collection[str]) -> st
 
 def _target(mount: Mount) -> str:
     return mount.target.rstrip("/")
+
+
+def _are_nested(one: str, other: str) -> bool:
+    return one.startswith(f"{other}/") or other.startswith(f"{one}/")
 
 
 def _is_replicated(mount: Mount) -> bool:

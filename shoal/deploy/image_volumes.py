@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from cluster.values.cluster_images import is_cluster_image
 from shoal.cli.client import Engine, EngineError, Json
 from shoal.deploy.kept_volumes import marked, paths
 from shoal.deploy.registries import Registries
@@ -20,24 +21,44 @@ class ImageVolumes:
 
     def declared(self, service: Service) -> list[str] | None:
         """Return the paths of the volumes of a service's image; None if they can't be learned."""
-        if (image := service.image) not in self._in_registry:
-            self._in_registry[image] = self._registries.volumes(image, never=service.resolve == NEVER)
+        return self._declared(service.image, never=service.resolve == NEVER)
+
+    def _declared(self, image: str, *, never: bool) -> list[str] | None:
+        if image not in self._in_registry:
+            self._in_registry[image] = self._registries.volumes(image, never=never)
         found = self._in_registry[image]
         return self._of_image(image) if found is None else found
 
-    def warnings(self, specs: Sequence[Json]) -> list[str]:
-        """Return a sentence for each path of these services that starts empty in each task."""
+    def losses(self, planned: Sequence[Json]) -> list[str]:
+        """Return a sentence for each of a plan's services that would leave an anonymous volume behind."""
+        replaced = [each["Name"] for each in planned if each["Replaced"] or each["Moves"]]
+        seen = self._in_tasks() if replaced else {}
+        return [
+            f"service {name} would lose what its tasks have in {', '.join(sorted(seen[name]))}, as no new "
+            "task gets their anonymous volumes: save it first, with `shoal cp`"
+            for name in replaced
+            if seen.get(name)
+        ]
+
+    def _in_tasks(self) -> dict[str, set[str]]:
+        """Return the paths of the running tasks' anonymous volumes, by service."""
         names = {each["ID"]: each["Spec"]["Name"] for each in self._of_stack("/services")}
         seen: dict[str, set[str]] = {}
         for task in self._of_stack("/tasks") if names else ():
             status = task["Status"].get("ContainerStatus") or {}
             if task["DesiredState"] == "running" and task["ServiceID"] in names:
                 seen.setdefault(names[task["ServiceID"]], set()).update(status.get("AnonymousVolumes", ()))
-        found = []
+        return seen
+
+    def warnings(self, specs: Sequence[Json]) -> list[str]:
+        """Return a sentence for each path of these services that starts empty in each task."""
+        seen, found = self._in_tasks(), []
         for spec in specs:
             container = spec["TaskTemplate"]["ContainerSpec"]
             mounts, in_tasks = container.get("Mounts") or (), paths(seen.get(spec["Name"], ()))
-            declared = paths(self._of_image(container["Image"]) or ()) | in_tasks
+            image = container["Image"]
+            known = self._declared(image, never=True) if is_cluster_image(image) else self._of_image(image)
+            declared = paths(known or ()) | in_tasks
             found += [
                 f"service {spec['Name']} loses what its tasks have in {path} now, as that gets a named "
                 "volume only with this deployment: save it first, with `shoal cp`"

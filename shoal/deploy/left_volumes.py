@@ -38,6 +38,26 @@ def left_volumes(stack: Stack, deployed: Sequence[Json], spared: Collection[str]
                 )
 
 
+def moved_volumes(stack: Stack, deployed: Sequence[Json]) -> Iterator[str]:
+    """Yield a warning for each volume that a service keeps, but at another path or with another subpath."""
+    present = {name_of(each): each for each in deployed}
+    for spec in (each.spec for each in stack.services if each.spec.name in present):
+        new = _volumes({"Spec": spec_json(spec)})
+        for mount in _volumes(present[spec.name]):
+            places = [_place(each) for each in new if each["Source"] == mount["Source"]]
+            if places and _place(mount) not in places:
+                yield (
+                    f"service {spec.name} has the volume {_shown(mount)} at {_place(mount)}, and would have "
+                    f"it at {', '.join(places)}: its data is kept, but is no longer at the same paths"
+                )
+
+
+def _place(mount: Json) -> str:
+    target = PurePosixPath(mount["Target"])
+    subpath = PurePosixPath((mount.get("VolumeOptions") or {}).get("Subpath") or "")
+    return f"{target} (subpath {subpath})" if subpath.parts else str(target)
+
+
 def hidden_data(stack: Stack, deployed: Sequence[Json]) -> Iterator[tuple[str, str]]:
     """Yield a service's name and a warning for each new mount at a path that lies in a volume now."""
     present = {name_of(each): each for each in deployed}

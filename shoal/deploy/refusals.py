@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from cluster.errors import Conflict
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.affinity import affinity
-from cluster.volumes.empty_volumes import FLAG
+from cluster.volumes.empty_volumes import FLAG, GO_ON
 from shoal.cli.client import Engine, EngineError, Json
 from shoal.cli.older_managers import too_old_for
 from shoal.cli.planning import check_volumes
@@ -35,6 +35,12 @@ def check_hidden(services: Sequence[str], *, allowed: bool) -> None:
     if services and not allowed:
         names = ", ".join(dict.fromkeys(services))
         raise Conflict(f"this is refused without {FLAG}: {names} would get mounts or files over kept data")
+
+
+def check_losses(losses: Sequence[str], *, allowed: bool) -> None:
+    """Raise Conflict with these sentences about data that an update would lose."""
+    if losses and not allowed:
+        raise Conflict("\n".join([*losses, GO_ON]))
 
 
 def check_groups(engine: Engine, stack: Stack) -> None:

@@ -23,9 +23,10 @@ from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
-from shoal.deploy.left_volumes import hidden_data, hidden_files, left_volumes
+from shoal.deploy.left_volumes import hidden_data, hidden_files, left_volumes, moved_volumes
+from shoal.deploy.paused import with_paused_kept
 from shoal.deploy.reconnecting import reconnecting
-from shoal.deploy.refusals import check_groups, check_hidden, check_plan
+from shoal.deploy.refusals import check_groups, check_hidden, check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
@@ -152,6 +153,7 @@ class Run:
         check_groups(engine, stack)
         deployed = self._services()
         proposal, plan = _again(lambda: self._ask_for_plan(stack))
+        plan = with_paused_kept(plan, self._stopped(stack, deployed))
         images = {
             spec["Name"]: spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in proposal["Services"]
         }
@@ -170,6 +172,7 @@ class Run:
         spared = set(map(self._namespace.scope, self._project.inactive))
         warnings = [*self._project.warnings, *left_volumes(stack, deployed, spared), *self._exposed(stack)]
         warnings += [*self._unkept(), *(words for _, words in hidden), *(each.words for each in covered)]
+        warnings += moved_volumes(stack, deployed)
         result.plan += [f"Warning: {words}." for words in warnings]
         hidden += [(each.service, each.words) for each in covered if each.first]
         self._show(f"Plan for stack {self._project.name}:")
@@ -179,6 +182,7 @@ class Run:
         external, allowed = self._project.external_volumes, self._choices.allow_empty_volumes
         _again(lambda: check_plan(engine, plan, external, allow_empty=allowed))
         check_hidden([name for name, _ in hidden], allowed=allowed)
+        check_losses(_again(lambda: self._image_volumes.losses(plan["Services"])), allowed=allowed)
         return changes
 
     def _bases(self, deployed: list[Json], images: dict[str, str]) -> Iterator[str]:
@@ -260,12 +264,15 @@ class Run:
     def _paused(self, stack: Stack) -> list[str]:
         """Return the services whose update has failed, and that get neither a change nor a login."""
         kept = {each.name for each in self._result.services if each.action == "keep"}
-        states = {name_of(each): (each.get("UpdateStatus") or {}).get("State") for each in self._services()}
+        return [name for name in self._stopped(stack, self._services()) if name in kept]
+
+    def _stopped(self, stack: Stack, deployed: list[Json]) -> list[str]:
+        """Return the services whose update has failed, and that get no login."""
+        states = {name_of(each): (each.get("UpdateStatus") or {}).get("State") for each in deployed}
         return [
             name
             for each in stack.services
-            if (name := each.spec.name) in kept
-            and states.get(name) in ("paused", "rollback_paused")
+            if states.get(name := each.spec.name) in ("paused", "rollback_paused")
             and not self._registries.login(each.image)
         ]
 

@@ -348,7 +348,9 @@ class Deployment:
             spec = step_spec(self.engine, service, spec, found)
             self._check_lost_run(service, spec, found)  # its image may only now have got another digest
         busy = service.is_step and is_in_progress(live_tasks(self.engine, found))
-        stops = ", which stops its run in progress" if busy else ""
+        stops = (
+            ", which stops its run in progress unless that ends within its stop grace period" if busy else ""
+        )
         replaced = is_replaced(service, spec, found, there.values())
         if spec["Name"] in self._restarting and (replaced or would_change(self.engine, spec)):
             spec = with_new_revision(spec, found)

@@ -208,8 +208,8 @@ class _Handlers:
     async def declared_volumes(self, request: web.Request) -> web.Response:
         """List the paths of the volumes that an image in a registry, or a cluster image, declares."""
         if is_cluster_image(name := request.query.get("image", "")):
-            await self._images.copies.resolve(name)  # it refuses another team's image
-            return answer(list(self._images.get(name).config.volumes))
+            recorded = (await self._images.copies.resolve(name)).volumes  # it refuses another team's image
+            return answer(list(self._images.get(name).config.volumes if recorded is None else recorded))
         auth = RegistryAuth.of_client(request.headers.get("X-Registry-Auth", ""))
         return answer(await self._images.declared_volumes(name, auth))
 

@@ -46,6 +46,8 @@ class ResolvedDescriptor:
     reference: str
     descriptor: Descriptor
     platforms: tuple[Platform, ...]
+    volumes: tuple[str, ...] | None = None
+    """The managers have recorded these paths of a cluster image's volumes."""
 
 
 @dataclass(frozen=True, slots=True)

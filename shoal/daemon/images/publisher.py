@@ -104,6 +104,7 @@ class Publisher:
                         node_id,
                         port,
                         inputs,
+                        image.config.volumes,
                     )
                     await self._call("POST", "/shoal/images/publish", msgspec.to_builtins(given))
                 finally:
@@ -118,6 +119,7 @@ class Publisher:
             name,
             manifest.Descriptor(manifest.OCI_MANIFEST, digest, found["ManifestSize"]),
             (manifest.Platform(platform["Architecture"] or "arm", platform["OS"]),),
+            None if found.get("Volumes") is None else tuple(found["Volumes"]),
         )
 
     async def _inspect(self, reference: str) -> Any:

@@ -94,8 +94,8 @@ _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$
 
 
 def read_env(path: Path, known: Mapping[str, str], remarks: Remarks) -> dict[str, str]:
-    """Read an env file. Raises InvalidArgument, also when the file can't be read."""
-    return parse_env(text_file.read(path), str(path), known, remarks)
+    """Read an env file; quotes keep a carriage return. Raises InvalidArgument, also if it can't be read."""
+    return parse_env(text_file.read(path, keep_cr=True), str(path), known, remarks)
 
 
 def parse_env(text: str, file: str, known: Mapping[str, str], remarks: Remarks) -> dict[str, str]:

@@ -38,6 +38,13 @@ async def test_a_team_publishes_sees_and_runs_only_its_own_images(api: Api) -> N
     assert [each["User"] for each in records if each["Name"] == SHOP] == ["ann"]
 
 
+async def test_an_image_s_volumes_are_recorded_with_it(api: Api) -> None:
+    await api.ok("POST", "/shoal/images/publish", publication("shop") | {"Volumes": ["/data"]})
+    await api.ok("POST", "/shoal/images/publish", publication("blog"))
+    listed = await api.ok("GET", "/shoal/images")
+    assert {each["Reference"]: each["Volumes"] for each in listed} == {SHOP: ["/data"], BLOG: None}
+
+
 async def test_a_service_needs_an_image_that_exists_and_gets_its_platform(api: Api) -> None:
     assert "is not in the cluster" in (await api("POST", "/services/create", body(SHOP)))[1]["message"]
     assert (

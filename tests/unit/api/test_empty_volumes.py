@@ -6,11 +6,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import Node, ReplicatedVolume, Task
+from cluster.objects import Node, ReplicatedVolume, Service, Task
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.spec import NodeSpec
 from cluster.states import Availability
 from cluster.volumes.empty_volumes import FLAG, HEADER, REFUSE
+from manager.replicated_volumes.empty_volumes import left_behind
 from tests.unit.api.manager import Api
 from tests.unit.api.replicated import host, mount, with_mounts
 
@@ -198,7 +199,7 @@ async def test_a_plan_names_the_volumes_that_nobody_has(api: Api) -> None:
         (LOCAL, mount("s_new", "", "/d/db"), True),
         (mount("s_old", "", "/d/db"), mount("s_new", ""), True),
         (LOCAL, mount("s_filled", "", "/d/db"), False),
-        (LOCAL, mount("s_new", "", "/d2"), False),
+        (LOCAL, mount("s_new", "", "/d2"), True),
         (mount("s_unused", ""), {"Type": "tmpfs", "Target": "/d"}, False),
     ],
 )
@@ -232,3 +233,38 @@ async def test_a_plan_tells_if_a_task_may_not_get_the_volume_that_was_used_last(
         await api.manager.store.update(methodcaller("update", replace(node, description=has)))
     plan = await api.ok("POST", "/shoal/plan", {"Services": [db(LOCAL, constraint=constraint)]})
     assert [words in each["Message"] for each in plan["UnreachedVolumes"]] == [True] * bool(words)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "told"),
+    [
+        (db(LOCAL), db(), 1),
+        (db(REPLICATED), db(), 1),
+        (db(LOCAL), db({"Type": "bind", "Source": "/redis", "Target": "/d"}), 1),
+        (db(mount("s_unused", "")), db(), 0),
+        (
+            db(mount("s_slot-{{.Task.Slot}}", "")),
+            db(mount("s_slot-{{.Task.Slot}}", ""), Mode={"Replicated": {"Replicas": 0}}),
+            0,
+        ),
+    ],
+)
+async def test_a_plan_tells_of_a_removed_mount_with_data(api: Api, old: Json, new: Json, told: int) -> None:
+    await cluster(api)
+    await api.ok("POST", "/services/create", old)
+    found = (await api.ok("POST", "/shoal/plan", {"Services": [new]}))["UnreachedVolumes"]
+    assert ["would no longer mount" in each["Message"] for each in found] == [True] * told
+
+
+async def test_an_update_that_leaves_the_node_with_the_data_is_told(api: Api) -> None:
+    await cluster(api)
+    id = (await api.ok("POST", "/services/create", db(LOCAL)))["ID"]
+    await api.put(Task(id="t", service_id=id, node_id="n1", running_at=1))
+    view = api.manager.store.view()
+    old = view.get(Service, id)
+    assert old is not None
+    task = replace(old.spec.task_template, force_update=1)
+    new = replace(old, spec=replace(old.spec, task_template=task))
+    (told,) = left_behind(view, old, new, {"n2"})
+    assert "local volume s_old: that is on host1" in told
+    assert left_behind(view, old, new, {"n1"}) == left_behind(view, old, old, {"n2"}) == []

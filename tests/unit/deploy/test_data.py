@@ -8,10 +8,13 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import Conflict
+from cluster.values.cluster_images import reference_of
 from shoal.cli.client import Engine, Json
 from shoal.cli.credentials import Credentials
 from shoal.deploy.image_volumes import ImageVolumes
-from shoal.deploy.refusals import check_groups, check_plan
+from shoal.deploy.left_volumes import moved_volumes
+from shoal.deploy.paused import with_paused_kept
+from shoal.deploy.refusals import check_groups, check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result, Status
 from shoal.deploy.rollout import Rollout
@@ -196,3 +199,58 @@ def test_a_service_of_an_inactive_profile_is_watched_if_it_is_updated(
     Rollout(engine, stack, Options(timeout=5, tell=lambda _: None), lambda: None, ["s_p"]).run(result)
     assert result.status is Status.ROLLED_BACK
     assert "service s_p is back at its previous version" in result.error
+
+
+@pytest.mark.parametrize("volumes", [[], ["/data"]])
+def test_a_manager_that_lacks_a_cluster_image_knows_its_volumes(
+    fake: FakeEngine, engine: Engine, volumes: list[str]
+) -> None:
+    image = reference_of("s", "db", f"sha256:{'1' * 64}")
+    fake.on("GET", "/shoal/distribution/volumes", volumes)
+    fake.on("GET", "/services", [])
+    known = ImageVolumes(engine, Namespace("s"), Registries(engine, Credentials.usual(), ask=False))
+    spec = {"Name": "s_db", "TaskTemplate": {"ContainerSpec": {"Image": image}}}
+    assert len(known.warnings([spec])) == len(volumes)
+
+
+def test_replacing_a_task_with_an_anonymous_volume_needs_consent(fake: FakeEngine, engine: Engine) -> None:
+    status = {"ContainerStatus": {"AnonymousVolumes": ["/data"]}}
+    fake.on("GET", "/services", [{"ID": "1", "Spec": {"Name": "s_db"}}])
+    fake.on("GET", "/tasks", [{"ServiceID": "1", "DesiredState": "running", "Status": status}])
+    volumes = ImageVolumes(engine, Namespace("s"), Registries(engine, Credentials.usual(), ask=False))
+    kept: Json = {"Name": "s_db", "Replaced": [], "Moves": []}
+    assert volumes.losses([kept, kept | {"Name": "s_web", "Replaced": [{}]}]) == []
+    for way in ("Replaced", "Moves"):
+        losses = volumes.losses([kept | {way: [{}]}])
+        check_losses(losses, allowed=True)
+        with pytest.raises(Conflict, match="s_db would lose what its tasks have in /data"):
+            check_losses(losses, allowed=False)
+
+
+@pytest.mark.parametrize(
+    ("mounts", "place"),
+    [
+        ("'rd:/data/r/'", ""),
+        ("'rd:/data/r', 'rd:/more'", ""),
+        ("'rd:/data'", "/data"),
+        ("{type: volume, source: rd, target: /data/r, volume: {subpath: a}}", "/data/r (subpath a)"),
+    ],
+)
+def test_a_volume_at_another_path_is_a_warning(tmp_path: Path, mounts: str, place: str) -> None:
+    text = f"services: {{db: {{image: x, volumes: [{mounts}]}}}}\nvolumes: {{rd: {{}}}}"
+    (tmp_path / "compose.yml").write_text(text)
+    container = {"Mounts": [{"Source": "s_rd", "Target": "/data/r"}]}
+    old = {"Spec": {"Name": "s_db", "TaskTemplate": {"ContainerSpec": container}}}
+    found = moved_volumes(load_project(tmp_path, name="s", environ={}).stack({}), [old])
+    assert [each.split("have it at ")[1].split(":")[0] for each in found] == ([place] if place else [])
+
+
+def test_a_paused_update_goes_on_only_with_a_change() -> None:
+    service: Json = {"Name": "s_a", "Action": "update", "Changes": [], "Replaced": [{}]}
+    sentences = ["Service s_a: 1 task would be replaced.", "Service s_ab would be created."]
+    plan = {"Objects": [], "Services": [service], "Sentences": sentences}
+    kept = with_paused_kept(plan, ["s_a"])
+    assert (kept["Services"][0]["Action"], kept["Services"][0]["Replaced"]) == ("keep", [])
+    assert kept["Sentences"][:-1] == sentences[1:]
+    changed = plan | {"Services": [service | {"Changes": ["Image"]}]}
+    assert with_paused_kept(changed, ["s_a"]) == changed

@@ -56,4 +56,5 @@ def test_a_deployment_says_that_it_stops_a_run() -> None:
     engine.request.side_effect = lambda *_, **__: answers.update({"/services/s": {"Spec": {}}})
     step = run.stack.services[0]
     run._service(step, spec_json(step.spec), {step.spec.name: found})
-    assert told == [f"service {step.spec.name}: updated, which stops its run in progress"]
+    stops = "stops its run in progress unless that ends within its stop grace period"
+    assert told == [f"service {step.spec.name}: updated, which {stops}"]
