@@ -1,20 +1,25 @@
 """This module runs a user's command whose output is a secret's value, such as that of a password store."""
 
+import shutil
 import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.defaults import MAX_SECRET_SIZE
 from cluster.errors import InvalidArgument
 
+_READER_LEFT = 128 + 13
+"""A shell reports this for a command that got SIGPIPE, as the first one of `pass show x | head -1` may."""
+
 
 def output_of(command: str | Sequence[str], folder: Path) -> bytes:
     """Run a command, a text by the shell, and return the value that it prints. It keeps standard input and
     standard error for its prompts. Raises InvalidArgument, which never has the output."""
+    by_shell = isinstance(command, str)
+    words = _strict(command) if isinstance(command, str) and sys.platform != "win32" else command
     try:
-        process = subprocess.Popen(
-            command, shell=isinstance(command, str), cwd=folder, stdout=subprocess.PIPE
-        )
+        process = subprocess.Popen(words, shell=isinstance(words, str), cwd=folder, stdout=subprocess.PIPE)
     except OSError as error:
         raise InvalidArgument(f"the secret's command can't be started: {error}") from error
     with process:
@@ -23,12 +28,18 @@ def output_of(command: str | Sequence[str], folder: Path) -> bytes:
         if len(output) > MAX_SECRET_SIZE:
             process.kill()
             raise InvalidArgument(f"the secret's command prints more than {MAX_SECRET_SIZE >> 10} KiB")
-    if code := process.returncode:
+    if (code := process.returncode) and not (by_shell and code == _READER_LEFT):
         how = f"failed with exit code {code}" if code > 0 else f"was ended by signal {-code}"
         raise InvalidArgument(f"the secret's command {how}")
     if not output.strip():
         raise InvalidArgument("the secret's command printed nothing")
     return _value(output)
+
+
+def _strict(line: str) -> list[str]:
+    """Return the words that run a line so that a pipeline fails if any of its commands does."""
+    bash = shutil.which("bash")  # Debian's sh has no pipefail
+    return [*((bash, "--norc") if bash else ("sh",)), "-o", "pipefail", "-c", line]
 
 
 def _value(output: bytes) -> bytes:

@@ -4,8 +4,10 @@ Reading a Compose file never runs one. Only `with_values` does, after it has sho
 """
 
 import base64
+import re
 import shlex
 import sys
+from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
@@ -25,6 +27,9 @@ FLAG = "--allow-commands"
 commands_option = click.option(
     FLAG, is_flag=True, help="Run the commands that give secrets their values, without asking."
 )
+_VARIABLE = re.compile(r"\$(?:\$|\w+|\{(?:[^{}]|\{[^{}]*\})*\})", re.ASCII)
+_SYNTAX = re.compile(r"[^\w @+=:,./\\-]" if sys.platform == "win32" else r"[^\w @%+=:,./-]")
+"""The shell may read these characters as more than text."""
 
 
 def with_values(stack: Stack, folder: Path, *, allowed: bool, flag: str = FLAG) -> Stack:
@@ -36,6 +41,8 @@ def with_values(stack: Stack, folder: Path, *, allowed: bool, flag: str = FLAG) 
     commands = [(each, each.command_node) for each in stack.secrets if each.command and each.command_node]
     if not commands:
         return stack
+    for _, node in commands:
+        _check_values(node)
     for secret, node in commands:
         where = "" if (own := _folder(secret, folder)) == folder else f" (in {own})"
         say(f"secret {secret.name}: its value comes from: {_shown(node)}{where}")
@@ -44,6 +51,19 @@ def with_values(stack: Stack, folder: Path, *, allowed: bool, flag: str = FLAG) 
             raise Conflict(f"nothing was run or changed: to run these commands on this machine, add {flag}")
         click.confirm(f"Run these commands on this machine, in {folder}?", abort=True, err=True)
     return replace(stack, secrets=tuple(_with_value(each, folder) for each in stack.secrets))
+
+
+def _check_values(command: Node) -> None:
+    """Refuse a line into which a variable has brought the shell's syntax: it would run, or be misread."""
+    if not isinstance(line := command.value, Filled):
+        return
+    own = _VARIABLE.sub(lambda found: "$" * (found[0] == "$$"), line.written)
+    if Counter(_SYNTAX.findall(line)) - Counter(_SYNTAX.findall(own)):
+        raise ComposeError(
+            command,
+            "a variable's value has characters that the shell would interpret: write the command as a list, "
+            "which no shell reads, or take the secret from the variable with `environment: NAME`",
+        )
 
 
 def _shown(command: Node) -> str:

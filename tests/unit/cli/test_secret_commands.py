@@ -8,6 +8,8 @@ import pytest
 from cluster.errors import InvalidArgument
 from shoal.cli.secret_command import output_of
 from shoal.stack.compose_file import read_files
+from shoal.stack.node import ComposeError
+from shoal.stack.project import load_project
 from shoal.stack.secret_commands import with_values
 from shoal.stack.stack import load
 from tests.fakes.engine_api import FakeEngine
@@ -105,3 +107,37 @@ def test_a_hook_can_name_the_variable(file: str) -> None:
         '"$A"'
         in (load(read_files([file], {}), "s").services[0].spec.labels or {})["shoal.container.post-start"]
     )
+
+
+def test_a_failure_early_in_a_pipeline_is_a_failure(tmp_path: Path) -> None:
+    with pytest.raises(InvalidArgument, match="failed with exit code 1"):
+        output_of("cat missing | sha256sum", tmp_path)
+    assert output_of("yes word | head -n 1", tmp_path) == b"word"
+
+
+def value_of(command: str, value: str, folder: Path, *, compose: bool) -> bytes:
+    file = folder / "compose.yml"
+    file.write_text(FILE.replace("{command: touch ran; cat store}", f"{{command: {command}}}"))
+    environ = {"PW": value}
+    if compose:
+        stack = load_project(folder, name="s", environ=environ).stack({})
+    else:
+        stack = load(read_files([str(file)], environ), "s")
+    spec = with_values(stack, folder, allowed=True).secrets[0].spec
+    assert spec is not None
+    return base64.b64decode(spec.data)
+
+
+@pytest.mark.parametrize("compose", [True, False])
+@pytest.mark.parametrize("value", ["pa$word", "a;touch ran", "`a`", 'a"b', "a\nb", "a*", "{a,b}", "a\\b"])
+def test_a_variable_never_becomes_shell_code(value: str, compose: bool, tmp_path: Path) -> None:
+    with pytest.raises(ComposeError, match="write the command as a list"):
+        value_of("""'printf %s "${PW}$$NONE"'""", value, tmp_path, compose=compose)
+    assert not (tmp_path / "ran").exists()
+    assert value_of("[printf, '%s', '${PW}']", value, tmp_path, compose=compose) == value.encode()
+
+
+@pytest.mark.parametrize("compose", [True, False])
+def test_an_ordinary_value_is_filled_into_a_line(compose: bool, tmp_path: Path) -> None:
+    line = """'printf %s "${PW:-x}/$PW$$NONE" | cat'"""
+    assert value_of(line, "My Väult-1", tmp_path, compose=compose).decode() == "My Väult-1/My Väult-1"
