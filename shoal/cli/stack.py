@@ -21,6 +21,7 @@ from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.stack.compose_file import read, read_files, without_collector
 from shoal.stack.deploy import RESOLVE, Deployment, Options
+from shoal.stack.interference import check_untouched
 from shoal.stack.namespace import Namespace
 from shoal.stack.node import Remarks
 from shoal.stack.probation import Probation
@@ -151,6 +152,7 @@ def deploy(
         auth=credentials.header if with_registry_auth else lambda image: "",
         timeout=timeout,
         allow_empty_volumes=session.allow_empty_volumes,
+        read_back=wait or not detach,
         tell=(lambda words: None) if quiet else print_line,
         warn=lambda words: say(f"warning: {words}"),
     )
@@ -160,6 +162,7 @@ def deploy(
         if wait or not detach:
             awaited, unproven = deployment.awaited, Probation(session.engine).lasts
             wait_for_services(session.engine, awaited, quiet=quiet, timeout=timeout, unproven=unproven)
+            check_untouched(session.engine, found.namespace, deployment.written)
     except KeyboardInterrupt:
         say("interrupted: what is deployed stays, and a step that runs goes on. The same command resumes")
         raise

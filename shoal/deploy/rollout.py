@@ -14,6 +14,7 @@ from shoal.deploy.failures import CRASHES, Failures
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.result import Result, Status
 from shoal.stack.deploy import Deployment, Options
+from shoal.stack.interference import check_untouched
 from shoal.stack.probation import NEW_SECONDS, Probation
 from shoal.stack.stack import Stack
 from shoal.stack.state import name_of
@@ -92,7 +93,7 @@ class Rollout:
     ) -> None:
         self._engine, self._stack, self._check, self._others = engine, stack, check, others
         self._tell = options.tell
-        self._options = replace(options, tell=self._tell_checked, sleep=self._pause)
+        self._options = replace(options, tell=self._tell_checked, sleep=self._pause, read_back=True)
         self._failures = reconnecting(lambda: Failures(engine, stack, others, options.paused), self._tell)
         self._probation = Probation(engine)
         self._deployment = Deployment(engine, stack, self._options)
@@ -111,6 +112,9 @@ class Rollout:
             broken = error
         found = reconnecting(lambda: self._settled() if broken else self._standings(), self._tell)
         result.status, result.error = verdict(found)
+        if broken is None and result.status in (Status.DEPLOYED, Status.CANARY):
+            written = self._deployment.written
+            reconnecting(lambda: check_untouched(self._engine, self._stack.namespace, written), self._tell)
         waiting = [name for name, each in found.items() if each.waits]
         result.next = [f"shoal release {verb} {name}" for name in waiting for verb in ("promote", "abort")]
         if broken is not None:
@@ -154,13 +158,16 @@ class Rollout:
         self._check()
         self._deployment = Deployment(self._engine, self._stack, self._options)
         self._deployment.run()
+        self._deployment.written |= {each["ID"]: each["Spec"] for each in self._other_services()}
+
+    def _other_services(self) -> list[Json]:
+        listed = self._engine.get("/services", filters={"name": list(self._others)}) if self._others else ()
+        return [each for each in listed if name_of(each) in self._others]
 
     def _standings(self) -> dict[str, Standing]:
         scope = self._stack.namespace.scope
         ids = {scope(name): id for name, id in self._deployment.awaited.items()}
-        if self._others:
-            listed = self._engine.get("/services", filters={"name": list(self._others)})
-            ids |= {name_of(each): each["ID"] for each in listed if name_of(each) in self._others}
+        ids |= {name_of(each): each["ID"] for each in self._other_services()}
         return standings(self._engine, ids, self._probation)
 
     def _settled(self) -> dict[str, Standing]:

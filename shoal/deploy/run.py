@@ -31,6 +31,7 @@ from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
 from shoal.stack.deploy import ALWAYS, NEVER, Deployment, Options
+from shoal.stack.interference import check_untouched
 from shoal.stack.namespace import Namespace
 from shoal.stack.probation import Probation
 from shoal.stack.project import Project
@@ -40,6 +41,7 @@ from shoal.stack.state import name_of
 
 T = TypeVar("T")
 _NOTHING = "Nothing would change."
+_ONLY_TASKS = "The files change nothing. The cluster is still at work on what is deployed:"
 _NOT_BUILT = "sha256:" + "0" * 64
 
 
@@ -71,6 +73,8 @@ class Run:
         self._registries = Registries(engine, Credentials.usual(), ask=choices.resolve != NEVER)
         self._image_volumes = ImageVolumes(engine, self._namespace, self._registries)
         self._planned: list[Json] = []
+        self._found: dict[str, Json] = {}
+        """The files' services had these specs when the plan was made, by id."""
         self._options = Options(
             prune=choices.prune,
             spared=project.inactive,
@@ -164,8 +168,9 @@ class Run:
         result.notes = [note for note in notes if note not in self._project.warnings]
         result.plan = [each for each in plan["Sentences"] if " would stay as it is: " not in each]
         changes = bool(plan["Objects"]) or any(each.action != "keep" for each in result.services)
-        if not changes and _NOTHING not in result.plan:
-            result.plan.insert(0, _NOTHING)
+        if not changes:
+            result.plan = unchanged_plan(result.plan, plan["Services"])
+        self._found = {each["ID"]: each["Spec"] for each in deployed if name_of(each) in images}
         self._planned = proposal["Services"]
         hidden = list(hidden_data(stack, deployed))
         covered = list(hidden_files(stack, deployed))
@@ -249,6 +254,7 @@ class Run:
             if result.status is Status.DEPLOYED and not changes:
                 result.status = Status.UNCHANGED
         else:
+            _again(lambda: check_untouched(self._engine, self._namespace, self._found))
             result.status = Status.UNCHANGED
         result.warnings += failover_warnings(self._engine, stack)
         if result.status not in (Status.FAILED, Status.ROLLED_BACK):
@@ -283,6 +289,12 @@ class Run:
         found = standings(self._engine, ids, Probation(self._engine)).values()
         done = all(each.convergence.done and not each.convergence.unproven for each in found)
         return done and not any(self._registries.login(each.image) for each in stack.services)
+
+
+def unchanged_plan(sentences: list[str], services: list[Json]) -> list[str]:
+    """Return the sentences of a plan that writes nothing, under a first one that agrees with them."""
+    busy = any(each.get(key) for each in services for key in ("Starts", "Stops", "Replaced", "Moves", "Runs"))
+    return [_ONLY_TASKS if busy else _NOTHING, *(each for each in sentences if each != _NOTHING)]
 
 
 def _action(planned: Json) -> str:

@@ -19,14 +19,22 @@ class Write(NamedTuple):
     alone: Callable[[], None]
 
 
-def send(engine: Engine, writes: Sequence[Write], headers: Mapping[str, str] | None = None) -> None:
+def send(
+    engine: Engine,
+    writes: Sequence[Write],
+    headers: Mapping[str, str] | None = None,
+    answered: Callable[[list[Json]], None] = lambda outcomes: None,
+) -> None:
     """Make the writes in their order. Raises EngineError for the first that can't be made.
 
     What a batch leaves undone goes alone, so a refusal is retried or told just as without batches.
+    `answered` gets the outcomes of each batch first.
     """
     for first in range(0, len(writes), AT_ONCE):
         part = writes[first : first + AT_ONCE]
-        for write, outcome in zip(part, _outcomes(engine, part, headers), strict=True):
+        outcomes = _outcomes(engine, part, headers)
+        answered(outcomes)
+        for write, outcome in zip(part, outcomes, strict=True):
             if outcome["Result"] == "failed":  # it may have been made, so it is not sent again
                 raise EngineError(outcome["Status"], outcome["Message"])
             if outcome["Result"] in ("refused", "skipped"):

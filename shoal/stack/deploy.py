@@ -61,6 +61,8 @@ class Options:
     pin: Callable[[Engine, Json, str, str], bool] = pin
     timeout: float = 600.0
     allow_empty_volumes: bool = False
+    read_back: bool = False
+    """Each write is read back into `Deployment.written`."""
     tell: Callable[[str], None] = print_line
     warn: Callable[[str], None] = print_line
     clock: Callable[[], float] = time.monotonic
@@ -76,6 +78,8 @@ class Deployment:
     options: Options
     services: dict[str, str] = field(default_factory=dict)
     """Ids of the services that are deployed, by their own names."""
+    written: dict[str, Json] = field(default_factory=dict)
+    """With `read_back`, these are the specs as the managers stored them for this run, by id."""
     _stored: dict[str, Json] = field(default_factory=dict)
     """The services that are deployed have these ids and specs, by their own names."""
     _changed: set[str] = field(default_factory=set)
@@ -299,7 +303,14 @@ class Deployment:
                 found = now.get(found["ID"]) or self.engine.get(f"/services/{found['ID']}")
                 self._keep_image(service, spec, found["Spec"], auth, self.options.resolve)
                 writes.append(self._change(service, with_stored_labels(spec, found["Spec"]), found, auth))
-        send(self.engine, writes, self._headers(""))
+        send(self.engine, writes, self._headers(""), self._read_back)
+
+    def _read_back(self, outcomes: Sequence[Json]) -> None:
+        """Note the stored specs of a batch, which have ids and defaults that the files lack."""
+        ids = {each["ID"] for each in outcomes if each.get("ID")}
+        if self.options.read_back and ids:
+            listed = self.engine.get("/services", filters=self.stack.namespace.filter)
+            self.written |= {each["ID"]: each["Spec"] for each in listed if each["ID"] in ids}
 
     def _creation(self, service: Service, spec: Json, auth: str) -> Write:
         def alone() -> None:
@@ -316,6 +327,7 @@ class Deployment:
 
     def _written(self, service: Service, outcome: Json) -> None:
         self.services[service.name] = outcome["ID"]
+        self.written.setdefault(outcome["ID"], {"Name": service.spec.name})  # it may be gone already
         rolled = service.spec.name in self._contents.rolled
         self._tell(f"service {service.spec.name}: {'updated' if rolled else outcome['Result']}")
 
@@ -341,6 +353,7 @@ class Deployment:
         found = dict(self.engine.get(f"/services/{found['ID']}"))
         if spec["Name"] in self.options.paused:
             self._stored[service.name] = found
+            self.written[found["ID"]] = found["Spec"]
             return str(found["ID"])
         self._keep_image(service, spec, found["Spec"], auth, self.options.resolve)
         spec = with_restart(self.engine, service, spec, found, self._stored, self._changed)
@@ -366,6 +379,7 @@ class Deployment:
     ) -> str:
         update_service(self.engine, found, spec, headers)
         now = self._stored[service.name] = self.engine.get(f"/services/{found['ID']}")
+        self.written[found["ID"]] = now["Spec"]
         same = same_spec(now["Spec"], found["Spec"])
         if not same:
             self._changed.add(service.name)
@@ -380,6 +394,9 @@ class Deployment:
         spec = with_seen(spec, {name: self._stored[name]["Spec"] for name in names})
         made = self.engine.request("POST", "/services/create", body=spec, headers=headers)
         self._stored[service.name] = {"ID": made["ID"], "Spec": spec}
+        if self.options.read_back:
+            with naming_removal(spec["Name"]):
+                self.written[made["ID"]] = self.engine.get(f"/services/{made['ID']}")["Spec"]
         self._tell(f"service {spec['Name']}: created")
         return str(made["ID"])
 

@@ -74,7 +74,13 @@ def _as_job(spec: ServiceSpec) -> ServiceSpec:
 
 
 def explained(services: Sequence[Service], name: str, refusal: str) -> str:
-    """Return the refusal of the service with this full name; for a step's mode, with why it is a job."""
+    """Return the refusal of the service with this full name; for a step's mode, with why it is a job.
+
+    Advice names the file's key in place of a command's flag.
+    """
+    refusal = refusal.replace(
+        "docker service update --update-order stop-first", "deploy.update_config.order: stop-first"
+    )
     if "services only" in refusal and any(each.is_step and each.spec.name == name for each in services):
         return f"{refusal}, and this one is a job because another waits for it with {COMPLETED}"
     return refusal

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from cluster.errors import Conflict
 from cluster.objects import AuditRecord, Service
 from cluster.seams import SECOND
 from manager.api import caller
@@ -12,6 +13,7 @@ from manager.audit import records
 from manager.raft.errors import NotLeader, OutcomeUnknown
 from shoal.cli.client import Engine, EngineError
 from shoal.stack.deploy import NEVER, Deployment, Options
+from shoal.stack.interference import check_untouched
 from shoal.stack.namespace import Namespace
 from shoal.stack.remove import remove
 from tests.unit.api.manager import Api
@@ -211,3 +213,23 @@ async def test_a_service_whose_version_has_moved_is_tried_again_alone(api: Api) 
     await asyncio.to_thread(deploy, Noting(api), "1", [])
     await asyncio.to_thread(deploy, Overtaken(api), "1", told)
     assert told == [f"service s_{name}: unchanged" for name in "abcdef"]
+
+
+@pytest.mark.parametrize("older", [False, True])
+async def test_a_deployment_knows_what_it_wrote_and_tells_what_others_did(api: Api, older: bool) -> None:
+    def overtaken(engine: Engine) -> None:
+        for value in "12":
+            files = stack(FILE, variables={"V": value})
+            deployment = Deployment(engine, files, Options(resolve=NEVER, read_back=True))
+            deployment._wait_for = lambda *_: None  # type: ignore[method-assign]  # no task runs here
+            deployment.run()
+            assert set(deployment.written) == set(deployment.services.values())
+            check_untouched(engine, files.namespace, deployment.written)
+        found = engine.get("/services/s_b")
+        found["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = "other"
+        engine.post("/services/s_b/update", found["Spec"], version=found["Version"]["Index"])
+        engine.delete("/services/s_f")
+        with pytest.raises(Conflict, match=r"changed service s_b .*Image\n.*removed service s_f"):
+            check_untouched(engine, files.namespace, deployment.written)
+
+    await asyncio.to_thread(overtaken, Noting(api, older=older))

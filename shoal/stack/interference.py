@@ -1,0 +1,53 @@
+"""A deployment has succeeded only if nobody else has changed or removed its services meanwhile."""
+
+from collections.abc import Iterator, Mapping
+
+from cluster.api.spec_json import spec_json
+from cluster.errors import Conflict, NotFound
+from cluster.extensions.autoscaling import PREFIX as AUTOSCALING
+from cluster.spec import ServiceSpec
+from cluster.spec.stored_form import stored_service
+from shoal.cli.client import Engine, EngineError, Json
+from shoal.cli.typed import typed
+from shoal.stack.namespace import Namespace
+
+
+def check_untouched(engine: Engine, namespace: Namespace, written: Mapping[str, Json]) -> None:
+    """Raise Conflict unless each service still has its spec in `written`, which is by id."""
+    now = {each["ID"]: each["Spec"] for each in engine.get("/services", filters=namespace.filter)}
+    for id in written.keys() - now.keys():  # it may only have lost the stack's label
+        try:
+            now[id] = engine.get(f"/services/{id}")["Spec"]
+        except EngineError as error:
+            if error.status != NotFound.status:
+                raise
+    if lines := list(interference(written, now)):
+        raise Conflict("\n".join([*lines, "That stays so; the same command deploys the files again"]))
+
+
+def interference(written: Mapping[str, Json], now: Mapping[str, Json]) -> Iterator[str]:
+    """Yield a line for each service that is not as it was written. Both have specs by id. Pure."""
+    for id, spec in written.items():
+        if id not in now:
+            yield f"somebody else has removed service {spec['Name']} during this deployment"
+        elif spec != now[id] and (paths := list(_differences(_compared(spec), _compared(now[id])))):
+            yield f"somebody else has changed service {spec['Name']} during this deployment: " + (
+                ", ".join(paths)
+            )
+
+
+def _compared(spec: Json) -> Json:
+    """Return the spec in its stored form, without a replica count that the autoscaler sets."""
+    found: Json = spec_json(stored_service(typed(spec, ServiceSpec)))
+    scaled = any(key.startswith(AUTOSCALING) for key in found.get("Labels") or ())
+    return {**found, "Mode": None} if scaled else found
+
+
+def _differences(one: Json, other: Json, prefix: str = "") -> Iterator[str]:
+    """Yield the paths of the fields that differ. Their values may be confidential."""
+    for key in sorted(one.keys() | other.keys()):
+        old, new = one.get(key), other.get(key)
+        if isinstance(old, dict) and isinstance(new, dict):
+            yield from _differences(old, new, f"{prefix}{key}.")
+        elif old != new:
+            yield prefix + key

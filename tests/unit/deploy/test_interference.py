@@ -1,0 +1,55 @@
+"""A deployment tells what others have done to its services, and its words fit the files."""
+
+from pathlib import Path
+
+import pytest
+
+from cluster.errors import Conflict
+from shoal.cli.client import Engine, Json
+from shoal.deploy.run import unchanged_plan
+from shoal.stack.interference import check_untouched, interference
+from shoal.stack.namespace import Namespace
+from shoal.stack.steps import explained
+from tests.fakes.engine_api import serve
+
+SCALED = {"shoal.scale.max": "5"}
+
+
+def spec(image: str = "a", replicas: int = 2, labels: Json | None = None) -> Json:
+    return {
+        "Name": "s_web",
+        "Labels": labels or {},
+        "TaskTemplate": {"ContainerSpec": {"Image": image}},
+        "Mode": {"Replicated": {"Replicas": replicas}},
+    }
+
+
+def test_a_changed_service_fails_the_deployment(tmp_path: Path) -> None:
+    with serve(tmp_path / "e.sock") as fake:
+        fake.on("GET", "/services", [{"ID": "1", "Spec": spec("b")}])
+        engine = Engine(f"unix://{tmp_path}/e.sock")
+        check_untouched(engine, Namespace("s"), {"1": spec("b")})
+        with pytest.raises(Conflict, match=r"changed service s_web .*: TaskTemplate.ContainerSpec.Image\n"):
+            check_untouched(engine, Namespace("s"), {"1": spec("a")})
+
+
+def test_a_service_that_was_created_anew_counts_as_removed() -> None:
+    (line,) = interference({"1": spec()}, {"2": spec()})
+    assert "removed service s_web" in line
+
+
+def test_only_an_autoscaled_service_may_have_another_replica_count() -> None:
+    assert not list(interference({"1": spec(labels=SCALED)}, {"1": spec(replicas=4, labels=SCALED)}))
+    (line,) = interference({"1": spec()}, {"1": spec(replicas=4)})
+    assert line.endswith("Mode.Replicated.Replicas")
+
+
+def test_a_plan_with_moving_tasks_does_not_say_that_nothing_would_change() -> None:
+    assert unchanged_plan([], [{"Moves": []}]) == ["Nothing would change."]
+    first, second = unchanged_plan(["It would move."], [{"Moves": [{"Slot": 1}]}])
+    assert (first.startswith("The files change nothing."), second) == (True, "It would move.")
+
+
+def test_advice_on_the_update_order_names_the_key_of_the_file() -> None:
+    refusal = "Update with stop-first (docker service update --update-order stop-first)"
+    assert explained([], "s_web", refusal).endswith("(deploy.update_config.order: stop-first)")
