@@ -42,6 +42,8 @@ class Kind(IntEnum):
     """The task is about to stop: new connections belong to another one."""
     FOUND = 11
     """The payload says what a copy's path is: `d` (directory), `f` (other) or `-` (missing), and its name."""
+    DELIVERED = 12
+    """The node has handed all input, and its end, to a one-off."""
 
 
 class Frame(NamedTuple):

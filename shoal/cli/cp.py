@@ -16,7 +16,8 @@ from shoal.cli.decompression import plain_tar
 from shoal.cli.output import say
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
-from shoal.cli.tunnel import Channel, Tunnel
+from shoal.cli.tunnel import Channel
+from shoal.cli.tunnel_loss import explained_tunnel
 from shoal.cli.unpacking import unpack
 
 _SEPARATORS = ("/", os.sep)
@@ -189,7 +190,7 @@ def cp(session: Session, source: str, destination: str, archive: bool, follow_li
     try:
         if into and source != "-":
             os.lstat(source)
-        with exit_on_signals(), Tunnel.open(session.engine, request) as tunnel:
+        with exit_on_signals(), explained_tunnel(session.engine, request, "cp") as tunnel:
             if out_of:
                 _download(tunnel.main, source, destination, archive)
             else:

@@ -8,7 +8,7 @@ from cluster.errors import InvalidArgument
 from shoal.cli.client import Json
 from shoal.cli.session import Session, pass_session
 from shoal.cli.terminal import converse, has_terminal, window_size
-from shoal.cli.tunnel import Tunnel
+from shoal.cli.tunnel_loss import explained_tunnel
 
 
 def variables(given: tuple[str, ...]) -> list[str]:
@@ -62,5 +62,5 @@ def execute(
         "Height": height,
         "Width": width,
     }
-    with Tunnel.open(session.engine, request) as tunnel:
+    with explained_tunnel(session.engine, request, "exec") as tunnel:
         return converse(tunnel.main, terminal=terminal)

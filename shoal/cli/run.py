@@ -1,5 +1,6 @@
 """`shoal run` runs a one-off command with a service's settings (cluster/protocol/one_offs.py)."""
 
+import os
 import time
 from contextlib import suppress
 
@@ -13,13 +14,14 @@ from shoal.cli.exec import variables
 from shoal.cli.output import say
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
-from shoal.cli.terminal import converse, has_terminal, window_size
+from shoal.cli.terminal import Input, converse, has_terminal, window_size
 from shoal.cli.tunnel import Lost, Tunnel
 
 _POLL_SECONDS, _RETRY_SECONDS = 0.05, 1.0
 _PLACEMENT_SECONDS = 10.0
 """So long a one-off may find no node: one may be about to have room."""
 _UNPLACED = ("new", "pending")
+_CHECK = "check what it did before you run it again"
 
 
 @click.command(context_settings={"allow_interspersed_args": False})
@@ -106,20 +108,39 @@ def _wait_for_node(engine: Engine, task_id: str) -> None:
 
 def _attend(engine: Engine, task_id: str, terminal: bool) -> int:
     """Stay attached until the command ends, also over a lost connection; return its exit code."""
-    tunnel, stdin = _attach(engine, task_id), True
+    tunnel, stdin, was_lost = _attach(engine, task_id), True, False
+    source = Input(tunnel.main)
+    typed = terminal and source.is_terminal
     while True:
         try:
             with tunnel:
-                return converse(tunnel.main, terminal=terminal, stdin=stdin)
-        except Lost:
+                code = converse(tunnel.main, terminal=terminal, stdin=stdin, source=source)
+            if was_lost and not code and (what := _missing(source, terminal)):
+                raise ShoalError(f"the command exited with 0, but {what} with the connection: {_CHECK}")
+            return code
+        except Lost as error:
+            if source.begun and not source.delivered and not typed:
+                raise ShoalError(
+                    f"a part of the command's input was lost with the connection: {_CHECK}"
+                ) from error
+            was_lost = True
             say("the connection was lost: attaching again. Output of the meantime is missing")
         try:
-            tunnel, stdin = _attach(engine, task_id), terminal
+            tunnel, stdin = _attach(engine, task_id), typed
         except ShoalError as error:
             why = "the cluster no longer has it" if error.status == NotFound.status else str(error)
-            raise ShoalError(
-                f"the command's exit code is unknown ({why}): check what it did before you run it again"
-            ) from error
+            raise ShoalError(f"the command's exit code is unknown ({why}): {_CHECK}") from error
+
+
+def _missing(source: Input, terminal: bool) -> str:
+    """Return what a lost connection has cost that nobody saw on a terminal, or ""."""
+    if source.dropped:
+        return "a part of its input was lost"
+    if not (source.ended or source.is_terminal):
+        return "its input was cut off"
+    if not (os.isatty(1) and (terminal or os.isatty(2))):
+        return "a part of its output may have been lost"
+    return ""
 
 
 def _attach(engine: Engine, task_id: str) -> Tunnel:

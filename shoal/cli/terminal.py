@@ -1,11 +1,15 @@
 """This module connects the user's terminal, or pipes, to a process in a task: raw mode, size and signals."""
 
+import errno
 import os
 import signal
+import stat
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
 from queue import Empty, SimpleQueue
 
 from cluster.errors import ShoalError
@@ -14,10 +18,26 @@ from shoal.cli.tunnel import Channel
 
 _PASSED = ("SIGHUP", "SIGINT", "SIGTERM", "SIGQUIT", "SIGUSR1", "SIGUSR2")
 _HUNG_UP = 129
+_BLOCKED_SECONDS = 0.01
 _LOOK_SECONDS = 0.25
 """The window's size is read this often: Windows has no signal for it."""
 _MAX_INTERRUPTS = 3
 """So many Ctrl-C in a row end the client, even if the process takes no notice."""
+
+
+@dataclass
+class Input:
+    """This record says how far standard input has got. It outlasts a lost tunnel, as its one reader does."""
+
+    channel: Channel
+    is_terminal: bool = field(default_factory=lambda: os.isatty(0))
+    has_reader: bool = False
+    begun: bool = False
+    ended: bool = False
+    dropped: bool = False
+    """Some input could not be sent."""
+    delivered: bool = False
+    """The node has confirmed all input and its end."""
 
 
 def has_terminal() -> bool:
@@ -77,13 +97,14 @@ else:
         """Streams are bytes here anyway."""
 
 
-def converse(channel: Channel, *, terminal: bool, stdin: bool = True) -> int:
+def converse(channel: Channel, *, terminal: bool, stdin: bool = True, source: Input | None = None) -> int:
     """Carry input, output, signals and the window's size until the process ends; return its exit code.
 
     Call it from the main thread. `terminal`: the process has one. Raises ShoalError if the task or the tunnel
-    ends first.
+    ends first. `source` is for a caller that attaches more than once.
     """
     events: SimpleQueue[int | str | Exception] = SimpleQueue()
+    source = source or Input(channel)
     _binary()
     with ExitStack() as stack:
         for name in (*_PASSED, "SIGWINCH"):
@@ -93,11 +114,14 @@ def converse(channel: Channel, *, terminal: bool, stdin: bool = True) -> int:
                 stack.callback(signal.signal, number, before)
         if terminal and stdin and os.isatty(0):
             stack.enter_context(raw_mode())
-        threading.Thread(target=_show, args=(channel, events), daemon=True).start()
+        threading.Thread(target=_show, args=(channel, events, source), daemon=True).start()
         if stdin:
-            threading.Thread(target=_type, args=(channel, terminal), daemon=True).start()
-        else:
+            source.channel = channel
+        if not stdin or source.ended:
             channel.send(Kind.END)
+        elif not source.has_reader:
+            source.has_reader = True
+            threading.Thread(target=_type, args=(source, terminal, events), daemon=True).start()
         return _steer(channel, events, terminal)
 
 
@@ -123,9 +147,11 @@ def _steer(channel: Channel, events: "SimpleQueue[int | str | Exception]", termi
             sys.exit(_HUNG_UP)
 
 
-def _show(channel: Channel, events: "SimpleQueue[int | str | Exception]") -> None:
+def _show(channel: Channel, events: "SimpleQueue[int | str | Exception]", source: Input) -> None:
     try:
         while (frame := channel.receive()).kind != Kind.EXIT:
+            if frame.kind == Kind.DELIVERED and channel is source.channel:
+                source.delivered = True
             data = frame.payload if frame.kind in (Kind.DATA, Kind.STDERR) else b""
             while data:
                 data = data[os.write(1 if frame.kind == Kind.DATA else 2, data) :]
@@ -136,13 +162,36 @@ def _show(channel: Channel, events: "SimpleQueue[int | str | Exception]") -> Non
         events.put(ShoalError(f"can't write the command's output: {error.strerror}"))
 
 
-def _type(channel: Channel, terminal: bool) -> None:
-    with suppress(ShoalError):  # the output's thread reports it
-        last = b"\n"
-        with suppress(OSError):  # no input is the end of input
-            while data := os.read(0, MAX_PAYLOAD):
-                channel.write(data)
-                last = data
+def _type(source: Input, terminal: bool, events: "SimpleQueue[int | str | Exception]") -> None:
+    last = b"\n"
+    try:
+        while data := _read():
+            source.begun, last = True, data
+            try:
+                source.channel.write(data)
+            except ShoalError:  # the output's thread reports it
+                source.dropped = True
+                if not (terminal and source.is_terminal):
+                    return
+    except OSError as error:  # no end is sent: half of the input must not pass for the whole
+        source.dropped = True
+        events.put(ShoalError(f"can't read the command's input: {error.strerror}"))
+        return
+    source.ended = True
+    with suppress(ShoalError):
         if terminal:  # it can't be closed; Ctrl-D ends its input, at the beginning of a line
-            channel.write(b"\x04" if last.endswith(b"\n") else b"\x04\x04")
-        channel.send(Kind.END)
+            source.channel.write(b"\x04" if last.endswith(b"\n") else b"\x04\x04")
+        source.channel.send(Kind.END)
+
+
+def _read() -> bytes:
+    """Return the next input. One that is closed, or a terminal that has hung up, is at its end."""
+    while True:
+        try:
+            return os.read(0, MAX_PAYLOAD)
+        except BlockingIOError:
+            time.sleep(_BLOCKED_SECONDS)
+        except OSError as error:
+            if error.errno == errno.EBADF or stat.S_ISCHR(os.fstat(0).st_mode):
+                return b""
+            raise

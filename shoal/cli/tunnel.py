@@ -187,10 +187,7 @@ class Tunnel:
             while data := self._receive():
                 for frame in parser.feed(data):
                     self._dispatch(frame)
-        self._lost = Lost(
-            f"the connection to task {self.task} on node {self.node} was lost: that node or the manager "
-            "went away, or your right was revoked"
-        )
+        self._lost = Lost(f"the connection to task {self.task} on node {self.node} was lost")
         self.close()
         for channel in list(self._channels.values()):
             channel.deliver(self._lost)

@@ -61,7 +61,10 @@ async def attach(
                 await asyncio.wait((streams.passing,))
                 await runtime.settled(id)
             if entered.state().started_at:
-                return (await runtime.wait(id)).exit_code
+                code = (await runtime.wait(id)).exit_code
+                if not code and streams.passing.cancelled():
+                    raise FailedPrecondition("the command exited with 0, but its output may be incomplete")
+                return code
             await refused(NO_START)
             return await _not_started(entered, channel, task)
         finally:
@@ -84,6 +87,7 @@ async def _feed(channel: Channel, streams: Streams, *, typed: bool) -> None:
     streams.input_is_partial = False
     if not typed:  # conmon would stop sending to a terminal's client
         await streams.attached.close_input()
+    await channel.send(Kind.DELIVERED)
 
 
 async def _not_started(entered: Entered, channel: Channel, task: Callable[[], Task | None]) -> int:

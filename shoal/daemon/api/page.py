@@ -8,7 +8,7 @@ from cluster.api.documented import documented
 from cluster.api.rules import PUBLIC, VIEWER
 from cluster.engine_json import Json
 from cluster.errors import NotFound
-from cluster.rbac import UserRole
+from cluster.rbac import RIGHTS, UserRole
 from worker.api.caller import ASKS
 from worker.api.http import add_route
 
@@ -26,13 +26,14 @@ _HEADERS = {
 
 @documented(returns=Json)
 async def _whoami(_: web.Request) -> web.Response:
-    """Show the caller's name, role and stacks.
+    """Show the caller's name, role, stacks and rights.
 
     No `Stacks` means all.
     """
     caller = ASKS.get()
+    rights = [right for right in RIGHTS if caller.has_right(right)]
     return web.json_response(
-        {"Name": caller.name, "Role": UserRole(caller.role).word, "Stacks": caller.stacks}
+        {"Name": caller.name, "Role": UserRole(caller.role).word, "Stacks": caller.stacks, "Rights": rights}
     )
 
 
