@@ -8,6 +8,7 @@ import re
 import shlex
 import sys
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,6 +28,8 @@ FLAG = "--allow-commands"
 commands_option = click.option(
     FLAG, is_flag=True, help="Run the commands that give secrets their values, without asking."
 )
+_MIN_TELLING_BYTES = 6
+"""A shorter value stands in many a file by chance."""
 _VARIABLE = re.compile(r"\$(?:\$|\w+|\{(?:[^{}]|\{[^{}]*\})*\})", re.ASCII)
 _SYNTAX = re.compile(r"[^\w @+=:,./\\-]" if sys.platform == "win32" else r"[^\w @%+=:,./-]")
 """The shell may read these characters as more than text."""
@@ -50,7 +53,21 @@ def with_values(stack: Stack, folder: Path, *, allowed: bool, flag: str = FLAG) 
         if not sys.stdin.isatty():
             raise Conflict(f"nothing was run or changed: to run these commands on this machine, add {flag}")
         click.confirm(f"Run these commands on this machine, in {folder}?", abort=True, err=True)
-    return replace(stack, secrets=tuple(_with_value(each, folder) for each in stack.secrets))
+    secrets = tuple(_with_value(each, folder) for each in stack.secrets)
+    for secret in (each for each in secrets if each.command_node):
+        _warn_of_copies(secret, stack.configs)
+    return replace(stack, secrets=secrets)
+
+
+def _warn_of_copies(secret: Payload, configs: Iterable[Payload]) -> None:
+    """Name the configs that hold a command's output: the command may have read their files."""
+    value = base64.b64decode(secret.spec.data).strip() if secret.spec else b""
+    for config in configs if len(value) >= _MIN_TELLING_BYTES else ():
+        if config.spec and value in base64.b64decode(config.spec.data):
+            say(
+                f"warning: config {config.name} holds the value of secret {secret.name}, and deployers can "
+                "read configs: make it a secret, which `chmod o-r` does for a bound file"
+            )
 
 
 def _check_values(command: Node) -> None:

@@ -17,8 +17,20 @@ MAX_BYTES = 4 << 20
 _PLACEHOLDERS = frozenset(
     {".git", ".gitignore", ".gitkeep", ".keep", ".placeholder", ".DS_Store", "Thumbs.db"}
 )
-_DATABASE_FILES = frozenset({"PG_VERSION", "ibdata1", "WiredTiger", "dump.rdb", "appendonly.aof", "data.mdb"})
-_DATABASE_ENDINGS = (".db", ".sqlite", ".sqlite3")
+_DATABASE_FILES = frozenset({"PG_VERSION", "ibdata1", "aria_log_control", "WiredTiger"})
+_DATABASE_ENDINGS = (
+    ".aof",
+    ".db",
+    ".duckdb",
+    ".ibd",
+    ".ldb",
+    ".mdb",
+    ".rdb",
+    ".sqlite",
+    ".sqlite3",
+    ".sst",
+    ".wal",
+)
 _SQLITE = b"SQLite format 3\0"
 _ELSEWHERE = "COPY it into an image, or put it into a named volume with `shoal volume import`"
 

@@ -1,5 +1,6 @@
 """Find the files that must not become configs, whose content anyone who may inspect them can read."""
 
+import glob
 import os
 import re
 from collections.abc import Collection, Iterator
@@ -47,11 +48,16 @@ def declared(root: Node, start: Path) -> Iterator[Path]:
 
 
 def _named_by(command: Node) -> Iterator[Path]:
-    """Yield the files that a secret's command names: it may print them."""
+    """Yield the files that a secret's command names: it may print them. As it may change its folder, a
+    word that is no path from here gives a bare name, which stands for every file of that name."""
     for node in command.within():
         for word in _words(node.value) if isinstance(node.value, str) else ():
             if os.path.isfile(file := origin(node).folder / os.path.expanduser(word)):
                 yield file
+            elif found := glob.glob(os.path.expanduser(word), root_dir=origin(node).folder):
+                yield from (origin(node).folder / each for each in found)
+            elif name := Path(word).name:
+                yield Path(name)
 
 
 def _words(text: str) -> set[str]:
@@ -70,7 +76,7 @@ def is_confidential(file: Path, data: bytes, known: Collection[Path]) -> bool:
         return True
     for each, other in product(paths, known):
         with suppress(OSError):
-            if each.samefile(other):
+            if each.samefile(other) if other.parent != Path() else each.name == other.name:
                 return True
     return False
 

@@ -52,7 +52,11 @@ def test_commands_are_shown_as_written(
 
 
 @pytest.mark.parametrize(
-    "command", ["cat ro/pw", "tr a b <ro/pw|rev", "[cat, ro/pw]", "x --in=./ro/pw", "sh -c 'cat \"ro/pw\"'"]
+    "command",
+    [
+        *("cat ro/pw", "tr a b <ro/pw|rev", "[cat, ro/pw]", "x --in=./ro/pw", "sh -c 'cat \"ro/pw\"'"),
+        *("cd ro && cat pw", 'cat "$$PWD/ro/pw"', "cat ro/p*"),
+    ],
 )
 def test_a_file_that_a_command_names_is_a_secret(folder: Folder, command: str) -> None:
     folder.write("ro/pw", b"a")
@@ -140,3 +144,23 @@ def test_hidden_data_is_not_called_an_empty_volume() -> None:
     check_hidden([], allowed=False)
     with pytest.raises(Conflict, match=r"--allow-empty-volumes: p_db would get .* over kept data"):
         check_hidden(["p_db", "p_db"], allowed=False)
+
+
+def test_a_config_with_a_commands_output_is_warned_of(
+    folder: Folder, capsys: pytest.CaptureFixture[str]
+) -> None:
+    folder.write("ro/settings", b"password = hunter2")
+    folder.write("get.sh", b"cut -c 12- ro/settings")
+    stack = folder.load("secrets: [k], volumes: ['./ro:/ro:ro']", secret("sh get.sh")).stack({})
+    with_values(stack, folder.path, allowed=True)
+    said = capsys.readouterr().err
+    assert "holds the value of secret p_k" in said
+    assert "hunter2" not in said
+
+
+@pytest.mark.parametrize(
+    "name", ["appendonlydir/appendonly.aof.1.base.rdb", "shop/orders.ibd", "db/000005.ldb"]
+)
+def test_a_folder_with_a_databases_files_is_refused(folder: Folder, name: str) -> None:
+    folder.write(f"data/{name}", b"a")
+    assert "holds data" in folder.refusal("volumes: ['./data:/data']")
