@@ -97,8 +97,8 @@ def _service(service: ServiceOutcome) -> list[str]:
     if service.kept:
         found.append(f"{name}: {_tasks(service.kept)} would go on untouched.")
     if service.outdated:
-        old = "it" if service.kept == 1 else f"{service.outdated} of them"
-        found.append(f"{name}: the update would wait there, {old} with the old specification.")
+        old = "that task" if service.kept == 1 else f"{service.outdated} of them"
+        found.append(f"{name}: the update would wait there, and {old} would keep the old specification.")
     if service.canary:
         found.append(
             f"{name}: the new version's share would be {service.canary}; "

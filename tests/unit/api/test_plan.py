@@ -190,7 +190,15 @@ async def test_an_update_that_gets_stuck_keeps_what_runs(cluster: Api) -> None:
     assert [m["Reason"] for m in service["Unplaced"]]
     assert any("the old task would go on" in sentence for sentence in answer["Sentences"])
     assert service["Outdated"] == 2
-    waits = "Service web: the update would wait there, 2 of them with the old specification."
+    waits = "Service web: the update would wait there, and 2 of them would keep the old specification."
+    assert waits in answer["Sentences"]
+
+
+async def test_the_one_task_that_an_update_leaves_gets_a_whole_sentence(cluster: Api) -> None:
+    await _deployed(cluster, _body(replicas=1))
+    stuck = _body(replicas=1, image="nginx:2", Placement={"Constraints": ["node.labels.zone==nowhere"]})
+    answer = await _plan(cluster, Services=[{**stuck, "UpdateConfig": {"Order": "start-first"}}])
+    waits = "Service web: the update would wait there, and that task would keep the old specification."
     assert waits in answer["Sentences"]
 
 
