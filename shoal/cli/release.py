@@ -10,6 +10,7 @@ from cluster.spec import ServiceSpec
 from cluster.spec.differences import differences
 from cluster.spec.stored_form import with_defaults
 from cluster.template import Record
+from cluster.values.cluster_images import short
 from shoal.cli.client import EngineError, Json
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
@@ -104,7 +105,10 @@ def _message(session: Session, service: Json) -> str:
 
 
 def _version(found: Json | None) -> str:
-    return found["Image"].partition("@")[0] if found else ""
+    """Return a version's image by its tag, or with a short digest if it has none, as cluster images do."""
+    image = found["Image"] if found else ""
+    name = image.partition("@")[0]
+    return name if ":" in name.rpartition("/")[2] else short(image)
 
 
 def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -> bool:

@@ -89,3 +89,11 @@ def test_a_completed_rollback_is_listed_with_the_time_of_its_end() -> None:
     status = {"StartedAt": "2026-01-01T10:00:00Z", "CompletedAt": "2026-01-01T11:00:00Z"}
     row = _row({"Spec": {"Name": "web"}, "UpdateStatus": status | {"State": "rollback_completed"}}, "")
     assert row["Since"] == "2026-01-01 11:00:00"
+
+
+@pytest.mark.parametrize("name", ["shoal.internal/shop/web", "registry.example.org:5000/web"])
+def test_images_without_a_tag_differ_by_a_short_digest(name: str) -> None:
+    good, trial = ({"Image": f"{name}@sha256:{digit * 64}"} for digit in "ab")
+    row = _row({**WEB, "Rollout": {"LastGood": good, "OnTrial": trial}}, "")
+    assert row["LastGood"] == f"{name}@sha256:{'a' * 12}"
+    assert row["OnTrial"] == f"{name}@sha256:{'b' * 12}"
