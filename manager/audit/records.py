@@ -331,9 +331,22 @@ def _lines(value: object) -> list[object]:
 
 def _text(value: object) -> str:
     """Short, on one line, with nothing confidential inside."""
-    plain = _without_secrets(msgspec.to_builtins(value))
+    plain = _without_secrets(msgspec.to_builtins(_with_own_defaults(value)))
     text = plain if isinstance(plain, str) else msgspec.json.encode(plain).decode()
     return _cut(" ".join(text.split()) or '""')
+
+
+def _with_own_defaults(value: object) -> object:
+    """Replace what equals a default by that very object: msgspec omits defaults by identity, so that a
+    decoded spec would read differently from an equal one that was built."""
+    if isinstance(value, list):
+        return [_with_own_defaults(each) for each in value]
+    if not isinstance(value, msgspec.Struct):
+        return value
+    held = ((field, getattr(value, field.name)) for field in msgspec.structs.fields(value))
+    return replace(
+        value, **{f.name: f.default if each == f.default else _with_own_defaults(each) for f, each in held}
+    )
 
 
 def program_in(word: str) -> str:
