@@ -1,6 +1,7 @@
 """Have a project's images built on the manager that the client talks to (`cluster.api.builds`)."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -26,9 +27,16 @@ class BuildFailed(ShoalError):
     """The node could not build an image; the message ends with the failing step's last lines."""
 
 
-def build_images(engine: Engine, stack_name: str, builds: Mapping[str, Build], tell: Tell) -> dict[str, str]:
+def build_images(
+    engine: Engine,
+    stack_name: str,
+    builds: Mapping[str, Build],
+    tell: Tell,
+    listed: Callable[[str, Listing], None] = lambda services, listing: None,
+) -> dict[str, str]:
     """Build the services' images, and return their pinned references. `tell` gets lines of progress.
 
+    `listed` gets the services' names and what their build takes of each context, before a file is sent.
     Raises ShoalError.
     """
     images: dict[str, str] = {}
@@ -39,7 +47,8 @@ def build_images(engine: Engine, stack_name: str, builds: Mapping[str, Build], t
             tell(f"{name}: {text}")
 
         build = builds[services[0]]
-        images |= _Exchange(engine, stack_name, build, told).run(_order(services, build, images))
+        exchange = _Exchange(engine, stack_name, build, told)
+        images |= exchange.run(_order(services, build, images), partial(listed, name))
     return {key: images[key] for key in builds}
 
 
@@ -112,7 +121,7 @@ class _Exchange:
         self._engine, self._build, self._tell = engine, build, tell
         self._path = f"/shoal/builds/{stack}"
 
-    def run(self, order: Order) -> dict[str, str]:
+    def run(self, order: Order, listed: Callable[[Listing], None]) -> dict[str, str]:
         listings: dict[str, Listing] = {}
         uploads = 0
         while not (last := self._ask(order)).images:
@@ -121,6 +130,8 @@ class _Exchange:
                 order = replace(order, logins={**order.logins, last.needs_login: login})
             elif last.needs_listings is not None and order.listings is None:
                 listings = {name: self._list(name, paths) for name, paths in last.needs_listings.items()}
+                for each in listings.values():
+                    listed(each)
                 order = replace(order, listings={name: each.entries for name, each in listings.items()})
             elif last.needs_files and (uploads := uploads + 1) <= _UPLOADS:
                 self._send(Upload(listings.values(), last.needs_files))

@@ -17,7 +17,9 @@ from shoal.cli.older_managers import warn_of_ignored_options
 from shoal.cli.output import say
 from shoal.cli.planning import plan_of, stack_proposal
 from shoal.deploy.base_changes import base_changes
+from shoal.deploy.build_warnings import missing_copies, taken_secrets
 from shoal.deploy.building import build_images
+from shoal.deploy.context import Listing
 from shoal.deploy.identity import Record, origin_of
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
@@ -138,8 +140,13 @@ class Run:
             _again(lambda: self._record.check(wanted, self._services()))
         if not project.builds:
             return outline
-        images = _again(lambda: build_images(self._engine, project.name, project.builds, say))
+        images = _again(lambda: build_images(self._engine, project.name, project.builds, say, self._listed))
+        self._result.warnings += _again(lambda: missing_copies(self._engine, images.values()))
         return replace(project.stack(images), secrets=outline.secrets)
+
+    def _listed(self, services: str, listing: Listing) -> None:
+        found = taken_secrets(services, listing, self._project.private_files)
+        self._result.warnings += [words for words in found if words not in self._result.warnings]
 
     def _keep_secrets(self, stack: Stack) -> Stack:
         if not stack.configs:

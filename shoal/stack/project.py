@@ -46,6 +46,8 @@ class Project:
     """These services are in the files, but none of their profiles is active."""
     warnings: tuple[str, ...] = ()
     """These say where a service gets other data, or more access, than the files seem to give it."""
+    private_files: frozenset[Path] = frozenset()
+    """These are the env files and the secrets' source files, which belong in no image."""
 
     @property
     def external_volumes(self) -> dict[str, Node]:
@@ -105,7 +107,10 @@ def load_project(
     translated = ComposeFiles(work.files.config, [_without_translated(root)])
     notes = (*remarks.warnings, *work.notes())
     warnings = tuple(dict.fromkeys(work.warnings))
-    project = Project(name, found.folder, builds, notes, translated, variables, tuple(left_out), warnings)
+    sources = frozenset((*found.env_files, *trees.env_files, *confidential.sources(whole)))
+    project = Project(
+        name, found.folder, builds, notes, translated, variables, tuple(left_out), warnings, sources
+    )
     try:
         project.stack(dict.fromkeys(builds, UNBUILT))
     except ComposeError as error:

@@ -31,13 +31,17 @@ def declared(root: Node, start: Path) -> Iterator[Path]:
 
     The tree names its own files as seen from `start`.
     """
-    named: list[Node | None] = []
+    yield from sources(root)
     for secret in root.items.get("secrets", root.of(None)).items.values():
-        named.append(secret.items.get("file"))
         if command := secret.items.get(X_SHOAL, root.of(None)).items.get("command"):
             yield from _named_by(command)
         if "content" in secret.items:
             yield start / secret.items["content"].file
+
+
+def sources(root: Node) -> Iterator[Path]:
+    """Yield the files that secrets name with `file`, and services with `env_file`."""
+    named = [secret.items.get("file") for secret in root.items.get("secrets", root.of(None)).items.values()]
     for service in root.items.get("services", root.of(None)).items.values():
         if (node := service.items.get("env_file")) is not None:
             items = node.value if isinstance(node.value, list) else [node]
