@@ -78,7 +78,7 @@ def with_env_files(variables: Mapping[str, str], paths: Sequence[Path], remarks:
     """Return the variables with those that the files add; a later file wins. Raises InvalidArgument."""
     found: dict[str, str] = {}
     for path in paths:
-        found |= read_env(path, {**found, **variables}, remarks)
+        found |= read_env(path, variables, remarks, found)
     return {**found, **variables}
 
 

@@ -118,10 +118,12 @@ class ServiceReader:
             file: Path = given["path"]
             if not given.get("required", True) and not file.exists():
                 continue
-            known = {**found, **{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
+            known = {**{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
             try:
-                raw = "format" in given
-                found |= env_file.read(file, known) if raw else read_env(file, known, self._remarks)
+                if "format" in given:
+                    found |= env_file.read(file, found | known)
+                else:
+                    found |= read_env(file, known, self._remarks, found)
             except InvalidArgument as error:
                 raise ComposeError(item, str(error)) from error
         return found

@@ -93,25 +93,29 @@ _ESCAPE = re.compile(r"\\(0[0-3][0-7]{2}|.)", re.DOTALL)
 _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
 
 
-def read_env(path: Path, known: Mapping[str, str], remarks: Remarks) -> dict[str, str]:
+def read_env(
+    path: Path, known: Mapping[str, str], remarks: Remarks, earlier: Mapping[str, str]
+) -> dict[str, str]:
     """Read an env file; quotes keep a carriage return. Raises InvalidArgument, also if it can't be read."""
-    return parse_env(text_file.read(path, keep_cr=True), str(path), known, remarks)
+    return parse_env(text_file.read(path, keep_cr=True), str(path), known, remarks, earlier)
 
 
-def parse_env(text: str, file: str, known: Mapping[str, str], remarks: Remarks) -> dict[str, str]:
-    """Parse `NAME=VALUE` lines, whose values may use what is `known`, and else earlier lines.
+def parse_env(
+    text: str, file: str, known: Mapping[str, str], remarks: Remarks, earlier: Mapping[str, str] | None = None
+) -> dict[str, str]:
+    """Parse `NAME=VALUE` lines. A value may use what is `known`, else the lines above, else `earlier` files.
 
     Raises InvalidArgument with file and line, and never with a value, which may be a password.
     """
     found: dict[str, str] = {}
-    values = ChainMap(dict(known), found)
+    values = ChainMap(dict(known), found, dict(earlier or {}))
     at = 0
     while (at := _end(_SKIPPED.match(text, at))) < len(text):
         try:
             if (key := _KEY.match(text, at)) is None:
                 raise InvalidArgument("this sets no variable: write NAME=VALUE, without blanks in the name")
             if not key[2]:
-                found |= {key[1]: known[key[1]]} if key[1] in known else {}
+                found |= {key[1]: values[key[1]]} if key[1] in values else {}
                 at = key.end()
                 continue
             if (given := _VALUE.match(text, key.end())) is None:

@@ -12,5 +12,5 @@ from shoal.stack.node import Remarks
 def test_only_quotes_keep_a_carriage_return(tmp_path: Path, end: str, inside: str) -> None:
     text = "# note\nA=1\n\nE=\nK\nM=\"a\nb\"\nS='a\nb' # note\nZ=z\n"
     (tmp_path / "env").write_bytes(text.replace("\n", end).encode())
-    found = read_env(tmp_path / "env", {"K": "k"}, Remarks())
+    found = read_env(tmp_path / "env", {"K": "k"}, Remarks(), {})
     assert found == {"A": "1", "E": "", "K": "k", "M": f"a{inside}b", "S": f"a{inside}b", "Z": "z"}

@@ -10,7 +10,9 @@ from cluster.errors import Conflict
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs
 from shoal.deploy.left_volumes import hidden_files
 from shoal.deploy.refusals import check_hidden
+from shoal.stack.compose.discovery import with_env_files
 from shoal.stack.compose_file import read_files
+from shoal.stack.node import Remarks
 from shoal.stack.secret_commands import with_values
 from shoal.stack.stack import load
 from tests.unit.stack.project_folder import Folder, files
@@ -164,3 +166,16 @@ def test_a_config_with_a_commands_output_is_warned_of(
 def test_a_folder_with_a_databases_files_is_refused(folder: Folder, name: str) -> None:
     folder.write(f"data/{name}", b"a")
     assert "holds data" in folder.refusal("volumes: ['./data:/data']")
+
+
+def test_an_env_file_prefers_its_own_lines_to_an_earlier_file(folder: Folder) -> None:
+    """Compose 2.40 gives these values: the project's variables and `environment` come first."""
+    folder.write("1.env", b"A=a1\nB=b1\nP=p1\nE=e1")
+    folder.write("2.env", b"A=a2\nP=p2\nE=e2\nU=$A-$B-$P-$E")
+    folder.write(".env", b"P=project")
+    assert (
+        "U=a2-b1-project-own"
+        in folder.task("env_file: [1.env, 2.env], environment: {E: own}")["ContainerSpec"]["Env"]
+    )
+    files = [folder.path / "1.env", folder.path / "2.env"]
+    assert with_env_files({"P": "shell"}, files, Remarks())["U"] == "a2-b1-shell-e2"
