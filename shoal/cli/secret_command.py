@@ -21,7 +21,7 @@ def output_of(command: str | Sequence[str], folder: Path) -> bytes:
     try:
         process = subprocess.Popen(words, shell=isinstance(words, str), cwd=folder, stdout=subprocess.PIPE)
     except OSError as error:
-        raise InvalidArgument(f"the secret's command can't be started: {error}") from error
+        raise InvalidArgument(f"the secret's command can't be started: {error.strerror}") from error
     with process:
         assert process.stdout is not None
         output = process.stdout.read(MAX_SECRET_SIZE + 1)

@@ -141,3 +141,8 @@ def test_a_variable_never_becomes_shell_code(value: str, compose: bool, tmp_path
 def test_an_ordinary_value_is_filled_into_a_line(compose: bool, tmp_path: Path) -> None:
     line = """'printf %s "${PW:-x}/$PW$$NONE" | cat'"""
     assert value_of(line, "My Väult-1", tmp_path, compose=compose).decode() == "My Väult-1/My Väult-1"
+
+
+def test_a_missing_program_is_not_named_as_a_variable_may_be_in_its_name(tmp_path: Path) -> None:
+    with pytest.raises(InvalidArgument, match=r"can't be started: No such file or directory$"):
+        output_of(["vault-hunter2"], tmp_path)
