@@ -2,3 +2,5 @@
 
 STACK = "com.docker.stack.namespace"
 """This label names the stack that an object belongs to."""
+IMAGE = "com.docker.stack.image"
+"""A stack's service has its image in this label, as the file names it."""

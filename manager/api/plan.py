@@ -13,6 +13,7 @@ from manager.api.access import ACCESS, Access
 from manager.api.answer import answer
 from manager.api.caller import caller
 from manager.api.reads import read
+from manager.explain.addresses import stack_warnings
 from manager.planning import Outcome, Proposal, Simulation, outcome, propose
 from manager.planning.proposal import Applied, verdicts
 from manager.planning.sentences import sentences
@@ -86,5 +87,8 @@ async def simulated_outcome(
         found.services = [each for each in found.services if each.name in own]
         visible = Visible().of(simulation.view, stacks)
         found.warnings = [*applied.warnings, *not_shared(visible, applied.services)]
+    proposed = [each for id in applied.services if (each := simulation.view.get(Service, id))]
+    proposed.sort(key=lambda each: each.spec.name)
+    found.stack_warnings = list(stack_warnings(simulation.view, proposed))
     found.sentences = sentences(found)
     return found

@@ -1,6 +1,6 @@
 """A stack is reached from outside at its routes' host names and its published ports. Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
 
@@ -36,16 +36,19 @@ class Addresses(msgspec.Struct, frozen=True, rename="pascal"):
 
 def addresses(view: View, stack: str, board: Board | None = None) -> Addresses:
     """Return the addresses of a stack's services."""
-    found = Addresses([], [])
     services = [each for each in view.all(Service) if stack_of(each) == stack]
     services.sort(key=lambda each: each.spec.name)
+    found = dict.fromkeys(at for each in services for at in (*_routes(view, each), *_ports(view, each)))
+    return Addresses(list(found), list(stack_warnings(view, services, board)))
+
+
+def stack_warnings(view: View, services: Sequence[Service], board: Board | None = None) -> Iterator[str]:
+    """Yield a warning for each service that requests don't reach, and for tasks apart from their data."""
     for service in services:
-        found.addresses.extend(dict.fromkeys((*_routes(view, service), *_ports(view, service))))
         why, advice = unreached(view, service, board)
         if why:
-            found.warnings.append(" ".join([f"service {service.spec.name}: {'; '.join(why)}.", *advice]))
-    found.warnings.extend(data_warnings(view, services))
-    return found
+            yield " ".join([f"service {service.spec.name}: {'; '.join(why)}.", *advice])
+    yield from data_warnings(view, services)
 
 
 def _routes(view: View, service: Service) -> Iterator[Address]:

@@ -12,6 +12,7 @@ from cluster.spec.differences import differences
 from cluster.spec.effective import update_config
 from cluster.spec.stored_form import with_defaults
 from cluster.states import TaskState
+from cluster.values.stack_label import IMAGE
 from manager.images.problems import unavailable
 from manager.orchestrator.job import is_job, never_ran
 from manager.planning.binds import doubtful_binds
@@ -68,6 +69,8 @@ class ServiceOutcome(_Answer):
     replaced: list[Place] = []
     moves: list[Move] = []
     unplaced: list[Misfit] = []
+    finishing: list[Place] = []
+    """These tasks of a job have begun, and would run to their end."""
     kept: int = 0
     outdated: int = 0
     """So many of the kept tasks would have the old spec, as the update would wait."""
@@ -105,6 +108,8 @@ class Outcome(_Answer):
     preempted: int = 0
     """So many tasks of a lower priority would be preempted."""
     warnings: list[str] = []
+    stack_warnings: list[str] = []
+    """The list of the stack's addresses would have these warnings afterwards."""
     quotas: list[QuotaOutcome] = []
     sentences: list[str] = []
 
@@ -155,9 +160,7 @@ def _service(before: View, simulation: Simulation, id: str, action: str) -> Serv
     assert present is not None
     result = ServiceOutcome(name=present.spec.name, action=action)
     if old is not None and new is not None and action == "update":
-        result.changes = sorted(
-            each.path for each in differences(with_defaults(old.spec), with_defaults(new.spec))
-        )
+        result.changes = _changes(old, new)
         result.options = changed_options(old.spec.labels, new.spec.labels)
         config = update_config(new.spec.update_config)
         result.order, result.parallelism = config.order, config.parallelism
@@ -173,6 +176,15 @@ def _service(before: View, simulation: Simulation, id: str, action: str) -> Serv
         result.starts += _done(before, after, id)
         result.runs = not never_ran(new) and (old is None or old.job_status != new.job_status)
     return result
+
+
+def _changes(old: Service, new: Service) -> list[str]:
+    """Return the fields that differ. The label that repeats a stack's image is no change beside the image."""
+    paths = {each.path for each in differences(with_defaults(old.spec), with_defaults(new.spec))}
+    labels = {key for key, _ in (old.spec.labels or {}).items() ^ (new.spec.labels or {}).items()}
+    if labels == {IMAGE} and "TaskTemplate.ContainerSpec.Image" in paths:
+        paths.discard("Labels")
+    return sorted(paths)
 
 
 def _deferred(simulation: Simulation, id: str, unplaced: Sequence[Misfit]) -> list[Misfit]:
@@ -203,6 +215,9 @@ def _slot(
     held = {task.id: task for task in had if task.node_id and task.status.state >= TaskState.ASSIGNED}
     kept = [id for id in held if id in placed]
     gone = [task for id, task in held.items() if id not in placed]
+    for task in [each for each in gone if _completes(simulation.view, each)]:
+        gone.remove(task)
+        result.finishing.append(Place(slot=slot, node=_name(simulation.view, task.node_id), task=task.id))
     result.kept += len(kept)
     result.outdated += sum(_outdated(simulation.view, placed[id]) for id in kept)
     for task in has:
@@ -226,6 +241,11 @@ def _slot(
             result.moves.append(Move(slot=slot, task=old.id, source=source, target=node))
     for task in gone:
         result.stops.append(Place(slot=slot, node=_name(simulation.view, task.node_id), task=task.id))
+
+
+def _completes(after: View, task: Task) -> bool:
+    ended = after.get(Task, task.id)
+    return ended is not None and ended.status.state is TaskState.COMPLETE
 
 
 def _outdated(view: View, task: Task) -> bool:

@@ -56,7 +56,7 @@ def _stays(service: ServiceOutcome) -> bool:
     """An update to the same spec, as after a rollback, only clears the last update's status."""
     same = service.action == "keep" or (service.action == "update" and not service.changes)
     tasks = service.starts or service.unplaced or service.replaced or service.moves or service.stops
-    return same and not tasks and not service.runs
+    return same and not tasks and not service.runs and not service.finishing
 
 
 def _service(service: ServiceOutcome) -> list[str]:
@@ -75,8 +75,10 @@ def _service(service: ServiceOutcome) -> list[str]:
             found.append(f"{name} would keep its specification, and its stopped update would go on.")
         if service.replaced or service.moves:
             found.append(f"{name}: {_way(service)}")
-    else:
+    elif not service.finishing:
         found.append(f"{name} waits for nodes and would get them.")
+    if service.finishing:
+        found.append(f"{name} is still running, and would run to its end: {_places(service.finishing)}.")
     if service.runs:
         found.append(f"{name} is a job, and would run {'once' if service.action == 'create' else 'again'}.")
     if service.hosts:

@@ -89,6 +89,12 @@ def deploy(
     """
     choices = Choices(allow_empty_volumes=session.allow_empty_volumes, **chosen)
     result, show = Result(), say if as_json else print_line
+    warned: set[str] = set()
+
+    def warn(words: str) -> None:
+        warned.add(words)
+        say(f"warning: {words}")
+
     try:
         with exit_on_signals():
             session.engine.get("/nodes")  # a wrong address, or an engine without a cluster, is not retried
@@ -96,7 +102,7 @@ def deploy(
                 Path.cwd(), files, name=name, profiles=profiles, env_files=env_files, environ=os.environ
             )
             result.stack = project.name
-            Run(session.engine, project, choices, result, show).deploy()
+            Run(session.engine, project, choices, result, show, warn).deploy()
         code = result.status.exit_code
     except (KeyboardInterrupt, click.Abort, SystemExit):
         result.status, result.error = Status.INTERRUPTED, _INTERRUPTED
@@ -111,14 +117,14 @@ def deploy(
         result.status, result.error = Status.FAILED, f"unexpected {type(error).__name__}: {error}"
         code = 1
     try:
-        _report(result, show)
+        _report(result, show, warned)
     finally:
         if as_json:
             print_json(msgspec.to_builtins(result))
     return code
 
 
-def _report(result: Result, show: Callable[[str], None]) -> None:
+def _report(result: Result, show: Callable[[str], None], warned: set[str]) -> None:
     if result.status in (Status.DEPLOYED, Status.UNCHANGED):
         show(f"Stack {result.stack} is {'deployed' if result.status is Status.DEPLOYED else 'up to date'}.")
     width = max((len(each["Service"]) for each in result.addresses), default=0)
@@ -126,7 +132,8 @@ def _report(result: Result, show: Callable[[str], None]) -> None:
         others = " (and at every other node)" if each["EveryNode"] else ""
         show(f"  {each['Service']:<{width}}   {each['URL']}{others}")
     for warning in result.warnings:
-        say(f"warning: {warning}")
+        if warning not in warned:
+            say(f"warning: {warning}")
     if result.error:
         say_lines(result.error if result.status is Status.CANARY else f"shoal: {result.error}")
     for failure in result.failures:

@@ -62,13 +62,22 @@ class Choices:
 
 
 class Run:
-    """A run fills in `result`, and prints its plan with `show`. Progress goes to standard error."""
+    """A run fills in `result`, and prints its plan with `show`. Progress goes to standard error.
+
+    `warn` gets each warning that is known before the rollout, as soon as it is, and again below the plan.
+    """
 
     def __init__(
-        self, engine: Engine, project: Project, choices: Choices, result: Result, show: Callable[[str], None]
+        self,
+        engine: Engine,
+        project: Project,
+        choices: Choices,
+        result: Result,
+        show: Callable[[str], None],
+        warn: Callable[[str], None] = say,
     ) -> None:
         self._engine, self._project, self._choices = engine, project, choices
-        self._result, self._show = result, show
+        self._result, self._show, self._warn = result, show, warn
         self._namespace = Namespace(project.name)
         self._record = Record(engine, self._namespace, origin_of(project.folder))
         self._lease = Lease(engine, project.name, say)
@@ -146,7 +155,10 @@ class Run:
 
     def _listed(self, services: str, listing: Listing) -> None:
         found = taken_secrets(services, listing, self._project.private_files)
-        self._result.warnings += [words for words in found if words not in self._result.warnings]
+        for words in found:
+            if words not in self._result.warnings:
+                self._result.warnings.append(words)
+                self._warn(words)
 
     def _keep_secrets(self, stack: Stack) -> Stack:
         if not stack.configs:
@@ -190,12 +202,21 @@ class Run:
         self._show(f"Plan for stack {self._project.name}:")
         for line in (*(f"Note: {note}" for note in result.notes), *result.plan):
             self._show(f"  {line}")
+        self._warn_ahead(stack, plan)
         warn_of_ignored_options(engine, {key for each in stack.services for key in each.spec.labels or ()})
         external, allowed = self._project.external_volumes, self._choices.allow_empty_volumes
         _again(lambda: check_plan(engine, plan, external, allow_empty=allowed))
         check_hidden([name for name, _ in hidden], allowed=allowed)
         check_losses(_again(lambda: self._image_volumes.losses(plan["Services"])), allowed=allowed)
         return changes
+
+    def _warn_ahead(self, stack: Stack, plan: Json) -> None:
+        """Show the builds' warnings, and those that the deployed stack would get."""
+        expected = [*failover_warnings(self._engine, stack), *plan.get("StackWarnings", ())]
+        for words in (*self._result.warnings, *expected):
+            self._warn(words)
+        if self._choices.dry_run:  # otherwise the result gets those that still hold after the rollout
+            self._result.warnings += expected
 
     def _bases(self, deployed: list[Json], images: dict[str, str]) -> Iterator[str]:
         """Yield notes on the base images of the built services."""
@@ -300,7 +321,8 @@ class Run:
 
 def unchanged_plan(sentences: list[str], services: list[Json]) -> list[str]:
     """Return the sentences of a plan that writes nothing, under a first one that agrees with them."""
-    busy = any(each.get(key) for each in services for key in ("Starts", "Stops", "Replaced", "Moves", "Runs"))
+    work = ("Starts", "Stops", "Replaced", "Moves", "Runs", "Finishing")
+    busy = any(each.get(key) for each in services for key in work)
     return [_ONLY_TASKS if busy else _NOTHING, *(each for each in sentences if each != _NOTHING)]
 
 

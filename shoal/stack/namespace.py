@@ -4,10 +4,10 @@ import re
 from collections.abc import Mapping
 
 from cluster.errors import InvalidArgument
-from cluster.values.stack_label import STACK
+from cluster.values import stack_label
 
-NAMESPACE = STACK
-IMAGE = "com.docker.stack.image"
+NAMESPACE = stack_label.STACK
+IMAGE = stack_label.IMAGE
 
 _STACK_NAME = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9_.-]*[a-zA-Z0-9])?")
 

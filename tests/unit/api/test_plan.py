@@ -429,3 +429,38 @@ async def test_the_same_spec_after_a_rollback_is_no_update(api: Api) -> None:
     await api.manager.store.update(rolled_back)
     answer = await _plan(api, Services=[service_body()])
     assert answer["Sentences"] == ["Service web would stay as it is: 1 task kept."]
+
+
+async def test_a_running_job_is_not_said_to_stop(cluster: Api) -> None:
+    job = service_body("job", Mode={"ReplicatedJob": {"MaxConcurrent": 1}})
+    await _deployed(cluster, job)
+    (task,) = cluster.manager.store.view().all(Task)
+    running = replace(task, id="running", status=TaskStatus(state=TaskState.RUNNING))
+    await cluster.manager.store.update(lambda tx: tx.delete(Task, task.id))
+    await cluster.put(running)
+    answer = await _plan(cluster, Services=[job])
+    assert answer["Services"][0]["Stops"] == []
+    words = f"Service job is still running, and would run to its end: 1 on {task.node_id}."
+    assert answer["Sentences"] == [words]
+    (removed,) = (await _plan(cluster, Remove=["job"]))["Services"]
+    assert (len(removed["Stops"]), removed["Finishing"]) == (1, [])
+
+
+async def test_the_label_of_a_new_image_is_no_change_of_its_own(cluster: Api) -> None:
+    def body(image: str, **labels: str) -> dict[str, Any]:
+        return {**_body(image=image), "Labels": {"com.docker.stack.image": image, **labels}}
+
+    await _deployed(cluster, body("nginx:1"))
+    answer = await _plan(cluster, Services=[body("nginx:2")])
+    assert "updated: TaskTemplate.ContainerSpec.Image would change." in answer["Sentences"][0]
+    answer = await _plan(cluster, Services=[body("nginx:2", team="a")])
+    assert "Labels" in answer["Services"][0]["Changes"]
+
+
+async def test_a_plan_foresees_that_no_node_takes_requests(cluster: Api) -> None:
+    spec = NetworkSpec(name="ingress", driver="overlay", ingress=True)
+    subnet = Subnet(subnet="10.0.0.0/24", gateway="10.0.0.1")
+    await cluster.put(Network(id="ingress", spec=spec, subnets=(subnet,), vni=4096))
+    labels = {"shoal.http.host": "shop.example.org", "shoal.http.port": "80"}
+    (warning,) = (await _plan(cluster, Services=[{**_body(), "Labels": labels}]))["StackWarnings"]
+    assert "`shoal ingress enable`" in warning

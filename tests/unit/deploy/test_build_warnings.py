@@ -37,10 +37,13 @@ def warnings(folder: Path, taken: str, nodes: int = 2, problem: str = "") -> lis
     def ask(self: object, order: Order) -> Line:
         if order.listings is None:
             return Line(needs_listings={MAIN: [taken]})
+        assert said == result.warnings, "the files' warnings are shown before the build"
         return Line(images=dict.fromkeys(order.services, IMAGE))
 
     choices, result = Choices(True, True, False, True, False, False, "never", 1), Result()
-    run = Run(cast(Engine, Manager(nodes, problem)), load_project(folder, environ={}), choices, result, print)
+    said: list[str] = []
+    engine = cast(Engine, Manager(nodes, problem))
+    run = Run(engine, load_project(folder, environ={}), choices, result, print, said.append)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(building._Exchange, "_ask", ask)
         run._build(run._outline())

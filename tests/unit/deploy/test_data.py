@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.errors import Conflict
+from cluster.errors import Conflict, InvalidArgument
 from cluster.values.cluster_images import reference_of
 from shoal.cli.client import Engine, Json
 from shoal.cli.credentials import Credentials
@@ -254,3 +254,22 @@ def test_a_paused_update_goes_on_only_with_a_change() -> None:
     assert kept["Sentences"][:-1] == sentences[1:]
     changed = plan | {"Services": [service | {"Changes": ["Image"]}]}
     assert with_paused_kept(changed, ["s_a"]) == changed
+
+
+def test_known_warnings_are_shown_before_the_question(
+    fake: FakeEngine, engine: Engine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "compose.yml").write_text("services: {new: {image: pg}}")
+    for path in ("/networks", "/configs", "/secrets", "/nodes", "/tasks", "/services"):
+        fake.on("GET", path, [])
+    fake.on("GET", "/images/pg/json", {"Config": {}})
+    fake.on("POST", "/shoal/plan", PLAN | {"Objects": [{}], "Sentences": [], "StackWarnings": ["no ingress"]})
+    monkeypatch.setattr("shoal.deploy.run.failover_warnings", lambda engine, stack: ["failed over"])
+    monkeypatch.setattr(Run, "_leased", lambda self: nullcontext())
+    off = dict.fromkeys(("yes", "dry_run", "allow_empty_volumes", "allow_commands"), False)
+    choices = Choices(take_over=True, prune=True, resolve="never", timeout=1, **off)
+    project, result = load_project(tmp_path, name="s", environ={}), Result(warnings=["one copy"])
+    said: list[str] = []
+    with pytest.raises(InvalidArgument, match="no terminal to ask at"):
+        Run(engine, project, choices, result, print, said.append).deploy()
+    assert said == ["one copy", "failed over", "no ingress"]
