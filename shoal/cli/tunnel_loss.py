@@ -3,7 +3,6 @@
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from http import HTTPStatus
 from queue import Empty, SimpleQueue
 
 from cluster.errors import ShoalError
@@ -35,7 +34,7 @@ def cause(engine: Engine, task: str, right: str) -> str:
     try:
         caller = engine.get("/shoal/whoami")
     except ShoalError as error:
-        refused = error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+        refused = error.status in (401, 403)
         return f"your access was revoked ({error})" if refused else _NO_MANAGER
     if right not in caller.get("Rights", (right,)):
         return f"your right {right} was revoked"

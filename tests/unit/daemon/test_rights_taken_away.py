@@ -84,7 +84,7 @@ class Node:
         )
         callers = Callers(self.users, listeners(config), ask_all=False)
         app = web.Application(middlewares=[errors_middleware, callers.known_only])
-        app[SERVICE] = Service({})
+        app[SERVICE] = lambda: Service({})
         add_route(app, "GET", "/services", self.outside, rules.VIEWER)
         add_route(app, "POST", "/auth", self.outside, rules.with_registry(rules.VIEWER))
         add_route(
