@@ -32,3 +32,6 @@ NODE_CERT_EXPIRY = 90 * 24 * 3600 * SECOND
 MIN_NODE_CERT_EXPIRY = 3600 * SECOND
 MAX_SECRET_SIZE = 500 * 1024
 MAX_CONFIG_SIZE = 1000 * 1024
+
+SHARED_DISK = "SHOAL_SHARED_DISK"
+"""A playground sets this variable for its daemons, which then have no default marks for free disk space."""

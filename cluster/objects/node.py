@@ -122,6 +122,8 @@ class NodeDescription(Record, frozen=True):
     """These volumes of the node mount a host folder or device, and are not labelled as shared."""
     volume_stacks: dict[str, str] = {}
     """This maps the node's volumes to their stack labels, where a name could belong to two stacks."""
+    disk_full: str = ""
+    """If the node's disk is too full for new tasks, this says what fills it."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""

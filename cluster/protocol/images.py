@@ -92,3 +92,9 @@ class Loss(msgspec.Struct, frozen=True):
     """POST /images/{node_id}/loss is answered with what the cluster loses if the node leaves, or ""."""
 
     text: str = ""
+
+
+class Unused(msgspec.Struct, frozen=True):
+    """POST /images/{node_id}/spare takes unused images (id → names), and answers with those that may go."""
+
+    images: dict[str, tuple[str, ...]] = {}

@@ -87,6 +87,7 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
     for node in nodes:
         if node.status.state is NodeState.READY:
             yield from _promotion(view, node)
+            yield from _disk_full(view, node)
             yield from _certificate(view, node, observed, now)
     for node in nodes:
         if (used := observed.used.get(node.id)) is not None:
@@ -155,9 +156,17 @@ def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterat
         )
 
 
+def _disk_full(view: View, node: Node) -> Iterator[str]:
+    if contents := node.description.disk_full:
+        yield (
+            f"Node {host(view, node.id)} takes no new tasks, as its disk is too full ({contents}). "
+            "`docker system df --verbose` there shows what you could remove."
+        )
+
+
 def _room(seen: View, node: Node, used: Used) -> Iterator[str]:
     usage, name = used.usage, host(seen, node.id)
-    if usage.disk_total and usage.disk / usage.disk_total > FULL:
+    if usage.disk_total and usage.disk / usage.disk_total > FULL and not node.description.disk_full:
         yield (
             f"Node {name}: {usage.disk / usage.disk_total:.0%} of its disk is in use, "
             f"{amount(usage.disk_total - usage.disk)} are free. `docker system prune` there removes what is "

@@ -7,7 +7,7 @@ from aiohttp import web
 from cluster.api.request import body
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import ClusterImage, Node
-from cluster.protocol.images import ImageRequest, Inventory, Loss, Source, Sources
+from cluster.protocol.images import ImageRequest, Inventory, Loss, Source, Sources, Unused
 from cluster.states import NodeState, Role
 from cluster.values.cluster_images import short
 from manager.api.access import ACCESS
@@ -16,6 +16,7 @@ from manager.api.app import Handler, on_the_leader
 from manager.images import problems
 from manager.images.holders import is_up, reported, settled
 from manager.images.needs import may_have, orders
+from manager.images.spare import spare
 from manager.store import Transaction, View
 
 _MAX_SOURCES = 6
@@ -26,7 +27,7 @@ def routes(app: web.Application, own_node: Callable[[Handler], Handler], forward
     """Add the handlers, for nodes and, under the prefix `forwarded`, for managers that pass them on."""
     app.router.add_post("/images/{node_id}", own_node(on_the_leader(report)))
     app.router.add_post(f"{forwarded}/images/{{node_id}}", on_the_leader(report))
-    for path, handler in (("sources", sources), ("claim", claim), ("loss", loss)):
+    for path, handler in (("sources", sources), ("claim", claim), ("loss", loss), ("spare", spare_images)):
         app.router.add_post(f"/images/{{node_id}}/{path}", own_node(handler))
 
 
@@ -90,6 +91,13 @@ async def claim(request: web.Request) -> web.Response:
 async def loss(request: web.Request) -> web.Response:
     """Say which images the cluster loses if the asking node leaves (POST …/loss)."""
     return answer(Loss(problems.loss(await request.app[ACCESS].confirmed(), request.match_info["node_id"])))
+
+
+async def spare_images(request: web.Request) -> web.Response:
+    """Say which of its unused images the asking node may remove (POST …/spare)."""
+    images = (await body(request, Unused)).images
+    found = spare(await request.app[ACCESS].confirmed(), request.match_info["node_id"], images)
+    return answer(Unused(dict.fromkeys(found, ())))
 
 
 def _granted(view: View, node_id: str, reference: str) -> ClusterImage:

@@ -6,7 +6,7 @@ from cluster.objects import Task
 from cluster.states import Availability, NodeState
 from cluster.volumes.local_data import local_names
 from manager.constraint import expression
-from manager.scheduler.filters import Requirements, refusal
+from manager.scheduler.filters import DISK, Requirements, refusal
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
 
@@ -38,7 +38,10 @@ def home(table: NodeTable, task: Task, needs: Requirements) -> Home | None:
             and expression.matches(needs.constraints, node)
         )
         return Home(info, f"its data is on node {name}, which is {node.status.state}") if waits else None
-    if refusal(_after_predecessors(info, task), needs) is None:
+    later = refusal(_after_predecessors(info, task), needs)
+    if later == DISK and not owner:  # elsewhere it would start with an empty volume
+        return Home(info, f"its data is on node {name}, whose disk is too full")
+    if later is None:
         return Home(info, f"its data is on node {name}, where the task before it has yet to stop")
     return None
 

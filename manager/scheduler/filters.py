@@ -21,7 +21,7 @@ from manager.scheduler.volumes import Volumes, WantedVolumes
 READY, RESOURCES, PLUGINS, ENCRYPTION, DEVICES, CONSTRAINTS, PLATFORM, HOST_PORTS, MAX_REPLICAS, VOLUMES = (
     range(10)
 )
-VERSION = 10
+VERSION, DISK = 10, 11
 
 _NAMES = (
     "ready",
@@ -35,6 +35,7 @@ _NAMES = (
     "max-replicas",
     "volumes",
     "version",
+    "disk",
 )
 _WORDS = {
     READY: ("1 node not available for new tasks", "{} nodes not available for new tasks"),
@@ -54,6 +55,7 @@ _WORDS = {
         "cannot fulfill requested CSI volume mounts on {} nodes",
     ),
     VERSION: ("Shoal is too old on 1 node", "Shoal is too old on {} nodes"),
+    DISK: ("disk too full on 1 node", "disk too full on {} nodes"),
 }
 _MAX_ERRORS, _MAX_ERROR_LENGTH = 2, 160
 """How much of what nodes say is in a task's error, and how long each may be."""
@@ -173,7 +175,7 @@ def refusal(info: NodeInfo, needs: Requirements, already: int = 0) -> int | None
         return VOLUMES
     if needs.features and ignored_labels(node.description.engine.knows, needs):
         return VERSION
-    return None
+    return DISK if node.description.disk_full else None
 
 
 def _resources_suffice(info: NodeInfo, needs: Requirements, already: int) -> bool:

@@ -109,6 +109,10 @@ def _version(index: NodeIndex, needs: Requirements, running: Levels, among: Bits
     return among & index.kinds.where(lambda kind: not filters.ignored_labels(kind.knows, needs))
 
 
+def _disk(index: NodeIndex, needs: Requirements, running: Levels, among: Bits) -> Bits:
+    return among & index.kinds.where(lambda kind: not kind.disk_full)
+
+
 _FILTERS: Sequence[tuple[int, Callable[[NodeIndex, Requirements, Levels, Bits], Bits]]] = (
     (filters.READY, _ready),
     (filters.RESOURCES, _resources),
@@ -121,5 +125,6 @@ _FILTERS: Sequence[tuple[int, Callable[[NodeIndex, Requirements, Levels, Bits], 
     (filters.MAX_REPLICAS, _max_replicas),
     (filters.VOLUMES, _volumes),
     (filters.VERSION, _version),
+    (filters.DISK, _disk),
 )
 """In the order in which they refuse."""

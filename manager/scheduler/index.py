@@ -37,6 +37,7 @@ class Kind(NamedTuple):
     devices: tuple[str, ...] | None
     platform: Platform
     knows: tuple[str, ...]
+    disk_full: bool
 
 
 class NodeIndex:
@@ -187,6 +188,7 @@ def _kind(node: Node) -> Kind:
         devices=description.devices,
         platform=description.platform,
         knows=description.engine.knows,
+        disk_full=bool(description.disk_full),
     )
 
 

@@ -96,6 +96,8 @@ def _reason(info: NodeInfo, needs: Requirements, refused: int) -> str:
         case filters.VERSION:
             ignored = filters.ignored_labels(info.node.description.engine.knows, needs)
             return f"its version of Shoal would ignore {', '.join(ignored)}: upgrade it"
+        case filters.DISK:
+            return f"its disk is too full ({info.node.description.disk_full})"
         case filters.DEVICES:
             return f"it has no {', '.join(needs.options.lacking(info.node.description.devices))}"
         case filters.CONSTRAINTS:
@@ -182,6 +184,8 @@ _ADVICE = {
     "volumes": "Look at the volume (`docker volume inspect NAME`): nodes need its driver, and its scope and "
     "sharing say how many tasks may have it at a time.",
     "network-policy": "Upgrade Shoal on the nodes: older versions would not enforce the label shoal.allow.",
+    "version": "Upgrade Shoal on the nodes.",
+    "disk": "Free space on the nodes: `docker system df --verbose` there shows what takes it.",
     "max-replicas": "Add a node, scale the service down, or raise `--replicas-max-per-node`.",
 }
 

@@ -18,11 +18,13 @@ from shoal.daemon.api import listeners
 from shoal.daemon.api.app import node_app
 from shoal.daemon.auth.audit import AuditLog
 from shoal.daemon.auth.callers import Callers
+from shoal.daemon.disk.watch import Cleaner, DiskWatch, space_of
 from shoal.daemon.engine import open_engine
+from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.watchdog import ManagerWatch
 from shoal.daemon.metrics.counts import Counts
 from shoal.daemon.metrics.endpoint import Metrics
-from shoal.daemon.settings import values
+from shoal.daemon.settings import disk_marks, values
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.settings.config import listeners as addresses
 from shoal.daemon.settings.reloading import Reloading
@@ -146,7 +148,28 @@ class Daemon:
             )
             await metrics.serve(config.metrics_addr, stack)
         await listeners.serve(app, config, stack, guard, callers.unlimited)
-        return [standalone.run, attachments.run, lambda: audit.follow(swarm.proxy), callers.streams.run]
+        return [
+            standalone.run,
+            attachments.run,
+            lambda: audit.follow(swarm.proxy),
+            callers.streams.run,
+            self._disk_watch(swarm, builder).run,
+        ]
+
+    def _disk_watch(self, swarm: SwarmParts, builder: Builder) -> DiskWatch:
+        def marks(total: int) -> disk_marks.Marks | None:
+            if swarm.membership() is None:
+                return None
+            config = self._reloading.config
+            return disk_marks.marks(config.disk_cleanup_below, config.disk_full_below, total, os.environ)
+
+        def cleaner() -> Cleaner:
+            from shoal.daemon.disk.cleanup import Cleanup
+
+            return Cleanup(builder, swarm.agents, Managers(swarm.store, swarm.membership), self._clock)
+
+        root = swarm.engine.data_root
+        return DiskWatch(lambda: space_of(root), marks, cleaner, swarm.agents.tell_disk_full, self._clock)
 
     def _loops(self, swarm: SwarmParts) -> list[Awaitable[None]]:
         """Return the loops that watch over the running node."""

@@ -13,6 +13,7 @@ import msgspec
 
 import shoal
 from cluster.children import python
+from cluster.defaults import SHARED_DISK
 from cluster.errors import ShoalError
 from shoal.playground import formation, nat, processes, underlay
 from shoal.playground.layout import (
@@ -94,7 +95,7 @@ class Boxes:
                 cgroup=f"{self._layout.cgroup}/{name}",
                 etc=etc,
                 daemon=daemon,
-                environment=base_environment(),
+                environment={**base_environment(), SHARED_DISK: "1"},
                 log=str(home / "shoald.log"),
                 status=str(home / "daemon.status"),
             )

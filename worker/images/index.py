@@ -18,7 +18,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -128,6 +128,12 @@ class ImageIndex:
         shared = {diff_id for diff_id, count in users.items() if count > 1}
         sizes = {diff_id: layer.size for diff_id in shared if (layer := self.layers.get(diff_id))}
         return {record.id: sum(sizes.get(diff_id, 0) for diff_id in {*record.diff_ids}) for record in shown}
+
+    def arrived_at(self, image: Image) -> int:
+        """Return when an image was last stored or tagged here, in ns since the epoch."""
+        with suppress(FileNotFoundError):  # it is being removed
+            return max(image.tagged_at, self.config_path(image.id).stat().st_mtime_ns)
+        return image.tagged_at
 
     def disk_usage(self) -> int:
         """Return the unpacked size in bytes of all layers, each counted once."""

@@ -12,7 +12,7 @@ from worker.images.cluster_copies import ClusterCopies
 from worker.images.digest import short
 from worker.images.errors import NoSuchImage
 from worker.images.index import ImageIndex, nothing
-from worker.images.model import ImageUser, Removal, Users, nobody
+from worker.images.model import Image, ImageUser, Removal, Users, nobody
 from worker.images.removal import RemovalPlan, plan_everything, plan_removal, plan_unused_tags
 
 
@@ -28,6 +28,14 @@ class ImageRemover:
         or other names stand against it."""
         plan = plan_removal(self._index.catalog, ref_or_id, list(users()), force)
         return await self._remove(plan, users)
+
+    async def evict(self, image: Image, *, users: Users) -> Removal:
+        """Delete an image with all its names. Raises NoSuchImage, and Conflict if it is in use, or has got
+        other names since the caller judged it."""
+        now = self._index.get(image.id)
+        if (now.repo_tags, now.repo_digests) != (image.repo_tags, image.repo_digests):
+            raise Conflict(f"conflict: unable to delete {short(image.id)} - its names have changed")
+        return await whole(self._remove(plan_everything(self._index.catalog.find(image.id)), users))
 
     async def prune(
         self,

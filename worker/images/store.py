@@ -95,9 +95,11 @@ class ImageStore:
         self.layer_sizes = index.layer_sizes
         self.content_size = index.content_size
         self.shared_sizes = index.shared_sizes
+        self.arrived_at = index.arrived_at
         self.disk_usage = index.disk_usage
         # What comes, goes, and is made.
         self.remove = remover.remove
+        self.evict = remover.evict
         self.prune = remover.prune
         self.forget_steps = remover.forget_steps
         self.add_layer = factory.add_layer
@@ -107,6 +109,7 @@ class ImageStore:
         self.import_files = archives.import_files
         self.pull = transfers.pull
         self.newer = TagChecks(self._puller, self.helpers, clock).newer
+        self.confirm = transfers.confirm
         self.push = transfers.push
         self.resolve = transfers.resolve
         self.declared_volumes = transfers.declared_volumes

@@ -89,6 +89,12 @@ class Transfers:
                 node_login=node_login,
             )
 
+    async def confirm(self, reference: Reference, auth: RegistryAuth | None) -> None:
+        """Raise ShoalError unless the registry, or a mirror of it, has a reference's digest."""
+        await self._helpers.attempt(
+            reference, auth, lambda login: self._puller.locate(reference, login, (reference.digest,))
+        )
+
     async def _pull(
         self,
         reference: Reference,

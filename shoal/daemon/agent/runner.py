@@ -62,6 +62,7 @@ class AgentRunner:
         self._empty_volumes: dict[str, int] = {}
         self._used_volumes: dict[str, int] = {}
         self._volume_owners: tuple[tuple[str, ...], dict[str, str]] = (), {}
+        self._disk_full = ""
         self.volume_port: NodePort | None = None
         """Other nodes reach this node's replicated volumes at this port."""
         self.teams: Callable[[], frozenset[str]] = frozenset
@@ -194,6 +195,15 @@ class AgentRunner:
         if self._agent is not None:
             await _tell(self._agent)
 
+    async def tell_disk_full(self, contents: str) -> None:
+        """Tell the managers what fills a disk that is too full for new tasks; "" when it no longer is."""
+        self._disk_full = contents
+        await self.redescribe()
+
+    async def remove_container(self, task: Task) -> None:
+        """Remove an ended task's container before the managers forget the task."""
+        await self._executor().remove(task)
+
     async def connected(self, timeout: int) -> None:
         """Wait until the node has a session, so that the managers know it is ready. The wait ends after the
         timeout (ns), because there may be no leader."""
@@ -265,6 +275,7 @@ class AgentRunner:
             used_volumes=self._used_volumes,
             host_volumes=self._volume_owners[0],
             volume_stacks=self._volume_owners[1],
+            disk_full=self._disk_full,
             csi_drivers=self._engine.csi.described,
         )
 

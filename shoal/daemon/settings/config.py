@@ -51,6 +51,8 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     default_runtime: str = "crun"
     runtimes: dict[str, OCIProgram] = {}
     docker_root: str = ""
+    disk_cleanup_below: str = ""
+    disk_full_below: str = ""
     init_path: str = ""
     manager_user: str = ""
     advertise_addr: str = ""

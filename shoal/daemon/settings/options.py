@@ -11,7 +11,7 @@ from typing import Any
 from cluster.log_drivers import DRIVERS
 from cluster.telemetry.logs import LEVELS
 from cluster.values.quantities import size
-from shoal.daemon.settings import userns_remap, values
+from shoal.daemon.settings import disk_marks, userns_remap, values
 from shoal.daemon.settings.kinds import (
     Anything,
     Entries,
@@ -80,6 +80,18 @@ _DAEMON = (
         "docker-root",
         Text(),
         "Show volumes and JSON logs at this path as dockerd does, for tools that read /var/lib/docker",
+    ),
+    Option(
+        "disk-cleanup-below",
+        Text(disk_marks.checked),
+        f"Free space below which a node cleans up: by default the smaller of {disk_marks.CLEANUP}; 0: never",
+        live=True,
+    ),
+    Option(
+        "disk-full-below",
+        Text(disk_marks.checked),
+        f"Free space below which a node takes no tasks: by default the smaller of {disk_marks.FULL}; 0: none",
+        live=True,
     ),
     Option("pidfile", Text(), "Path of the daemon's PID file", short="p"),
     Option("debug", Switch(), "Log everything, as --log-level debug does", short="D", live=True),

@@ -1,0 +1,155 @@
+"""Removes from a node's disk what can be got again, oldest first."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from threading import Event
+
+from cluster.cancellation import whole
+from cluster.errors import Conflict, NotFound, ShoalError
+from cluster.objects import Task
+from cluster.protocol.images import Unused
+from cluster.seams import SECOND, Clock
+from cluster.values.cluster_images import is_cluster_image
+from cluster.values.reference import Reference
+from shoal.daemon.agent.runner import AgentRunner
+from shoal.daemon.disk.contents import described, measure
+from shoal.daemon.disk.watch import space_of
+from shoal.daemon.manager.client import Managers
+from worker.agent.task_images import credential
+from worker.api.images import image_users
+from worker.build.builder import Builder
+from worker.images.auth import RegistryAuth
+from worker.images.model import Image
+from worker.model.task_ids import task_id_of
+from worker.volumes.mounts import anonymous_targets
+
+log = logging.getLogger("shoal.daemon.disk")
+
+FRESH = 30 * SECOND
+"""What is younger is probably about to be used, and goes only from a full disk."""
+ASK_AGAIN = 600 * SECOND
+"""A registry that did not confirm an image is not asked about it for this long."""
+_ASK_SECONDS = 10.0
+_MAX_ASKED = 500
+
+Removable = tuple[int, Callable[[], Awaitable[None]]]
+"""This pairs the time (ns) of a thing's arrival or last use with its removal."""
+
+
+def sources(image: Image) -> list[Reference]:
+    """Return the digests by which an image may be got again. There are none if it was never in a registry or
+    the cluster, or has a tag of another repository, which a pull would not bring back."""
+    digests = [Reference.parse(each) for each in image.repo_digests]
+    names = {name for each in digests for name in (each.name, each.other_spelling.name)}
+    return digests if all(Reference.parse(tag).name in names for tag in image.repo_tags) else []
+
+
+class Cleanup:
+    """The cleanup implements `watch.Cleaner`. It never removes a volume or a standalone container."""
+
+    def __init__(self, builder: Builder, agents: AgentRunner, managers: Managers, clock: Clock) -> None:
+        self._builder, self._engine = builder, builder.engine
+        self._agents, self._managers, self._clock = agents, managers, clock
+        self._unconfirmed: dict[str, int] = {}
+        self._silent: set[str] = set()
+
+    async def free_up(self, enough: Callable[[], bool], *, urgent: bool) -> None:
+        """Remove images and build cache, then ended tasks, then the images that only those used."""
+        now = self._clock.monotonic()
+        self._unconfirmed = {id: until for id, until in self._unconfirmed.items() if until > now}
+        self._silent.clear()
+        before = self._clock.now() - (0 if urgent else FRESH)
+
+        async def remove(things: Sequence[Removable]) -> None:
+            for at, removal in sorted(things, key=lambda each: each[0]):
+                if at < before and not enough():
+                    with suppress(Conflict, NotFound):  # it is used again, or gone
+                        await removal()
+
+        await remove([*await self._images(), *self._build_cache()])
+        if not enough():  # also cache mounts and contexts, which a running build must keep
+            await self._builder.prune(self._clock.now() - ASK_AGAIN)
+        if not enough() and (tasks := list(self._ended_tasks())):
+            await remove(tasks)
+            await remove([] if enough() else await self._images())
+
+    async def contents(self) -> str:
+        """Say what fills the disk."""
+        root, stop = self._engine.data_root, Event()
+        free, total = space_of(root)
+        try:
+            return described(free, await asyncio.to_thread(measure, root, total - free, stop))
+        finally:
+            stop.set()
+
+    def _build_cache(self) -> Iterator[Removable]:
+        async def remove(used: int) -> None:
+            await self._builder.cache.prune(used + 1)
+
+        for used in {entry.used for entry, _ in self._builder.cache.entries()}:
+            yield used, partial(remove, used)
+
+    def _ended_tasks(self) -> Iterator[Removable]:
+        """A container with anonymous volumes stays, as they would go with it."""
+        for config, state in self._engine.runtime.list():
+            task = self._agents.task(task_id_of(config) or "")
+            if task is None or task.one_off is not None or state.running or not task.status.state.terminal:
+                continue
+            if not anonymous_targets(config.mounts, self._engine.volumes):
+                yield state.finished_at, partial(self._remove_task, task)
+
+    async def _remove_task(self, task: Task) -> None:
+        await whole(self._agents.remove_container(task))
+        log.info("removed an ended task's container to free disk space", extra={"task": task.id})
+
+    async def _images(self) -> list[Removable]:
+        """Only the managers know what a rollback needs, so without their answer every image stays."""
+        store = self._engine.images
+        kept = {*(user.image_id for user in image_users(self._engine)), *self._unconfirmed}
+        unused = [image for image in store.list() if image.id not in kept and sources(image)]
+        arrived = {image.id: store.arrived_at(image) for image in unused}
+        oldest = sorted(unused, key=lambda image: arrived[image.id])[:_MAX_ASKED]
+        if not oldest:
+            return []
+        asked = Unused({image.id: (*image.repo_tags, *image.repo_digests) for image in oldest})
+        try:
+            async with asyncio.timeout(_ASK_SECONDS):
+                spare = (await self._managers.ask("images", "/spare", asked, Unused)).images
+        except (ShoalError, OSError) as error:
+            log.warning("images stay: no manager says which are needed", extra={"reason": str(error)})
+            return []
+        return [(arrived[each.id], partial(self._remove_image, each)) for each in oldest if each.id in spare]
+
+    async def _remove_image(self, image: Image) -> None:
+        for source in sources(image):
+            if is_cluster_image(str(source)) or await self._in_registry(source):
+                await self._engine.images.evict(image, users=lambda: image_users(self._engine))
+                log.info("removed an image to free disk space", extra={"image": source.familiar})
+                return
+        self._unconfirmed[image.id] = self._clock.monotonic() + ASK_AGAIN
+
+    async def _in_registry(self, source: Reference) -> bool:
+        if source.domain in self._silent:
+            return False
+        try:
+            async with asyncio.timeout(_ASK_SECONDS):
+                await self._engine.images.confirm(source, self._login(source))
+        except (ShoalError, OSError) as error:
+            if isinstance(error, TimeoutError):
+                self._silent.add(source.domain)
+            told = {"image": source.familiar, "reason": str(error) or "no answer"}
+            log.info("an image stays: its registry does not confirm that it has it", extra=told)
+            return False
+        return True
+
+    def _login(self, source: Reference) -> RegistryAuth | None:
+        """Return the login of the newest task here whose image is from the same repository."""
+        for task, _ in sorted(self._agents.tasks, key=lambda each: -each[0].created_at):
+            if task.registry_auth and (container := task.spec.container_spec) is not None:
+                with suppress(ShoalError):
+                    if Reference.parse(container.image).name in (source.name, source.other_spelling.name):
+                        return credential(task, source)
+        return None

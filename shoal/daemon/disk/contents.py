@@ -1,0 +1,46 @@
+"""Measures what fills a node's disk. It names kinds only, since every user may read a node's description."""
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from stat import S_ISDIR
+from threading import Event
+
+from manager.explain.words import amount
+
+_FOLDERS = {
+    "images": "images and build steps",
+    "containers": "containers and their logs",
+    "volumes": "volumes",
+    "swarm": "the cluster's state",
+}
+
+
+def measure(root: Path, used: int, stop: Event) -> dict[str, int]:
+    """Return the bytes of each kind, on a disk that has `used` bytes in use. Blocks, until `stop` at most."""
+    sizes = dict.fromkeys((*_FOLDERS.values(), "other data of Shoal"), 0)
+    device = root.stat().st_dev
+    for entry in root.iterdir():
+        sizes[_FOLDERS.get(entry.name, "other data of Shoal")] += _size(str(entry), device, stop)
+    return {**sizes, "files outside of Shoal": max(0, used - sum(sizes.values()))}
+
+
+def _size(top: str, device: int, stop: Event) -> int:
+    """Mounts are left out: a container's root would count its image again."""
+    total, paths = 0, [top]
+    while paths and not stop.is_set():
+        with suppress(OSError):  # it was removed meanwhile, or is no folder
+            found = os.lstat(path := paths.pop())
+            if found.st_dev == device:
+                folder = S_ISDIR(found.st_mode)
+                total += found.st_blocks * 512 // (1 if folder else max(1, found.st_nlink))
+                paths += [f"{path}/{name}" for name in os.listdir(path)] if folder else ()
+    return total
+
+
+def described(free: int, sizes: Mapping[str, int]) -> str:
+    """Say what is free and what is in use, the largest kind first."""
+    largest = sorted(sizes, key=lambda kind: -sizes[kind])
+    used = ", ".join(f"{amount(sizes[kind])} {kind}" for kind in largest if sizes[kind] >= 1 << 20)
+    return f"{amount(free)} free" + (f"; in use: {used}" if used else "")

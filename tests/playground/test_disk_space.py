@@ -1,0 +1,55 @@
+"""A node with a small disk removes what can be got again, and takes no tasks while it is too full."""
+
+import pytest
+
+from tests.support.cluster import eventually
+from tests.support.small_disk import HOST, REPOSITORY, forget, free_mb, small_node
+
+pytestmark = pytest.mark.playground
+
+
+def test_a_full_node_keeps_only_what_is_needed_or_unique_and_takes_tasks_when_there_is_space_again():
+    with small_node(400, 4, "--disk-cleanup-below=30%", "--disk-full-below=100m") as cluster:
+
+        def tags():
+            return set(cluster.docker("images", "--format", "{{.Tag}}", REPOSITORY).split())
+
+        def runs(tag):
+            images = [each["Spec"]["ContainerSpec"]["Image"] for each in cluster.tasks_in("app", "running")]
+            return images == [f"{REPOSITORY}:{tag}"]
+
+        for tag in (1, 2, 3):
+            cluster.docker("pull", f"{REPOSITORY}:{tag}")
+        forget(cluster, 2)
+        cluster.docker("tag", f"{REPOSITORY}:3", "mine")
+        quick = ("--detach", "--no-resolve-image", "--stop-signal=KILL")
+        options = ("--name=app", "--mount=source=kept,target=/kept", *quick)
+        cluster.docker("service", "create", *options, f"{REPOSITORY}:4", "/bin/sleep", "1000")
+        eventually("the first version runs", lambda: runs(4))
+        for tag in (5, 6):
+            cluster.docker("service", "update", *quick, f"--image={REPOSITORY}:{tag}", "app")
+            eventually("the next version runs", lambda tag=tag: runs(tag))
+        assert tags() == set("123456")
+
+        filler = str(cluster.playground.host(HOST).data / "volumes/kept/_data/filler")
+        assert not cluster.playground.run(
+            HOST, ["fallocate", "-l", f"{free_mb(cluster) - 50}M", filler]
+        ).returncode
+        eventually("the unused image and that of an ended task are removed", lambda: tags() == set("2356"))
+        assert len(cluster.docker("ps", "--all", "--quiet").split()) == 1
+
+        def problems():
+            return " ".join(cluster.curl(HOST, "GET", "/shoal/overview")[1]["Problems"])
+
+        eventually("the node says what fills it", lambda: "MiB volumes" in problems())
+        cluster.docker("service", "create", "--name=new", *quick, f"{REPOSITORY}:1", "/bin/sleep", "1000")
+        eventually("the task waits", lambda: "disk too full on 1 node" in str(cluster.tasks("new")))
+        assert runs(6)
+        cluster.logs("app")  # also of tasks whose containers are gone
+
+        assert not cluster.playground.run(HOST, ["rm", filler]).returncode
+        cluster.running("new", 1)
+        assert "too full" not in problems()
+        forget(cluster, 5)
+        cluster.docker("service", "rollback", "--detach", "app")
+        eventually("the rollback needs no registry", lambda: runs(5))

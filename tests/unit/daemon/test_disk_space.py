@@ -1,0 +1,92 @@
+"""Marks for free disk space, and what a node does when it crosses them."""
+
+from threading import Event
+
+import pytest
+
+from cluster.defaults import SHARED_DISK
+from cluster.errors import InvalidArgument
+from shoal.daemon.disk.contents import described, measure
+from shoal.daemon.disk.watch import REST, DiskWatch
+from shoal.daemon.settings.disk_marks import Marks, checked, marks
+from tests.fakes.clock import ManualClock
+
+GIB = 1 << 30
+
+
+def test_a_mark_is_the_smaller_of_its_share_and_its_size():
+    assert marks("", "", 1000, {}) == (200, 50)
+    assert marks("", "", 1000 * GIB, {}) == (10 * GIB, GIB)
+    assert marks(" 12.5 % , 2 GiB", "0", 1000, {}) == (125, 0)
+
+
+def test_a_host_on_a_shared_disk_has_only_the_marks_that_it_is_given():
+    assert marks("", "", 1000, {SHARED_DISK: "1"}) == (0, 0)
+    assert marks("", "10%", 1000, {SHARED_DISK: "1"}) == (0, 100)
+
+
+@pytest.mark.parametrize("text", ["100%", "-1", "%", "20%,", "much", "nan%", "1,5%x"])
+def test_a_mark_that_is_none_is_refused(text):
+    with pytest.raises(InvalidArgument, match="no amount of free space"):
+        checked(text)
+
+
+class Disk:
+    """A disk of 1000 bytes, whose garbage is removed byte by byte."""
+
+    def __init__(self, free, garbage=0, marks=Marks(200, 40)):  # noqa: B008
+        self.free, self.garbage, self.marks, self.rounds, self.told = free, garbage, marks, 0, []
+        self.clock = ManualClock()
+        self.look = DiskWatch(
+            lambda: (self.free, 1000), lambda _: self.marks, lambda: self, self.tell, self.clock
+        ).look
+
+    async def free_up(self, enough, *, urgent):
+        self.rounds += 1
+        while self.garbage and not enough():
+            self.free, self.garbage = self.free + 1, self.garbage - 1
+
+    async def contents(self):
+        return "volumes"
+
+    async def tell(self, contents):
+        self.told.append(contents)
+
+
+@pytest.mark.parametrize(
+    ("free", "given", "after"),
+    [(200, Marks(200, 40), 200), (10, Marks(200, 40), 250), (10, None, 10), (10, Marks(0, 0), 10)],
+)
+async def test_a_cleanup_begins_below_the_mark_and_ends_above_it(free, given, after):
+    disk = Disk(free, 500, given)
+    await disk.look()
+    assert (disk.free, disk.told) == (after, [])
+
+
+async def test_a_cleanup_that_fell_short_rests_unless_the_disk_goes_on_filling():
+    disk = Disk(150)
+    for free, rounds in ((150, 1), (145, 1), (120, 2)):
+        disk.free = free
+        await disk.look()
+        assert disk.rounds == rounds
+    await disk.clock.advance(REST)
+    await disk.look()
+    assert disk.rounds == 3
+
+
+async def test_a_node_at_the_mark_does_not_flap():
+    disk = Disk(39)
+    for disk.free in (39, 41, 39, 49):
+        await disk.look()
+    assert disk.told[1:] == ["volumes"]
+    disk.free = 50
+    await disk.look()
+    assert disk.told[2:] == [""]
+
+
+def test_the_largest_kind_comes_first_and_a_file_with_two_names_counts_once(tmp_path):
+    (tmp_path / "volumes").mkdir()
+    (tmp_path / "volumes/a").write_bytes(b"x" * (3 << 20))
+    (tmp_path / "volumes/b").hardlink_to(tmp_path / "volumes/a")
+    said = described(5 << 20, measure(tmp_path, 10 << 20, Event()))
+    assert said == "5 MiB free; in use: 7 MiB files outside of Shoal, 3 MiB volumes"
