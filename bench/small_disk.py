@@ -5,7 +5,7 @@ import time
 from bench.cluster import Options, host_processes, until
 from bench.memory import rollup
 from bench.report import Bar
-from shoal.daemon.settings.disk_marks import CLEANUP, FULL
+from shoal.daemon.settings.disk_marks import CLEANUP, FULL, mark
 from tests.support.cluster import Cluster
 from tests.support.small_disk import HOST, REPOSITORY, forget, free_mb, small_node
 
@@ -39,7 +39,7 @@ def run(options: Options) -> Bar:
     count, disk = (45, 600) if options.quick else (DEPLOYMENTS, DISK_MB)
     bar = Bar(
         f"{count} deployments of {IMAGE_MB} MB and an endless log, on a disk of {disk} MB",
-        "the disk never fills, a rollback works, and the daemons' memory and files stay flat",
+        "the disk never gets too full for tasks, a rollback works, and the daemons' memory and files stay flat",
         ("deployments", "least free MB", "memory MB", "own files MB"),
     )
     marks = (f"--disk-cleanup-below={CLEANUP}", f"--disk-full-below={FULL}")
@@ -61,7 +61,10 @@ def run(options: Options) -> Bar:
         forget(cluster, count - 1)
         cluster.docker("service", "rollback", "--detach", "app")
         wait_for(cluster, count - 1)
-    bar.check(least > 0, f"at least {least} MB were free, and the rollback ran without the registry")
+    bar.check(
+        least > mark(FULL, disk << 20) >> 20,
+        f"at least {least} MB were free, and the rollback ran without the registry",
+    )
     for name, first, last in zip(("memory", "own files"), uses[0], uses[-1], strict=True):
         bar.check(last <= first * GROWTH + SLACK_MB, f"{name}: from {first:.0f} to {last:.0f} MB")
     return bar

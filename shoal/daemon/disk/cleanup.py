@@ -29,7 +29,7 @@ from worker.volumes.mounts import anonymous_targets
 log = logging.getLogger("shoal.daemon.disk")
 
 FRESH = 30 * SECOND
-"""What is younger is probably about to be used, and goes only from a full disk."""
+"""What is younger is probably about to be used, and goes only in an urgent cleanup."""
 ASK_AGAIN = 600 * SECOND
 """A registry that did not confirm an image is not asked about it for this long."""
 _ASK_SECONDS = 10.0

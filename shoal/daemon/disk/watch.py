@@ -16,6 +16,8 @@ INTERVAL = 2 * SECOND
 REST = 30 * SECOND
 """A cleanup that fell short is repeated after this time, or sooner if the disk goes on filling."""
 MEASURE_EVERY = 300 * SECOND
+URGENT = 0.75
+"""Below this share of the mark, a cleanup also takes what has only just arrived."""
 MARGIN = 1.25
 """A cleanup frees this multiple of its mark, and a full node needs it to take tasks again."""
 
@@ -75,8 +77,9 @@ class DiskWatch:
         return self._cleaner
 
     async def _clean(self, free: int, marks: Marks) -> None:
-        urgent, target = free < self._needed(marks), max(marks) * MARGIN
-        worse = free < self._left_free - marks.cleanup / 10 or (urgent and not self._full)
+        full, target = free < self._needed(marks), max(marks) * MARGIN
+        urgent = full or free < marks.cleanup * URGENT
+        worse = free < self._left_free - marks.cleanup / 10 or (full and not self._full)
         if self._clock.monotonic() < self._rests_until and not worse:
             return
         try:
