@@ -39,7 +39,7 @@ def run(options: Options) -> Bar:
     count, disk = (45, 600) if options.quick else (DEPLOYMENTS, DISK_MB)
     bar = Bar(
         f"{count} deployments of {IMAGE_MB} MB and an endless log, on a disk of {disk} MB",
-        "the disk never gets too full for tasks, a rollback works, and the daemons' memory and files stay flat",
+        "the disk never gets too full for tasks, a rollback works, the daemons' memory and files stay flat",
         ("deployments", "least free MB", "memory MB", "own files MB"),
     )
     marks = (f"--disk-cleanup-below={CLEANUP}", f"--disk-full-below={FULL}")

@@ -12,7 +12,9 @@ from shoal.daemon.settings.disk_marks import Marks
 
 log = logging.getLogger("shoal.daemon.disk")
 
-INTERVAL = 2 * SECOND
+INTERVAL, NEAR_INTERVAL = 2 * SECOND, SECOND // 5
+NEAR = 3
+"""Below this multiple of its marks a disk is looked at more often: pulls can fill it within seconds."""
 REST = 30 * SECOND
 """A cleanup that fell short is repeated after this time, or sooner if the disk goes on filling."""
 MEASURE_EVERY = 300 * SECOND
@@ -47,7 +49,7 @@ class DiskWatch:
         of a cluster. `cleaner` is called at the first need. `tell` takes what fills a full disk, or ""."""
         self._space, self._marks, self._make, self._tell, self._clock = space, marks, cleaner, tell, clock
         self._cleaner: Cleaner | None = None
-        self._full = False
+        self._full = self._near = False
         self._measure_at = self._rests_until = self._left_free = 0
 
     async def run(self) -> None:
@@ -57,12 +59,14 @@ class DiskWatch:
                 await self.look()
             except (ShoalError, OSError) as error:
                 log.warning("can't clean up the disk", extra={"reason": str(error)})
-            await self._clock.sleep(INTERVAL)
+                self._near = False
+            await self._clock.sleep(NEAR_INTERVAL if self._near else INTERVAL)
 
     async def look(self) -> None:
         """Clean up if space is short, then report whether the disk is still too full."""
         free, total = self._space()
         marks = self._marks(total) or Marks(0, 0)
+        self._near = free < NEAR * max(marks)
         try:
             if marks.cleanup and free < max(marks.cleanup, self._needed(marks)):
                 await self._clean(free, marks)
