@@ -83,10 +83,8 @@ def _service(service: ServiceOutcome) -> list[str]:
         found.append(f"{name} is a job, and would run {'once' if service.action == 'create' else 'again'}.")
     if service.hosts:
         found.append(f"{name}: it would get the HTTP requests for {', '.join(service.hosts[:_SHOWN])}.")
-    if service.replaced:
-        found.append(
-            f"{name}: {_tasks(len(service.replaced))} would be replaced: {_places(service.replaced)}."
-        )
+    if replaced := [*service.replaced, *(Place(node=move.target) for move in service.moves)]:
+        found.append(f"{name}: {_tasks(len(replaced))} would be replaced: {_places(replaced)}.")
     if service.starts:
         found.append(f"{name}: {_tasks(len(service.starts))} would start: {_places(service.starts)}.")
     if service.stops:

@@ -60,11 +60,14 @@ class Convergence:
     """This says what a canary waits for and how to end that, or is empty."""
     unproven: bool = False
     """A task runs, but not yet for long enough to rule out a crash loop."""
+    abandoned: int = 0
+    """This many of the wanted tasks will not come, and are not waited for."""
 
     @property
     def done(self) -> bool:
         """Return true when everything wanted runs and no update is under way."""
-        return self.running >= self.wanted and not self.updating and not self.stopped and not self.stuck
+        enough = self.running + self.abandoned >= self.wanted
+        return enough and not self.updating and not self.stopped and not self.stuck
 
 
 def combined(states: Mapping[str, Convergence]) -> Convergence:
@@ -83,6 +86,7 @@ def combined(states: Mapping[str, Convergence]) -> Convergence:
         stuck="; ".join(f"{name}: {state.stuck}" for name, state in states.items() if state.stuck),
         trial="; ".join(state.trial for state in states.values() if state.trial),
         unproven=any(state.unproven for state in states.values()),
+        abandoned=sum(state.abandoned for state in states.values()),
     )
 
 

@@ -44,11 +44,12 @@ class Standing:
 
     @property
     def awaited(self) -> Convergence:
-        """Return the convergence for a wait, in which a service that has ended lacks nothing."""
+        """Return the convergence for a wait, in which a service that has ended is not waited for."""
         now = self.convergence
         if not self.ended:
             return now
-        return replace(now, wanted=now.running, updating=False, stopped="", stuck="", unproven=False)
+        missing = max(now.wanted - now.running, 0)
+        return replace(now, abandoned=missing, updating=False, stopped="", stuck="", unproven=False)
 
 
 def standings(engine: Engine, services: Mapping[str, str], probation: Probation) -> dict[str, Standing]:

@@ -32,6 +32,7 @@ from shoal.deploy.refusals import check_groups, check_hidden, check_losses, chec
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
+from shoal.deploy.task_sentences import task_sentences
 from shoal.stack.deploy import ALWAYS, NEVER, Deployment, Options
 from shoal.stack.interference import check_untouched
 from shoal.stack.namespace import Namespace
@@ -89,6 +90,7 @@ class Run:
         self._options = Options(
             prune=choices.prune,
             spared=project.inactive,
+            restart_failed=True,
             resolve=choices.resolve,
             auth=self._registries.login,
             pin=self._registries.pin,
@@ -186,6 +188,7 @@ class Run:
         notes = dict.fromkeys((*self._project.notes, *stack.warnings, *left))
         result.notes = [note for note in notes if note not in self._project.warnings]
         result.plan = [each for each in plan["Sentences"] if " would stay as it is: " not in each]
+        result.plan += _again(lambda: list(task_sentences(engine, stack, deployed, plan["Services"])))
         changes = bool(plan["Objects"]) or any(each.action != "keep" for each in result.services)
         if not changes:
             result.plan = unchanged_plan(result.plan, plan["Services"])

@@ -29,7 +29,14 @@ from shoal.stack.live_runs import is_in_progress, live_tasks, second_run, silent
 from shoal.stack.namespace import IMAGE
 from shoal.stack.networks import PREDEFINED
 from shoal.stack.node import ComposeError
-from shoal.stack.reruns import is_replaced, step_spec, wait_for_predecessor, with_restart, would_change
+from shoal.stack.reruns import (
+    is_replaced,
+    may_give_up,
+    step_spec,
+    wait_for_predecessor,
+    with_restart,
+    would_change,
+)
 from shoal.stack.restarts import with_new_revision, with_seen, with_stored_labels
 from shoal.stack.services import Service
 from shoal.stack.stack import Stack
@@ -56,6 +63,8 @@ class Options:
     """Pruning leaves the services of these own names alone."""
     paused: Collection[str] = ()
     """The services of these full names are not written, as that would clear their paused update."""
+    restart_failed: bool = False
+    """A long-running service is restarted if one of its tasks has failed for good."""
     resolve: str = ALWAYS
     auth: Callable[[str], str] = lambda image: ""
     pin: Callable[[Engine, Json, str, str], bool] = pin
@@ -181,7 +190,8 @@ class Deployment:
             spec = spec_json(service.spec)
             if found := there.get(spec["Name"]):
                 self._keep_image(service, spec, found["Spec"], "", resolve)
-                spec = with_restart(self.engine, service, spec, found, stored)
+                failed = self.options.restart_failed
+                spec = with_restart(self.engine, service, spec, found, stored, failed=failed)
                 if service.is_step:
                     spec = step_spec(self.engine, service, spec, found)
                     self._check_lost_run(service, spec, found, payloads)
@@ -261,6 +271,8 @@ class Deployment:
             if name in there:  # it waits for the steps before it, and another mode takes two writes
                 mode = {"Mode": spec_json(service.spec.mode)}
                 if steps or service.starts_again or is_replaced(service, mode, there[name], there.values()):
+                    return False
+                if self.options.restart_failed and may_give_up(there[name]):
                     return False
             return self._contents.is_written(service)
 
@@ -356,7 +368,8 @@ class Deployment:
             self.written[found["ID"]] = found["Spec"]
             return str(found["ID"])
         self._keep_image(service, spec, found["Spec"], auth, self.options.resolve)
-        spec = with_restart(self.engine, service, spec, found, self._stored, self._changed)
+        failed = self.options.restart_failed
+        spec = with_restart(self.engine, service, spec, found, self._stored, self._changed, failed=failed)
         if service.is_step:
             spec = step_spec(self.engine, service, spec, found)
             self._check_lost_run(service, spec, found)  # its image may only now have got another digest

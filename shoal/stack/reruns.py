@@ -8,12 +8,15 @@ from collections.abc import Collection, Iterable, Mapping
 from cluster.api.spec_json import spec_json
 from cluster.extensions.depends_on import COMPLETED, depends_on
 from shoal.cli.client import Engine, EngineError, Json
+from shoal.cli.convergence import measure
 from shoal.cli.progress import service_and_tasks
 from shoal.cli.task_ends import ENDED, is_job, may_still_run
 from shoal.stack.conditions import Progress, progress
 from shoal.stack.restarts import unseen, with_seen, with_stored_labels
 from shoal.stack.services import Service
 from shoal.stack.waiting import Waiter
+
+_UNFINISHED_UPDATES = ("updating", "paused", "rollback_started", "rollback_paused")
 
 
 def step_spec(engine: Engine, step: Service, spec: Json, found: Json) -> Json:
@@ -96,17 +99,21 @@ def with_restart(
     found: Json,
     stored: Mapping[str, Json],
     changed: Collection[str] = (),
+    *,
+    failed: bool = False,
 ) -> Json:
     """Return the spec for a service that exists as `found`, with a restart if a dependency asks for one,
     or if it has ended and only a deployment starts it.
 
     `stored` has the stack's services by their own names, and `changed` names those known to have changed.
+    With `failed`, a service that `lacks_tasks` is restarted, too.
     """
     spec = with_stored_labels(spec, found["Spec"])
     asking = {name: each for name, each in service.depends_on.items() if each.restart and name in stored}
     specs = {name: stored[name]["Spec"] for name in asking}
     if (
         not _has_ended(engine, service, found)
+        and not (failed and lacks_tasks(engine, service, found))
         and not unseen(spec, specs)
         and not any(
             name in changed or (each.condition == COMPLETED and _ran_since(engine, stored[name]["ID"], found))
@@ -119,6 +126,25 @@ def with_restart(
         **with_seen(spec, specs),
         "TaskTemplate": {**template, "ForceUpdate": template["ForceUpdate"] + 1},
     }
+
+
+def may_give_up(found: Json) -> bool:
+    """Return whether a stored service's restart policy can leave a failed task without a successor."""
+    policy = found["Spec"]["TaskTemplate"].get("RestartPolicy") or {}
+    return policy.get("Condition") == "none" or bool(policy.get("MaxAttempts"))
+
+
+def lacks_tasks(engine: Engine, service: Service, found: Json) -> bool:
+    """Return whether a long-running service has a task that has failed or lost its node for good.
+
+    An unfinished update does not count: to force it would replace good tasks with the version that fails.
+    """
+    if service.is_step or is_job(found) or not may_give_up(found):
+        return False
+    stored, tasks = service_and_tasks(engine, found["ID"])
+    if (stored.get("UpdateStatus") or {}).get("State") in _UNFINISHED_UPDATES:
+        return False
+    return bool(measure(stored, tasks, {node["ID"]: node for node in engine.get("/nodes")}).stuck)
 
 
 def _has_ended(engine: Engine, service: Service, found: Json) -> bool:

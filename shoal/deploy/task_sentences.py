@@ -1,0 +1,30 @@
+"""The plan names the failed tasks that a deployment starts again, and the runs that it stops."""
+
+from collections.abc import Iterator, Sequence
+
+from shoal.cli.client import Engine, Json
+from shoal.stack.live_runs import is_in_progress, live_tasks
+from shoal.stack.reruns import lacks_tasks
+from shoal.stack.stack import Stack
+from shoal.stack.state import name_of
+
+
+def task_sentences(
+    engine: Engine, stack: Stack, deployed: Sequence[Json], planned: Sequence[Json]
+) -> Iterator[str]:
+    """Yield these sentences for the `planned` services of the managers' plan."""
+    present = {name_of(each): each for each in deployed}
+    own = {each.spec.name: each for each in stack.services}
+    for each in planned:
+        name = each["Name"]
+        if name not in present or each["Action"] == "keep":
+            continue
+        stops = each["Stops"] or each["Replaced"] or each["Moves"]
+        if stops and is_in_progress(live_tasks(engine, present[name])):
+            yield (
+                f"Service {name}: its run in progress would be stopped, unless it ends within its stop "
+                "grace period."
+            )
+        if name in own and lacks_tasks(engine, own[name], present[name]):
+            others = "; that replaces its running tasks, too" if stops else ""
+            yield f"Service {name}: its tasks that have ended for good would start again{others}."
