@@ -61,6 +61,8 @@ def _merged(base: Config, over: Config) -> Config:
         old = base.get(key)
         if old is None or key in _COMMANDS:
             merged[key] = new
+        elif not isinstance(old, dict | list):  # also a variable that has the name of a service's key
+            merged[key] = new if _says_something(new) else old
         elif key in _TEXTS:
             merged[key] = {**old, **new}
         elif key == "networks":
@@ -75,9 +77,13 @@ def _merged(base: Config, over: Config) -> Config:
             merged[key] = _merged(old, new)
         elif isinstance(old, list) and isinstance(new, list):
             merged[key] = [*old, *new]
-        elif new is not None and new is not False and new not in ("", "0s"):
+        elif _says_something(new):
             merged[key] = new
     return merged
+
+
+def _says_something(value: Any) -> bool:
+    return value is not None and value is not False and value not in ("", "0s")
 
 
 def _attachment(old: Config | None, new: Config | None) -> Config | None:

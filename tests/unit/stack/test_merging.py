@@ -70,6 +70,15 @@ def test_services_merge_as_docker_merges_them() -> None:
     }
 
 
+@pytest.mark.parametrize("name", ["labels", "options", "sysctls", "networks", "logging", "depends_on"])
+def test_a_variable_with_the_name_of_a_key_merges_as_any_other(name: str) -> None:
+    base, over, empty = (
+        f"services: {{a: {{image: i, environment: {{{name}: {value}}}}}}}" for value in ("one", "two", "null")
+    )
+    assert in_full(base, over)["services"]["a"]["environment"] == {name: "two"}
+    assert in_full(base, empty)["services"]["a"]["environment"] == {name: "one"}
+
+
 def test_what_merging_loses_is_told() -> None:
     remarks = Remarks()
     base = "services: {a: {image: i, ports: ['53:53/tcp', '53:53/udp'], healthcheck: {test: x}}}"
