@@ -59,6 +59,7 @@ from manager.snapshot_settings import SnapshotSettings
 from manager.store import Store
 from manager.tracing.collector import Collector
 from manager.tracing.task_starts import TaskStarts
+from manager.trends.day import Day
 from manager.versions import VersionCollector
 
 log = logging.getLogger("shoal.manager")
@@ -238,6 +239,10 @@ class Core(Reader):
     def logs(self, query: LogRequest) -> AsyncIterator[LogChunk]:
         """Logs from the agents."""
         return self.agents.logs(query)
+
+    def trends(self) -> Day:
+        """Return an empty day: trends need a disk, so `manager.manager` records them."""
+        return Day()
 
     def sessions(self) -> Sessions:
         """Return the dispatcher."""

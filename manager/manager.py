@@ -13,6 +13,7 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from cluster.api.request import body
+from cluster.cancellation import cancel_and_wait
 from cluster.errors import Unavailable
 from cluster.objects import Cluster, Node
 from cluster.pki.identity import Identity, check_identity
@@ -43,6 +44,7 @@ from manager.raft import Raft, TlsMaterial
 from manager.raft.disk_reserve import RESERVE
 from manager.raft.environment import Environment, exit_process
 from manager.raft.timing import RaftLimits
+from manager.rpc import trends
 from manager.rpc.health import ask_all
 from manager.rpc.join import Answered, posting
 from manager.rpc.leader import LeaderClient
@@ -51,6 +53,8 @@ from manager.rpc.tunnels import Tunnels
 from manager.settings import Settings
 from manager.store.format import unreadable_by
 from manager.tracing.collector import Collector
+from manager.trends.day import Day
+from manager.trends.recorder import Recorder
 
 log = logging.getLogger("shoal.manager")
 
@@ -92,6 +96,14 @@ class Manager(Core):
         self._identity: Identity
         self.authority.external = ExternalCAs(https(lambda: self._identity))
         self._tls: ssl.SSLContext | None = None
+        self._recorder = Recorder(
+            self.store,
+            clock,
+            settings.state_dir / "trends",
+            self.leading,
+            self.agents.counters,
+            lambda: self._client.call("GET", trends.PATH),
+        )
 
     # --- life -----------------------------------------------------------------------------------------
 
@@ -108,6 +120,7 @@ class Manager(Core):
                 await self.found(cluster, founding)
             else:
                 await self.ensure_member(self._settings.peers, self._post)
+            stack.push_async_callback(cancel_and_wait, asyncio.create_task(self._recorder.run()))
             await self._serve(stack)
             log.info("manager ready", extra={"node": self.node_id, "address": self._settings.advertise})
             await self.lead_until(stop, self._post)
@@ -262,6 +275,10 @@ class Manager(Core):
             )
 
     # --- how it is ------------------------------------------------------------------------------------
+
+    def trends(self) -> Day:
+        """Return the last day's usage of services and nodes."""
+        return self._recorder.day
 
     def health(self) -> ManagerHealth:
         """Return this manager's own report of its health."""

@@ -14,6 +14,7 @@ from manager.ca.authority import Authority
 from manager.controller.board import Board
 from manager.dispatcher.observed import Observed
 from manager.store import Store, View
+from manager.trends.day import Day
 
 
 class Managers(NamedTuple):
@@ -80,6 +81,9 @@ class Access(Protocol):
     @property
     def board(self) -> Board:
         """Return the controllers' reasons and failures; the board is empty unless this manager leads."""
+
+    def trends(self) -> Day:
+        """Return the last day's usage; a follower has a copy that is some minutes old."""
 
     def leading(self) -> bool:
         """Return whether this manager leads, as far as it knows."""

@@ -55,6 +55,7 @@ ROUTES = (
     Route("POST", "/shoal/cluster/finalize", ADMIN, Where.LEADER, "finalize:finalize"),
     Route("POST", "/shoal/cluster/backup", ADMIN, Where.ALWAYS_LOCAL, "backup:take_backup"),
     Route("GET", "/shoal/overview", None, Where.LEADER, "overview:overview"),
+    Route("GET", "/shoal/trends", VIEWER, Where.PREFER_LEADER, "trends:show_trends"),
     Route("GET", "/nodes", VIEWER, Where.LOCAL, "nodes:list_nodes"),
     Route("GET", "/nodes/{id}", VIEWER, Where.LOCAL, "nodes:inspect_node"),
     Route("POST", "/nodes/{id}/update", OPERATOR, Where.LEADER, "nodes:update_node"),

@@ -22,7 +22,7 @@ from cluster.protocol.messages import (
     SessionRedirect,
     Welcome,
 )
-from cluster.protocol.usage import Trial
+from cluster.protocol.usage import NodeUsage, Trial
 from cluster.seams import SECOND, Clock, Random
 from manager.addresses import manager_addresses
 from manager.controller.loop import ControlLoop
@@ -207,6 +207,10 @@ class Dispatcher(ControlLoop):
         """Return these nodes' resource usage by node id, with the connection counts of the given tasks. The
         call requests new values, which a later call returns. The result is empty on a follower."""
         return self._term.inquiries.usage(tasks) if self._term is not None else {}
+
+    def counters(self) -> Mapping[str, NodeUsage]:
+        """Return all nodes' recent usage counters by node id, and request new ones; empty on a follower."""
+        return self._term.inquiries.counters() if self._term is not None else {}
 
     def requests(self, node_ids: Collection[str], trials: Mapping[str, Trial]) -> Mapping[str, Used]:
         """Return these nodes' usage as `usage` does, for their HTTP requests and without tasks. From now on,

@@ -11,7 +11,7 @@ from cluster.protocol.messages import (
     UsersSeen,
     VolumeOutcome,
 )
-from cluster.protocol.usage import Trial
+from cluster.protocol.usage import NodeUsage, Trial
 from cluster.seams import Clock, Random
 from manager.dispatcher.connectivity import Paths
 from manager.dispatcher.diagnoses import Diagnoses
@@ -96,6 +96,10 @@ class Inquiries:
         counts of the given tasks."""
         self._usages.connections = tasks
         return self.requests(tasks, self._usages.trials)
+
+    def counters(self) -> Mapping[str, NodeUsage]:
+        """Return all nodes' recent usage counters, and ask them for updates."""
+        return {id: used.usage for id, used in self._usages.look(self._sessions).items()}
 
     def requests(self, node_ids: Collection[str], trials: Mapping[str, Trial]) -> Mapping[str, Used]:
         """Return these nodes' usage as `usage` does, for their HTTP requests and without tasks. From now on,

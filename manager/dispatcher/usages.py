@@ -1,5 +1,5 @@
-"""This module collects the resource usage of nodes and tasks. It polls only while a caller or the autoscaler
-asks, and then lets the values expire."""
+"""This module collects the resource usage of nodes and tasks. It polls only when a caller, the autoscaler
+or the trends' recorder asks, and then lets the values expire."""
 
 from collections.abc import Mapping
 from typing import NamedTuple

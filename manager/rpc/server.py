@@ -29,6 +29,7 @@ from manager.rpc import (
     logs,
     relay,
     replicated_volumes,
+    trends,
     volumes,
 )
 from manager.rpc.leader import Barrier
@@ -70,6 +71,7 @@ def port_app(port: Port) -> web.Application:
     app.router.add_get("/session", handlers.session)
     app.router.add_get("/raft/barrier", handlers.barrier)
     app.router.add_get("/raft/health", health.own)
+    app.router.add_get(trends.PATH, trends.own)
     app.router.add_post("/raft/join/{node_id}", handlers.own(on_the_leader(handlers.raft_join)))
     app.router.add_post("/raft/leave/{node_id}", handlers.own(on_the_leader(handlers.raft_leave)))
     attachments.routes(app, handlers.own_node, _FORWARD)

@@ -21,6 +21,7 @@ from manager.ca.authority import Authority, found_cluster, founding_objects
 from manager.controller.board import Board
 from manager.dispatcher.observed import Observed
 from manager.store import Store, Transaction, View
+from manager.trends.day import Day
 from tests.fakes.proposer import LocalProposer
 
 REFUSED = "rpc error: code = InvalidArgument desc = "
@@ -34,6 +35,7 @@ class LoneManager:
         self.node_id = "founder"
         self.clock = SystemClock()
         self.rng = random.Random(7)
+        self.day = Day()
         self.store = Store(self.clock, self.rng)
         self.authority = Authority(self.store, self.clock, self.rng)
         self.proposer = LocalProposer(self.store)
@@ -57,6 +59,9 @@ class LoneManager:
 
     def error(self) -> str:
         return ""
+
+    def trends(self) -> Day:
+        return self.day
 
     def known_leader(self) -> str:
         return self.node_id

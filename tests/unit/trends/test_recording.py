@@ -1,0 +1,96 @@
+"""Trends are sampled from the nodes' counters, bounded, and kept over a restart and a change of leader."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from cluster.cancellation import cancel_and_wait
+from cluster.objects import Node, Service, Task
+from cluster.objects.task import RestartHistory
+from cluster.protocol.usage import NodeUsage, RequestUsage, TaskUsage
+from cluster.seams import SECOND
+from manager.trends.day import MAX_SERIES, POINTS, STEP, Day, Sample
+from manager.trends.recorder import Recorder
+from manager.trends.samples import Reading, samples
+from tests.fakes.clock import ManualClock
+from tests.unit.api.conftest import api  # noqa: F401
+from tests.unit.api.manager import Api
+
+NOW = 5_000_000 * STEP
+TASK = Task(id="t1", service_id="web", slot=1, node_id="n")
+
+
+def usage(seconds: int) -> dict[str, NodeUsage]:
+    at = seconds * SECOND
+    tasks = {"t1": TaskUsage(cpu=at // 2, memory=100)}
+    requests = {"web": RequestUsage(10 * seconds, seconds)}
+    return {"n": NodeUsage(at=at, cpu=2 * at, memory=900, tasks=tasks, requests=requests)}
+
+
+def test_a_point_averages_usage_and_counts_restarts() -> None:
+    day = Day()
+    day.add(NOW, {"a": Sample(1, 10, 4, 2, 1), "b": Sample(5)})
+    day.add(NOW + SECOND, {"a": Sample(3, 30, 0, 0, 2)})
+    found = day.total(NOW + STEP)
+    assert found.cpu[-3:] == [None, 7, None]
+    assert (found.memory[-2], found.requests[-2], found.errors[-2], found.restarts[-2]) == (20, 2, 1, 3)
+    assert found.start + (POINTS - 2) * found.step == NOW // SECOND
+
+
+def test_old_points_go_and_series_are_bounded() -> None:
+    day = Day()
+    for step in (0, 5, POINTS + 1):
+        day.add(NOW + step * STEP, {"a": Sample(step + 1)})
+    assert [each for each in day.total(NOW + (POINTS + 1) * STEP).cpu if each] == [6, POINTS + 2]
+    day.add(STEP * POINTS, {str(id): Sample(1) for id in range(MAX_SERIES + 5)})  # the clock was set back
+    assert day.total(STEP * POINTS).cpu[-1] == MAX_SERIES
+
+
+def test_a_copy_is_filled_only_where_it_has_gaps() -> None:
+    own, copy = Day(), Day()
+    own.add(NOW, {"a": Sample(1)})
+    own.add(NOW + STEP, {"a": Sample(2)})
+    copy.add(NOW + STEP, {"a": Sample(3)})
+    copy.fill_from(own)
+    assert Day.decoded(copy.encoded()).total(NOW + STEP).cpu[-3:] == [None, 1, 3]
+    with pytest.raises(ValueError, match="damaged"):
+        Day.decoded(copy.encoded()[:-3])
+
+
+async def test_samples_have_rates_and_new_restarts(api: Api) -> None:  # noqa: F811
+    await api.put(Service(id="web"), TASK)
+    before = Reading(api.manager.store.view(), usage(60))
+    await api.put(Task(id="t2", service_id="web", slot=1, restarts=RestartHistory(count=2)))
+    now = Reading(api.manager.store.view(), usage(120))
+    assert samples(before, now) == {"n": Sample(2, 900, 10, 1, 2), "web": Sample(0.5, 100, 10, 1, 2)}
+    assert samples(now, now._replace(nodes=usage(180)))["web"].restarts == 0
+    assert samples(now, now._replace(nodes=usage(5))) == {}, "the machine has rebooted"
+
+
+async def test_a_follower_copies_the_day_and_has_it_after_a_restart(api: Api, tmp_path: Path) -> None:  # noqa: F811
+    await api.put(Node(id="n"), Service(id="web"), TASK)
+    store, clock = api.manager.store, ManualClock()
+
+    async def of_leader() -> bytes:
+        return leader.day.encoded()
+
+    def follower() -> Recorder:
+        return Recorder(store, clock, tmp_path / "follower", lambda: False, dict, of_leader)
+
+    async def until_it_has_points(recorder: Recorder, step: int, *others: Recorder) -> None:
+        running = [asyncio.create_task(each.run()) for each in (recorder, *others)]
+        try:
+            async with asyncio.timeout(20):
+                while 0.5 not in recorder.day.copy(["web"]).total(clock.now()).cpu:
+                    await clock.advance(step)
+                    await asyncio.sleep(0.001)
+        finally:
+            await cancel_and_wait(*running)
+
+    (tmp_path / "leader").write_bytes(b"damaged")
+    leader = Recorder(
+        store, clock, tmp_path / "leader", lambda: True, lambda: usage(clock.monotonic() // SECOND), of_leader
+    )
+    await until_it_has_points(follower(), 10 * SECOND, leader)
+    await until_it_has_points(follower(), 0)
