@@ -1,0 +1,142 @@
+"""A backup is one snapshot for each part, and a manifest that names them and is written last.
+
+Without a manifest a backup does not count. Times are Unix time in ns.
+"""
+
+import contextlib
+from collections.abc import AsyncIterator
+
+import msgspec
+
+from cluster.errors import NotFound
+from shoal.daemon.backup.restic import Repository, Snapshot, Stored
+from shoal.daemon.backup.restic_process import ResticError
+
+VERSION = 1
+TAG = "shoal"
+"""Every snapshot has this tag, `cluster=ID` and `backup=ID`."""
+MANIFEST_TAG = "manifest"
+MANIFEST_FILE = "manifest.json"
+STATE_FILE = "cluster.backup"
+
+
+class VolumePart(msgspec.Struct, frozen=True, kw_only=True):
+    """A volume is stored as a tar archive, or as the output of a dump command; `kind` says which.
+
+    `node` is a host name. `time` is when the data was read.
+    """
+
+    name: str
+    kind: str
+    node: str
+    time: int
+    stored: Stored
+    stack: str = ""
+    services: tuple[str, ...] = ()
+    driver: str = ""
+    options: dict[str, str] = {}
+    labels: dict[str, str] = {}
+
+    @property
+    def key(self) -> str:
+        """Return what identifies the part from one backup to the next."""
+        return volume_key(self.kind, self.name, self.node)
+
+
+class ImagePart(msgspec.Struct, frozen=True, kw_only=True):
+    """An image that no registry has is stored as a tar archive. `id` is its digest."""
+
+    id: str
+    stored: Stored
+    names: tuple[str, ...] = ()
+    stack: str = ""
+
+    @property
+    def key(self) -> str:
+        """Return what identifies the part from one backup to the next."""
+        return f"image {self.id}"
+
+
+class Missing(msgspec.Struct, frozen=True):
+    """A backup lacks a part. `key` is the one that the part would have, and `what` names it for users."""
+
+    key: str
+    what: str
+    reason: str
+
+
+class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+    """A manifest lists a backup's parts.
+
+    `state` is a file of `shoal cluster backup`, encrypted with the repository's passphrase.
+    """
+
+    version: int = VERSION
+    id: str
+    cluster_id: str
+    time: int
+    state: Stored
+    volumes: tuple[VolumePart, ...] = ()
+    images: tuple[ImagePart, ...] = ()
+    failed: tuple[Missing, ...] = ()
+    left_out: tuple[Missing, ...] = ()
+
+    @property
+    def parts(self) -> list[Stored]:
+        """Return all that the backup has stored."""
+        return [self.state, *(each.stored for each in self.volumes), *(each.stored for each in self.images)]
+
+
+def volume_key(kind: str, name: str, node: str) -> str:
+    """Return a volume's key. Only local volumes of one name differ by their node."""
+    return f"{kind} {name} {node}" if kind == "local" else f"{kind} {name}"
+
+
+def tags(cluster_id: str, backup_id: str) -> list[str]:
+    """Return the tags of a backup's snapshots."""
+    return [TAG, f"cluster={cluster_id}", f"backup={backup_id}"]
+
+
+def tag_of(snapshot: Snapshot, name: str) -> str:
+    """Return the value of a snapshot's tag `cluster` or `backup`, or ""."""
+    return next((tag.partition("=")[2] for tag in snapshot.tags or () if tag.startswith(f"{name}=")), "")
+
+
+async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
+    """Store the manifest, which makes the backup count."""
+
+    async def content() -> AsyncIterator[bytes]:
+        yield msgspec.json.format(msgspec.json.encode(manifest))
+
+    marks = [*tags(manifest.cluster_id, manifest.id), MANIFEST_TAG]
+    return await repository.store(MANIFEST_FILE, content(), marks)
+
+
+async def manifest_snapshots(repository: Repository) -> list[Snapshot]:
+    """Return the snapshots of all clusters' manifests, oldest first."""
+    return await repository.snapshots([TAG, MANIFEST_TAG])
+
+
+async def read_manifest(repository: Repository, snapshot: str) -> Manifest | None:
+    """Return a snapshot's manifest, or None if shoald died while it wrote it. Raises ResticError."""
+    async with contextlib.aclosing(repository.read(snapshot, MANIFEST_FILE)) as pieces:
+        content = b"".join([piece async for piece in pieces])
+    try:
+        version = msgspec.json.decode(content, type=dict[str, object]).get("version")
+    except msgspec.DecodeError:
+        return None
+    if version != VERSION:
+        raise ResticError(f"snapshot {snapshot[:8]} is a backup by a newer Shoal: upgrade this one first")
+    try:
+        return msgspec.json.decode(content, type=Manifest)
+    except msgspec.ValidationError as error:
+        raise ResticError(f"the manifest in snapshot {snapshot[:8]} can't be read: {error}") from error
+
+
+async def find_manifest(repository: Repository, backup_id: str = "") -> Manifest:
+    """Return the backup with this id, or the newest one. Raises NotFound, ResticError."""
+    for snapshot in reversed(await manifest_snapshots(repository)):
+        wanted = backup_id in ("", tag_of(snapshot, "backup"))
+        if wanted and (manifest := await read_manifest(repository, snapshot.id)):
+            return manifest
+    raise NotFound(f"the repository has no backup {backup_id}".strip())

@@ -1,0 +1,177 @@
+"""A `Repository` keeps streams of bytes in a restic repository, one file in each snapshot.
+
+It works with restic 0.14 and newer. Every method raises ResticError, also if the store stops answering.
+"""
+
+import asyncio
+import contextlib
+import hashlib
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from cluster.objects.backup import BackupStore
+from cluster.validation.backup import check_store
+from shoal.daemon.backup.restic_process import PIECE, Restic, ResticError, restic
+
+OPEN_SECONDS = 45.0
+"""The store has this long to show that it is there."""
+STALL_SECONDS = 600.0
+"""A transfer is given up after this long without progress."""
+UPKEEP_SECONDS = 12 * 3600.0
+"""A check or a prune may take this long."""
+_IDS_AT_ONCE = 500
+T = TypeVar("T")
+
+
+class Stored(msgspec.Struct, frozen=True):
+    """A stream is stored as the file `name` of a snapshot. `sha256` is hexadecimal."""
+
+    snapshot: str
+    size: int
+    sha256: str
+    name: str = ""
+
+
+class Snapshot(msgspec.Struct, frozen=True):
+    """restic lists a snapshot with these fields."""
+
+    id: str
+    time: datetime
+    paths: tuple[str, ...] = ()
+    tags: tuple[str, ...] | None = None
+
+
+class _Line(msgspec.Struct):
+    snapshot_id: str = ""
+
+
+class _Config(msgspec.Struct):
+    id: str
+
+
+class Repository:
+    """This is one restic repository. Only `create` makes one, so a missing mount stays an error."""
+
+    def __init__(self, store: BackupStore, cache: Path | None = None) -> None:
+        """`cache` is a folder for restic's encrypted index. Raises InvalidArgument."""
+        check_store(store)
+        self._store = store
+        self._cache = cache
+
+    async def open(self) -> str:
+        """Return the repository's id. Raises NoRepository and WrongPassphrase, too."""
+        return self._decode(await self._run(OPEN_SECONDS, "cat", "config", "--no-lock"), _Config).id
+
+    async def create(self) -> None:
+        """Create the repository. restic refuses if there is one."""
+        await self._run(2 * OPEN_SECONDS, "init")
+
+    async def store(self, name: str, chunks: AsyncIterator[bytes], tags: Sequence[str] = ()) -> Stored:
+        """Store a stream as the file `name`, which has no slash. If the stream raises, there is no snapshot.
+
+        restic refuses an empty stream.
+        """
+        digest, size = hashlib.sha256(), 0
+        arguments = ["backup", "--json", "--quiet", "--host=shoal", "--stdin", f"--stdin-filename={name}"]
+        try:
+            async with restic(self._store, self._cache, [*arguments, *_tags(tags)]) as running:
+                async for chunk in chunks:
+                    digest.update(chunk)
+                    size += len(chunk)
+                    await self._write(running, chunk)
+                running.stdin.close()
+                output = await self._output(running, STALL_SECONDS)
+        finally:
+            if isinstance(chunks, AsyncGenerator):
+                await chunks.aclose()
+        snapshot = self._decode(output.strip().rpartition(b"\n")[2], _Line).snapshot_id
+        if not snapshot:
+            raise ResticError(f"restic made no snapshot of {name}")
+        return Stored(snapshot, size, digest.hexdigest(), name)
+
+    async def read(self, snapshot: str, name: str = "") -> AsyncGenerator[bytes, None]:
+        """Yield a snapshot's file. restic 0.14 gives ids of eight digits, which serve, too."""
+        if not name:
+            found = [each for each in await self.snapshots() if each.id.startswith(snapshot)]
+            if len(found) != 1:
+                raise ResticError(f"the repository has no snapshot {snapshot}")
+            name = found[0].paths[0].lstrip("/")
+        async with restic(self._store, self._cache, ["dump", "--no-lock", "--", snapshot, f"/{name}"]) as run:
+            while piece := await self._within(run, STALL_SECONDS, run.stdout.read(PIECE)):
+                yield piece
+            await self._within(run, STALL_SECONDS, run.finish())
+
+    async def verified(self, stored: Stored) -> AsyncGenerator[bytes, None]:
+        """Yield what was stored, and raise at the end if its size or checksum differs."""
+        digest, size = hashlib.sha256(), 0
+        async with contextlib.aclosing(self.read(stored.snapshot, stored.name)) as pieces:
+            async for piece in pieces:
+                digest.update(piece)
+                size += len(piece)
+                yield piece
+        if (size, digest.hexdigest()) != (stored.size, stored.sha256):
+            raise ResticError(f"{stored.name} in snapshot {stored.snapshot[:8]} is not what was stored")
+
+    async def snapshots(self, tags: Sequence[str] = ()) -> list[Snapshot]:
+        """Return the snapshots that have all these tags, oldest first."""
+        output = await self._run(STALL_SECONDS, "snapshots", "--json", "--no-lock", *_tags(tags))
+        return [] if output.strip() == b"null" else sorted(self._decode(output, list[Snapshot]), key=_time)
+
+    async def forget(self, ids: Sequence[str]) -> None:
+        """Remove snapshots. Their data stays until `prune`."""
+        for start in range(0, len(ids), _IDS_AT_ONCE):
+            await self._run(STALL_SECONDS, "forget", "--quiet", "--", *ids[start : start + _IDS_AT_ONCE])
+
+    async def prune(self) -> None:
+        """Free the space of data that no snapshot uses."""
+        await self._run(UPKEEP_SECONDS, "prune", "--quiet")
+
+    async def unlock(self) -> None:
+        """Remove the locks of restic processes that are gone; those of running ones stay."""
+        await self._run(STALL_SECONDS, "unlock")
+
+    async def check(self) -> None:
+        """Read all of the repository back from the store, and verify it."""
+        await self._run(UPKEEP_SECONDS, "check", "--quiet", "--read-data")
+
+    async def _run(self, seconds: float, *arguments: str) -> bytes:
+        async with restic(self._store, self._cache, arguments) as running:
+            return await self._output(running, seconds)
+
+    async def _output(self, running: Restic, seconds: float) -> bytes:
+        output = await self._within(running, seconds, running.stdout.read())
+        await self._within(running, seconds, running.finish())
+        return output
+
+    async def _write(self, running: Restic, chunk: bytes) -> None:
+        try:
+            running.stdin.write(chunk)
+            await self._within(running, STALL_SECONDS, running.stdin.drain())
+        except ConnectionError:
+            await self._output(running, OPEN_SECONDS)
+            raise running.error("restic stopped reading") from None
+
+    async def _within(self, running: Restic, seconds: float, work: Awaitable[T]) -> T:
+        try:
+            async with asyncio.timeout(seconds):
+                return await work
+        except TimeoutError:
+            raise running.error(f"{self._store.repository} did not answer within {seconds:.0f} s") from None
+
+    def _decode(self, output: bytes, kind: type[T]) -> T:
+        try:
+            return msgspec.json.decode(output, type=kind)
+        except msgspec.DecodeError as error:
+            raise ResticError(f"restic's answer can't be read: {error}") from error
+
+
+def _tags(tags: Sequence[str]) -> list[str]:
+    return [f"--tag={','.join(tags)}"] if tags else []
+
+
+def _time(snapshot: Snapshot) -> datetime:
+    return snapshot.time

@@ -1,0 +1,172 @@
+"""This module runs one restic command at low priority, and turns its failure into a sentence.
+
+Secrets reach restic in its environment and in files in memory, never on its command line or the disk.
+"""
+
+import asyncio
+import contextlib
+import os
+import re
+import shutil
+import signal
+import socket
+from collections.abc import AsyncIterator, Iterator, Sequence
+from pathlib import Path
+
+from cluster.errors import ShoalError
+from cluster.objects.backup import BackupStore
+from cluster.validation.backup import sftp_server
+
+PIECE = 1 << 18
+_TAIL_BYTES = 8192
+_GRACE_SECONDS = 2.0
+_LOW_PRIORITY = (("nice", "-n", "10"), ("ionice", "-t", "-c", "2", "-n", "7"))
+_INHERITED = (
+    "PATH",
+    "HOME",
+    "TMPDIR",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "NO_PROXY",
+)
+_MISSING = re.compile(r"does not exist|no such file or directory", re.IGNORECASE)
+_NOISE = re.compile(r"Is there a repository|the `unlock` command|github\.com/|runtime\.|main\.|\s|$")
+
+
+class ResticError(ShoalError):
+    """restic failed, or can't be run (502)."""
+
+    status = 502
+
+
+class WrongPassphrase(ResticError):
+    """The passphrase does not open the repository (400)."""
+
+    status = 400
+
+
+class NoRepository(ResticError):
+    """The store answers, but has no repository at that place (400)."""
+
+    status = 400
+
+
+class Restic:
+    """This is a running restic. What it writes to standard error is kept, as far as a message needs it."""
+
+    def __init__(self, process: asyncio.subprocess.Process, store: BackupStore) -> None:
+        assert process.stdin
+        assert process.stdout
+        assert process.stderr
+        self.stdin, self.stdout = process.stdin, process.stdout
+        self._process = process
+        self._store = store
+        self._said = b""
+        self._listening = asyncio.create_task(self._listen(process.stderr))
+
+    async def _listen(self, stderr: asyncio.StreamReader) -> None:
+        while piece := await stderr.read(PIECE):
+            self._said = (self._said + piece)[-_TAIL_BYTES:]
+
+    async def finish(self) -> None:
+        """Wait for the end. Raises ResticError unless restic succeeded."""
+        status = await self._process.wait()
+        await self._listening
+        if status:
+            raise self.error(f"restic ended with status {status}")
+
+    def error(self, what: str) -> ResticError:
+        """Return the error that restic's last words stand for."""
+        said, place = self._said.decode(errors="replace"), self._store.repository
+        if "wrong password" in said:
+            return WrongPassphrase(f"the passphrase does not open the repository {place}")
+        if "unable to open config file" in said and _MISSING.search(said) and "Access Key" not in said:
+            return NoRepository(f"there is no repository at {place}")
+        for secret in (self._store.passphrase, self._store.environment.get("AWS_SECRET_ACCESS_KEY")):
+            said = said.replace(secret, "***") if secret else said
+        lines = [line.strip() for line in said.splitlines() if not _NOISE.match(line) and line != place]
+        return ResticError(": ".join(filter(None, (what, "; ".join(lines[-3:])[-600:]))))
+
+    async def end(self) -> None:
+        """End restic before its input is closed, which it would take for the end of the data."""
+        draining = asyncio.create_task(self._drain())
+        try:
+            if self._process.returncode is None:
+                self._signal(signal.SIGINT)  # lets it remove its lock
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._process.wait(), _GRACE_SECONDS)
+        finally:
+            if self._process.returncode is None or not self._listening.done():
+                self._signal(signal.SIGKILL, group=True)
+            await self._process.wait()
+            await asyncio.gather(draining, self._listening, return_exceptions=True)
+            self.stdin.close()
+
+    async def _drain(self) -> None:
+        while await self.stdout.read(PIECE):
+            pass
+
+    def _signal(self, number: int, group: bool = False) -> None:
+        with contextlib.suppress(ProcessLookupError):
+            (os.killpg if group else os.kill)(self._process.pid, number)
+
+
+@contextlib.asynccontextmanager
+async def restic(store: BackupStore, cache: Path | None, arguments: Sequence[str]) -> AsyncIterator[Restic]:
+    """Start restic, and end it when the block is left."""
+    program = shutil.which("restic")
+    if program is None:
+        raise ResticError(f"restic is not installed on {socket.gethostname()}: install the package restic")
+    environment = {
+        name: os.environ[name] for each in _INHERITED for name in (each, each.lower()) if name in os.environ
+    }
+    environment |= store.environment
+    environment |= {"RESTIC_REPOSITORY": store.repository, "RESTIC_PASSWORD": store.passphrase}
+    polite = [word for command in _LOW_PRIORITY if shutil.which(command[0]) for word in command]
+    caching = ("--cache-dir", str(cache), "--cleanup-cache") if cache else ("--no-cache",)
+    with contextlib.ExitStack() as files:
+        try:
+            process = await asyncio.create_subprocess_exec(
+                *(*polite, program, *caching, *_ssh_option(store, files), *arguments),
+                env=environment,
+                stdin=asyncio.subprocess.PIPE,
+                stdout=asyncio.subprocess.PIPE,
+                stderr=asyncio.subprocess.PIPE,
+                limit=PIECE,
+                cwd="/",
+                start_new_session=True,
+            )
+        except OSError as error:
+            raise ResticError(f"restic can't be run: {error}") from error
+        running = Restic(process, store)
+        try:
+            yield running
+        finally:
+            await running.end()
+
+
+def _ssh_option(store: BackupStore, files: contextlib.ExitStack) -> tuple[str, ...]:
+    """Return restic's option for an ssh that never asks, and trusts only known hosts."""
+    server = sftp_server(store.repository)
+    if server is None:
+        return ()
+    words = ["ssh", "-oBatchMode=yes", "-oStrictHostKeyChecking=yes", "-oServerAliveInterval=30"]
+    if store.ssh_key:
+        words += ["-oIdentitiesOnly=yes", "-i", files.enter_context(_in_memory(store.ssh_key))]
+    if store.known_hosts:
+        known = files.enter_context(_in_memory(store.known_hosts))
+        words += ["-oUpdateHostKeys=no", f"-oUserKnownHostsFile={known}"]
+    words += ["-l", server.user] if server.user else []
+    words += ["-p", server.port] if server.port else []
+    return ("--option", f"sftp.command={' '.join(words)} {server.host} -s sftp")
+
+
+@contextlib.contextmanager
+def _in_memory(text: str) -> Iterator[str]:
+    with open(os.memfd_create("shoal-backup"), "w", encoding="utf-8") as file:
+        os.fchmod(file.fileno(), 0o600)
+        file.write("\n".join(text.splitlines()) + "\n")
+        file.flush()
+        yield f"/proc/{os.readlink('/proc/self')}/fd/{file.fileno()}"
