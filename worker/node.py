@@ -12,6 +12,7 @@ from cluster.extensions.registry import NODE_FEATURES
 from cluster.log_drivers import DRIVERS
 from cluster.objects import LATER_KINDS, VOLUME_LEASES, ClusterImage, EngineDescription, NodeDescription
 from cluster.objects.ingress import INGRESS_SETTINGS
+from cluster.protocol.log_search import LOG_SEARCH
 from cluster.protocol.one_offs import ONE_OFFS
 from cluster.protocol.tunnels import TUNNELS
 from cluster.spec import GenericResource, Platform, Resources
@@ -116,6 +117,7 @@ class Machine:
                             ClusterImage.kind,
                             TUNNELS,
                             ONE_OFFS,
+                            LOG_SEARCH,
                             *NODE_FEATURES,
                         )
                     )

@@ -93,4 +93,5 @@ class Cluster(StoreObject, frozen=True):
     quotas: tuple[Quota, ...] = ()
     floating_addresses: tuple[FloatingAddress, ...] = ()
     ingress: Ingress = Ingress()
+    bounded_logs: bool = False  # tasks' logs rotate by default; an upgraded cluster's don't
     format: int = 0  # see formats.py; 0: founded by a release that stored none, and not finalized since

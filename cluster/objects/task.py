@@ -114,6 +114,7 @@ class Task(StoreObject, frozen=True):
     stopped_because: str = ""
     default_limits: Limits | None = None  # those of its stack's quota, when it was made
     one_off: OneOff | None = None
+    bounded_log: bool = False  # the cluster's `bounded_logs`, when it was made
 
     @property
     def shown_slot(self) -> int | None:

@@ -17,6 +17,7 @@ from cluster.protocol.codec import Codec
 from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.dataplane import DataplaneChanges
 from cluster.protocol.diagnosis import NodeReport, TraceQuery
+from cluster.protocol.log_search import LogSearch
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.protocol.usage import NodeUsage, Trial
 
@@ -94,6 +95,8 @@ class LogChunk(Message, frozen=True, tag="log_chunk"):
     stream: int
     data: bytes
     attributes: dict[str, str] = {}
+    task_name: str = ""  # only of a removed task
+    node_id: str = ""  # the leader fills it in for a removed task
 
 
 class LogEnd(Message, frozen=True, tag="log_end"):
@@ -228,6 +231,7 @@ class LogRequest(Message, frozen=True, tag="log_request"):
     stdout: bool = True
     stderr: bool = True
     details: bool = False
+    search: LogSearch | None = None  # an older node answers without it
 
 
 class LogCancel(Message, frozen=True, tag="log_cancel"):

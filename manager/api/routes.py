@@ -67,6 +67,7 @@ ROUTES = (
     Route("DELETE", "/services/{id}", DEPLOYER, Where.LEADER, "services:delete_service"),
     Route("POST", "/shoal/services/batch", DEPLOYER, Where.LEADER, "service_batch:write_services"),
     Route("GET", "/services/{id}/logs", VIEWER, Where.LOGS, "logs:service_logs"),
+    Route("GET", "/shoal/logs", VIEWER, Where.LEADER, "log_search:search_logs"),
     Route("GET", "/shoal/services/{id}/explain", VIEWER, Where.PREFER_LEADER, "explain:service_explanation"),
     Route("POST", "/shoal/services/{id}/promote", DEPLOYER, Where.LEADER, "rollouts:promote"),
     Route("POST", "/shoal/services/{id}/abort", DEPLOYER, Where.LEADER, "rollouts:abort"),

@@ -10,6 +10,7 @@ from cluster.ids import new_id
 from cluster.objects import Node, Task
 from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeReport, TraceQuery
+from cluster.protocol.log_search import LOG_SEARCH
 from cluster.protocol.messages import (
     AgentMessage,
     Hello,
@@ -24,6 +25,7 @@ from cluster.protocol.messages import (
 )
 from cluster.protocol.usage import NodeUsage, Trial
 from cluster.seams import SECOND, Clock, Random
+from cluster.states import NodeState
 from manager.addresses import manager_addresses
 from manager.controller.loop import ControlLoop
 from manager.dispatcher.activation import ServiceActivity
@@ -164,6 +166,9 @@ class Dispatcher(ControlLoop):
             node = view.get(Node, task.node_id)
             name = node.description.hostname if node and node.description.hostname else task.node_id
             nodes.setdefault(task.node_id, (name, []))[1].append(task_id)
+        for each in view.all(Node) if query.search else ():
+            if each.status.state is NodeState.READY and LOG_SEARCH in each.description.engine.knows:
+                nodes.setdefault(each.id, (each.description.hostname, []))
         async for chunk in term.inquiries.logs.read(query, nodes, term.sessions.get):
             yield chunk
 

@@ -97,7 +97,7 @@ class LogBroker:
             session.send(LogCancel(request=chunk.request))
             stream.end(session.id, f"the reader is too slow for node {stream.open[session.id]}")
             return
-        stream.queue.put_nowait(chunk)
+        stream.queue.put_nowait(replace(chunk, node_id=session.node_id) if chunk.task_name else chunk)
 
     def ended(self, session: Session, end: LogEnd) -> None:
         """Record that an agent has sent all logs of a request."""

@@ -61,6 +61,7 @@ class TaskFactory:
     log_driver: DriverConfig | None = None
     quotas: tuple[Quota, ...] = ()
     view: View | None = field(default=None, compare=False, repr=False)
+    bounded_logs: bool = False
     _labels: dict[str, tuple[Service, dict[str, str]]] = field(
         default_factory=dict, init=False, compare=False, repr=False
     )
@@ -69,7 +70,10 @@ class TaskFactory:
         """Return the factory with the cluster's defaults for tasks."""
         defaults = cluster.spec.task_defaults if cluster else None
         return TaskFactory(
-            self.rng, defaults.log_driver if defaults else None, cluster.quotas if cluster else ()
+            self.rng,
+            defaults.log_driver if defaults else None,
+            cluster.quotas if cluster else (),
+            bounded_logs=cluster is not None and cluster.bounded_logs,
         )
 
     def at(self, view: View) -> "TaskFactory":
@@ -115,6 +119,7 @@ class TaskFactory:
             job_iteration=iteration(service),
             held=held(service),
             log_driver=None if service.spec.task_template.log_driver else self.log_driver,
+            bounded_log=self.bounded_logs,
             registry_auth=service.registry_auth,
             not_before=not_before,
             restarts=restarts or RestartHistory(),

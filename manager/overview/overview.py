@@ -28,6 +28,7 @@ from manager.orchestrator.job_outcome import present_run, problems
 from manager.orchestrator.replicated import replicas
 from manager.overview.failures import controller_problems
 from manager.overview.last_lines import LastLines, Logs
+from manager.overview.log_hint import log_hints
 from manager.overview.nodes import acting_role, node_problems, why_down
 from manager.overview.reasons import Reasons, service_reasons, with_job_reasons
 from manager.overview.rows import NodeRow, Overview, ServiceRow, TaskRow
@@ -109,7 +110,7 @@ class Overviews:
             nodes=nodes,
             services=services,
             tasks=tuple(_tasks(view, service, rates)) if seen.get(Service, service) else (),
-            note=" ".join(map(sentence, reminders(view))),
+            note=" ".join(map(sentence, (*reminders(view), *log_hints(view)))),
             floating_addresses=tuple(addresses),
         )
 

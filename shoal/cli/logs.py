@@ -4,16 +4,21 @@ import re
 import sys
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 from urllib.parse import parse_qsl
 
 import click
+import msgspec
 
 from cluster.errors import InvalidArgument
+from cluster.protocol.log_search import FoundLine
 from cluster.seams import SECOND
-from cluster.values.timestamps import parse_spoken
-from shoal.cli.client import EngineError, Json, log_frames
+from cluster.values.quantities import whole
+from cluster.values.timestamps import log_time, parse_spoken
+from shoal.cli.client import EngineError, Json, OlderEngine, json_lines, log_frames
 from shoal.cli.forms import value
+from shoal.cli.output import say
 from shoal.cli.session import Session
 from shoal.cli.tasks import task_name
 from shoal.cli.text import plain
@@ -48,6 +53,8 @@ def log_options(command: Callable[..., Any]) -> Callable[..., Any]:
 def service_log_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the log options, with those that only services have."""
     for option in (
+        click.option("--grep", metavar="TEXT", help="Only lines with this text, in any case."),
+        click.option("--until", type=value("time", moment), help="Only lines up to this time or age."),
         click.option("--raw", is_flag=True, help="Show only what the containers wrote."),
         click.option("--no-trunc", is_flag=True, help="Show the tasks' ids in full."),
         click.option("--no-task-ids", is_flag=True, help="Don't show the tasks' ids."),
@@ -120,10 +127,30 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
     Raises:
         InvalidArgument: its containers have terminals, whose output has no lines.
     """
-    path, template, tasks = _source(session, name)
+    searches = options["grep"] is not None or options["until"] is not None
+    others = [flag for flag in ("follow", "details", "no_resolve") if options[flag]]
+    if searches and others:
+        raise InvalidArgument(f"--grep and --until don't work with --{others[0].replace('_', '-')}")
+    try:
+        path, template, tasks = _source(session, name)
+    except EngineError as error:
+        if error.status == 404 and not others:
+            with suppress(OlderEngine):
+                if _search(session, name, options):
+                    return
+        raise
     terminal = (template.get("ContainerSpec") or {}).get("TTY", False)
     if terminal and not options["raw"]:
         raise InvalidArgument(f"{name} has terminals: their output can be shown with --raw only")
+    if path.startswith("/services/") and (searches or (not others and options["tail"] == "all")):
+        try:
+            _search(session, session.service(name)["Spec"]["Name"], options)
+            return
+        except EngineError as error:  # an older manager has only Docker's route
+            if error.status != 404 or searches:
+                raise
+    elif searches:
+        raise InvalidArgument(f"{name} is a task: --grep and --until need a service")
     query = _query(options) | {"details": options["details"] or not options["raw"]}
     with session.engine.stream("GET", f"{path}/logs", query=query) as response:
         if terminal:
@@ -133,6 +160,29 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
         names = _Names(session, options, tasks)
         for stream, line in log_frames(response):
             _write(stream, line if options["raw"] else _told(line, names, options["details"]))
+
+
+def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
+    """Print the lines of a service's present and removed tasks by time; return whether there were any."""
+    tail = whole(options["tail"])
+    if tail is None and options["tail"] != "all":
+        raise InvalidArgument(f'--tail must be a number or "all": {options["tail"]!r}')
+    query = {"service": service, "text": options["grep"]} | {key: options[key] for key in ("since", "until")}
+    with session.engine.stream("GET", "/shoal/logs", query=query) as response:
+        found = [msgspec.convert(each, FoundLine) for each in json_lines(response)]
+    lines = sorted((each for each in found if each.task), key=lambda each: each.time)
+    for line in lines if tail is None else lines[max(0, len(lines) - tail) :]:
+        name, _, id = line.task.rpartition(".")
+        name += "" if options["no_task_ids"] else f".{id if options['no_trunc'] else id[:12]}"
+        head = "" if options["raw"] else plain(f"{name}@{line.node}    | ")
+        stamp = f"{log_time(line.time)} " if options["timestamps"] else ""
+        _write(line.stream, f"{stamp}{head}".encode() + line.data)
+    for each in found:
+        if each.warning:
+            say(f"warning: {each.warning}")
+        elif each.error:
+            raise EngineError(500, each.error)
+    return bool(lines)
 
 
 def _source(session: Session, name: str) -> tuple[str, Json, dict[str, Json]]:

@@ -82,3 +82,18 @@ def test_logs_of_a_container_on_its_host(cluster: Cluster) -> None:
 
 def test_logs_of_nothing_is_refused(cluster: Cluster) -> None:
     assert "no such task or service: nothing" in cluster.refused("service", "logs", "nothing")
+
+
+def test_logs_are_bounded_and_outlive_their_service(cluster: Cluster) -> None:
+    (task,) = cluster.run("past", "--", "sh", "-c", TEN)
+    host, id = cluster.host_of(task), task["Status"]["ContainerStatus"]["ContainerID"]
+    assert '"max-size": "10m"' in cluster.docker("inspect", id, host=host)
+    eventually("it has written", lambda: "line 10" in cluster.logs("past"))
+    search, found = (
+        ("service", "logs", "--grep", "LINE 7", "past"),
+        f"past.1.{task['ID'][:12]}@{host}    | line 7",
+    )
+    assert cluster.shoal(*search).strip() == found
+    cluster.docker("service", "rm", "past")
+    eventually("its container is gone", lambda: cluster.attempt("inspect", id, host=host).returncode)
+    assert cluster.shoal(*search).strip() == found

@@ -85,7 +85,7 @@ class TaskDriver:
                     case Action.AWAIT_START | Action.AWAIT_REMOVAL:
                         await self._changed.wait()
                     case Action.REMOVE:
-                        await self._executor.remove(self.task)
+                        await self._executor.remove(replace(self.task, status=self.status))
                         return
             except TaskRejected as error:
                 self._set(TaskState.REJECTED, "preparing", error=str(error))

@@ -18,6 +18,9 @@ class LogSource(Protocol):
     def read(self, task_id: str, request: LogRequest) -> AsyncIterator[LogChunk]:
         """Yield a task's log, oldest first, to its end or, with `follow`, beyond. Raises ShoalError."""
 
+    def read_removed(self, request: LogRequest) -> AsyncIterator[LogChunk]:
+        """Yield the lines of removed tasks that the request's search finds."""
+
 
 class LogServer:
     """The log server runs one reader for each request and task."""
@@ -63,16 +66,24 @@ class LogServer:
         try:
             async with asyncio.TaskGroup() as group:
                 for task_id in request.task_ids:
-                    group.create_task(self._send(channel, task_id, request, problems))
+                    group.create_task(
+                        self._send(channel, task_id, self._source.read(task_id, request), problems)
+                    )
+                if request.search is not None:
+                    group.create_task(
+                        self._send(channel, "removed tasks", self._source.read_removed(request), problems)
+                    )
             await channel.send(LogEnd(request=request.request, error="; ".join(problems)))
         except* SessionClosed:
             pass  # the session's own loop reports it
 
-    async def _send(self, channel: Channel, task_id: str, request: LogRequest, problems: list[str]) -> None:
+    async def _send(
+        self, channel: Channel, whose: str, chunks: AsyncIterator[LogChunk], problems: list[str]
+    ) -> None:
         try:
-            async for chunk in self._source.read(task_id, request):
+            async for chunk in chunks:
                 await channel.send(chunk)
         except SessionClosed:
             raise
         except (ShoalError, OSError) as error:
-            problems.append(f"{task_id}: {error}")
+            problems.append(f"{whose}: {error}")

@@ -1,7 +1,7 @@
 """The task executor runs tasks on this host with its images, volumes, network plane and runtime."""
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -43,6 +43,7 @@ from worker.containers.one_offs import OneOffs
 from worker.images.model import Image
 from worker.images.store import ImageStore
 from worker.interface_options import interface_options
+from worker.logs.rotation import bounded
 from worker.model.container import ContainerState, MountPoint
 from worker.model.container import ContainerStatus as RuntimeStatus
 from worker.model.id_map import HOST_NETWORK
@@ -79,6 +80,7 @@ class TaskExecutor:
         following: ReplicatedVolumes,
         moves: LiveMigrations,
         one_offs: OneOffs,
+        keep_log: Callable[[Task], Awaitable[None]],
         cluster_volumes: ClusterVolumes = no_volumes,
         teams: Callable[[], Collection[str]] = frozenset,
     ) -> None:
@@ -99,6 +101,7 @@ class TaskExecutor:
         self._following = following
         self._moves = moves
         self._one_offs = one_offs
+        self._keep_log = keep_log
         self._health = ContainerHealth(runtime, network, clock)
         self._ports: dict[str, tuple[PortConfig, ...]] = {}
 
@@ -147,6 +150,10 @@ class TaskExecutor:
             network = await self._sandbox(task, spec, template)
         now = self._clock.now()
         config = container_config(task, image, network, mounts, files, template, access, now)
+        if task.bounded_log:
+            config = replace(
+                config, log=bounded(config.log if config.log.driver else self._runtime.defaults.log)
+            )
         with self._tracer.span("create container", trace):
             await self._runtime.create(
                 replace(config, ids=self._runtime.defaults.ids, secret_variables=secrets)
@@ -252,7 +259,8 @@ class TaskExecutor:
         return Ended(self._container_status(identifier), _error(state))
 
     async def remove(self, task: Task) -> None:
-        """Remove the task's container, sandbox and anonymous volumes."""
+        """Remove the task's container, sandbox and anonymous volumes; its log is archived."""
+        await self._keep_log(task)
         await self._discard(task)
         await self._one_offs.forget(container_id(task.id))
         self._ports.pop(task.id, None)

@@ -61,6 +61,17 @@ def rotation_policy(config: LogConfig) -> RotationPolicy | None:
     return RotationPolicy(max_size, count, count > 1 and compress)
 
 
+def unbounded(config: LogConfig) -> bool:
+    """Return whether a log has no limit only because its options say nothing of one."""
+    return config.driver == "json-file" and not config.options.keys() & {"max-size", "max-file"}
+
+
+def bounded(config: LogConfig) -> LogConfig:
+    """Return the settings with a new cluster's default limit, unless they have their own."""
+    limit = {"max-size": "10m", "max-file": "3"} if unbounded(config) else {}
+    return LogConfig(config.driver, config.options | limit)
+
+
 def reopen(control: Path) -> bool:
     """Tell conmon to open its log anew; False when conmon has ended."""
     try:

@@ -435,6 +435,10 @@ class OCIRuntime(Execs):
         """Return the container's newest log file: the one in JSON, if it has such."""
         return self._logs.path(self._table.find(id).config)
 
+    def own_log(self, id: str) -> Path:
+        """Return the newest file of the log that conmon writes."""
+        return self._layout.of(id).log
+
     def logs(self, id: str, query: LogQuery) -> AsyncGenerator[LogEntry, None]:
         """Return a container's log entries. Raises NotImplementedHere if its log driver keeps none."""
         return self._logs.read(id, query)

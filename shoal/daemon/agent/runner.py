@@ -7,11 +7,14 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from cluster.errors import NotFound
 from cluster.objects import NodeDescription, NodeSubnet, Task, TaskStatus
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.protocol.messages import TunnelWanted, UsageRequest
 from cluster.protocol.usage import NodeUsage
+from cluster.rbac import STACK
 from cluster.seams import Clock, Random
+from cluster.states import TaskState
 from netplane.plane import NetPlane
 from shoal.daemon.agent.diagnosis import NodeExaminer
 from shoal.daemon.agent.node_port import NodePort
@@ -28,6 +31,9 @@ from worker.agent.users import Users
 from worker.containers import cdi
 from worker.containers.one_offs import OneOffs
 from worker.engine import Engine
+from worker.logs.archive import KeptLog, LogArchive
+from worker.logs.rotation import unbounded
+from worker.model.task_ids import container_id
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.usage import by_service, count
@@ -57,6 +63,7 @@ class AgentRunner:
         self._rng = rng
         self._volumes = volumes
         self._moves = moves
+        self._archive = LogArchive(engine.data_root / "task-logs", clock)
         self.one_offs = OneOffs(engine.runtime, clock)
         self._local_volumes: dict[str, int] = {}
         self._empty_volumes: dict[str, int] = {}
@@ -116,7 +123,7 @@ class AgentRunner:
         agent = Agent(
             executor=self._executor(),
             network=self._network,
-            logs=TaskLogs(engine.logs),
+            logs=TaskLogs(engine.logs, self._archive),
             state=AgentState(self._store.worker),
             events=events,
             describe=lambda: replace(
@@ -155,6 +162,7 @@ class AgentRunner:
             asyncio.create_task(self._session.run(), name="session"),
             asyncio.create_task(self._tell_changes(agent), name="description"),
             asyncio.create_task(self._tell_volumes(agent), name="local volumes"),
+            asyncio.create_task(self._archive.run(), name="log archive"),
         ]
         for task in self._tasks:
             task.add_done_callback(self._ended)
@@ -235,6 +243,7 @@ class AgentRunner:
         if self._agent is not None:
             await self._agent.abandon()
         await self.stop()
+        await asyncio.to_thread(self._archive.clear)
         await self._network.leave()
 
     def _ended(self, task: "asyncio.Task[None]") -> None:
@@ -276,8 +285,19 @@ class AgentRunner:
             host_volumes=self._volume_owners[0],
             volume_stacks=self._volume_owners[1],
             disk_full=self._disk_full,
+            unbounded_logs=unbounded(self._engine.runtime.defaults.log),
             csi_drivers=self._engine.csi.described,
         )
+
+    async def _keep_log(self, task: Task) -> None:
+        """Archive a task's log. A one-off's output is only for its user."""
+        runtime, id = self._engine.runtime, container_id(task.id)
+        if task.service_name and task.one_off is None:
+            with suppress(NotFound):
+                ended = runtime.get(id)[1].finished_at or self._clock.now()
+                stack, failed = task.service_labels.get(STACK, ""), task.status.state is TaskState.FAILED
+                kept = KeptLog(task.id, task.name, task.service_name, stack, ended, failed)
+                await asyncio.to_thread(self._archive.keep, kept, runtime.own_log(id))
 
     def _executor(self) -> TaskExecutor:
         engine = self._engine
@@ -298,6 +318,7 @@ class AgentRunner:
             teams=self.teams,
             moves=self._moves,
             one_offs=self.one_offs,
+            keep_log=self._keep_log,
         )
 
 

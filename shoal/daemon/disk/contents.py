@@ -12,6 +12,7 @@ from manager.explain.words import amount
 _FOLDERS = {
     "images": "images and build steps",
     "containers": "containers and their logs",
+    "task-logs": "logs of removed tasks",
     "volumes": "volumes",
     "swarm": "the cluster's state",
 }

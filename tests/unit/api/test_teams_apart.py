@@ -36,7 +36,13 @@ NAMES = (
     "token.1",
 )
 HOSTS = ("a.test", "x.a.test", "shop.b.test", "x.shop.b.test", "*.b.test", "pay.apps.b.test", "b.test")
-ELSEWHERE = {"GET /events", "GET /shoal/cluster/health", "GET /services/{}/logs", "GET /tasks/{}/logs"}
+ELSEWHERE = {
+    "GET /events",
+    "GET /shoal/cluster/health",
+    "GET /services/{}/logs",
+    "GET /tasks/{}/logs",
+    "GET /shoal/logs",
+}
 """Streams, and what needs Raft: their own tests hold them against users of stacks."""
 ROUTES = sorted(
     each

@@ -1,0 +1,30 @@
+"""A log search finds a service's lines on all nodes, also those of tasks that the managers have forgotten."""
+
+import msgspec
+
+LOG_SEARCH = "log-search"
+"""A node that keeps the logs of removed tasks has this among what it knows (`EngineDescription.knows`)."""
+
+
+class LogSearch(msgspec.Struct, frozen=True):
+    """A search is for `text` in the logs of the service `name`, if that is in `stacks` (none: any stack)."""
+
+    name: str
+    text: str = ""
+    stacks: tuple[str, ...] = ()
+
+    def matches(self, line: bytes) -> bool:
+        """Return whether a line has the text, in any case."""
+        return not self.text or self.text.casefold() in line.decode(errors="replace").casefold()
+
+
+class FoundLine(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
+    """This is a line of a task's log, or else a `warning` or an `error` that says what is missing."""
+
+    time: int = 0
+    stream: int = 0
+    task: str = ""
+    node: str = ""
+    data: bytes = b""
+    warning: str = ""
+    error: str = ""

@@ -1,0 +1,140 @@
+"""The archive keeps the logs of a node's removed tasks, within an age and a size."""
+
+import asyncio
+import logging
+import shutil
+import threading
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.seams import SECOND, Clock
+from worker.logs.files import lines_backwards, log_files
+
+log = logging.getLogger("shoal.logs")
+
+HOUR = 3600 * SECOND
+MAX_AGE = 7 * 24 * HOUR
+MAX_SIZE, MAX_TASK_SIZE, MAX_TASKS = 1 << 30, 10_000_000, 2000
+
+
+class KeptLog(msgspec.Struct, frozen=True):
+    """A kept log is a removed task's. `first`: no failure of its service ended in the hour before."""
+
+    task_id: str
+    task_name: str
+    service: str
+    stack: str
+    ended: int
+    failed: bool
+    first: bool = False
+    size: int = 0
+
+
+def surplus(logs: Sequence[KeptLog], room: int, now: int) -> Iterator[KeptLog]:
+    """Yield the logs that must go: expired ones, then the oldest of the service that takes the most. The
+    first crash of each service's latest crash loop goes last."""
+    yield from (each for each in logs if now - each.ended > MAX_AGE)
+    left = sorted((each for each in logs if now - each.ended <= MAX_AGE), key=lambda each: each.ended)
+    firsts = {each.service: each for each in left if each.first}
+    sizes: Counter[str] = Counter()
+    for each in left:
+        sizes[each.service] += each.size
+    while sizes.total() > room or len(left) > MAX_TASKS:
+        gone = min(left, key=lambda each: (firsts.get(each.service) is each, -sizes[each.service]))
+        left.remove(gone)
+        sizes[gone.service] -= gone.size
+        yield gone
+
+
+class LogArchive:
+    """The archive has a log and a record for each task. Its methods block, except `run`."""
+
+    def __init__(self, root: Path, clock: Clock) -> None:
+        self._root, self._clock = root, clock
+        self._lock = threading.RLock()
+        self._logs: dict[str, KeptLog] | None = None
+
+    def path(self, task_id: str) -> Path:
+        """Return the file of a task's log, which may not exist."""
+        return self._root / f"{task_id}.log"
+
+    def logs(self) -> list[KeptLog]:
+        """Return the kept logs."""
+        with self._lock:
+            return list(self._index().values())
+
+    def keep(self, kept: KeptLog, source: Path) -> None:
+        """Copy the end of a container's log. A failure is only logged, as the container must go anyway."""
+        with self._lock:
+            try:
+                if kept.task_id not in self._index() and (data := _end_of(source)):
+                    self._add(kept, data)
+            except (OSError, EOFError) as error:
+                log.warning("a removed task's log is lost", extra={"task": kept.task_id, "error": str(error)})
+                with suppress(OSError):
+                    self._remove(kept.task_id)
+
+    def _add(self, kept: KeptLog, data: bytes) -> None:
+        in_loop = any(
+            each.failed and each.service == kept.service and 0 <= kept.ended - each.ended <= HOUR
+            for each in self.logs()
+        )
+        kept = replace(kept, first=kept.failed and not in_loop, size=max(len(data), 4096) + 4096)
+        self._root.mkdir(mode=0o700, exist_ok=True)
+        self.path(kept.task_id).write_bytes(data)
+        self.path(kept.task_id).with_suffix(".json").write_bytes(msgspec.json.encode(kept))
+        self._index()[kept.task_id] = kept
+        self.trim()
+
+    def trim(self) -> None:
+        """Remove what is too old or too much."""
+        with self._lock:
+            room = min(MAX_SIZE, shutil.disk_usage(self._root.parent).total // 20)
+            for each in surplus(self.logs(), room, self._clock.now()):
+                self._remove(each.task_id)
+
+    def clear(self) -> None:
+        """Remove all logs."""
+        with self._lock:
+            shutil.rmtree(self._root, ignore_errors=True)
+            self._logs = None
+
+    async def run(self) -> None:
+        """Trim the archive every hour, until cancelled."""
+        while True:
+            await self._clock.sleep(HOUR)
+            try:
+                await asyncio.to_thread(self.trim)
+            except OSError as error:
+                log.warning("can't remove old logs of tasks", extra={"error": str(error)})
+
+    def _index(self) -> dict[str, KeptLog]:
+        if self._logs is None:
+            self._logs = {}
+            for file in self._root.glob("*.log"):
+                try:
+                    record = file.with_suffix(".json").read_bytes()
+                    self._logs[file.stem] = msgspec.json.decode(record, type=KeptLog)
+                except (FileNotFoundError, msgspec.MsgspecError):  # a crash interrupted its copy
+                    self._remove(file.stem)
+        return self._logs
+
+    def _remove(self, task_id: str) -> None:
+        self._index().pop(task_id, None)
+        self.path(task_id).with_suffix(".json").unlink(missing_ok=True)
+        self.path(task_id).unlink(missing_ok=True)
+
+
+def _end_of(source: Path) -> bytes:
+    found = bytearray()  # backwards, byte for byte
+    for file in reversed(log_files(source)):
+        for line in lines_backwards(file):
+            if len(found) + len(line) >= MAX_TASK_SIZE:
+                return bytes(found[::-1])
+            found += b"\n" + line[::-1]
+    return bytes(found[::-1])
