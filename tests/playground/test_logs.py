@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from tests.support.cluster import Cluster, docker_cli, eventually
+from tests.support.shoal_command import shoal
 
 pytestmark = pytest.mark.playground
 
@@ -93,7 +94,7 @@ def test_logs_are_bounded_and_outlive_their_service(cluster: Cluster) -> None:
         ("service", "logs", "--grep", "LINE 7", "past"),
         f"past.1.{task['ID'][:12]}@{host}    | line 7",
     )
-    assert cluster.shoal(*search).strip() == found
+    assert shoal(cluster, *search).strip() == found
     cluster.docker("service", "rm", "past")
     eventually("its container is gone", lambda: cluster.attempt("inspect", id, host=host).returncode)
-    assert cluster.shoal(*search).strip() == found
+    assert shoal(cluster, *search).strip() == found

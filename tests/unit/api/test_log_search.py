@@ -2,7 +2,9 @@
 
 import json
 
-from cluster.objects import Task
+from msgspec.structs import replace
+
+from cluster.objects import Node, NodeDescription, Task
 from cluster.protocol.messages import LogChunk
 from tests.unit.api.manager import Api
 from tests.unit.api.users import ANN
@@ -20,3 +22,10 @@ async def test_a_team_searches_only_its_stacks_and_older_nodes_are_filtered(api:
         assert [line["Task"] for line in map(json.loads, content.splitlines()) if "Task" in line] == names
         asked = api.manager.log_requests[-1]
         assert (asked.task_ids, asked.search.stacks) == (task_ids, stacks)
+
+
+async def test_only_an_upgraded_cluster_is_told_of_unbounded_logs(api: Api) -> None:
+    await api.put(Node(id="w1", description=NodeDescription(hostname="host1", unbounded_logs=True)))
+    assert not (await api.ok("GET", "/shoal/overview"))["Note"]
+    await api.manager.store.update(lambda tx: tx.update(replace(tx.cluster(), bounded_logs=False)))
+    assert "without limit on host1" in (await api.ok("GET", "/shoal/overview"))["Note"]
