@@ -69,18 +69,31 @@ def sentences(
 
     Args: name, public_address: of a node, by its id; the latter is "" without NAT. port: VXLAN's.
     """
+    return (text for _, text in keyed_sentences(lost, name, public_address, port))
+
+
+def keyed_sentences(
+    lost: Losses, name: Callable[[str], str], public_address: Callable[[str], str], port: int
+) -> Iterator[tuple[str, str]]:
+    """Yield what `sentences` does, each after its key: "vxlan/ID" or "wireguard/ID"."""
     for worst, others in _by_node(lost.plain):
         behind = [worst] if public_address(worst) and len(others) > 1 else [worst, *sorted(others)]
         translated = {name(id): public_address(id) for id in behind if public_address(id)}
         yield (
-            f"Node {name(worst)} loses packets from or to {_names(map(name, others))}: containers there "
-            f"don't reach each other. See that firewalls, switches and cables let {port}/udp through."
-            + (f" {plain_cure(translated, port)}." if translated else "")
+            f"vxlan/{worst}",
+            (
+                f"Node {name(worst)} loses packets from or to {_names(map(name, others))}: containers there "
+                f"don't reach each other. See that firewalls, switches and cables let {port}/udp through."
+                + (f" {plain_cure(translated, port)}." if translated else "")
+            ),
         )
     for worst, others in _by_node(lost.encrypted):
         yield (
-            f"Node {name(worst)} has no WireGuard tunnel to {_names(map(name, others))}: containers in "
-            f"encrypted networks don't reach each other there. {tunnel_cure(port)}."
+            f"wireguard/{worst}",
+            (
+                f"Node {name(worst)} has no WireGuard tunnel to {_names(map(name, others))}: containers in "
+                f"encrypted networks don't reach each other there. {tunnel_cure(port)}."
+            ),
         )
 
 

@@ -18,15 +18,26 @@ def certificate_problems(
 
     One that is missing is told by `manager.explain.http`, as requests don't reach the service then.
     """
+    bad = bad_certificates(view, services, now, board)
+    why = [text for _, text, _ in bad[:MAX_TOLD]]
+    if len(bad) > MAX_TOLD:
+        why.append(more_certificates(len(bad) - MAX_TOLD))
+    return why, list(dict.fromkeys(advice for _, _, advice in bad[:MAX_TOLD]))
+
+
+def bad_certificates(
+    view: View, services: Iterable[Service], now: int, board: Board
+) -> list[tuple[str, str, str]]:
+    """Return the host name, the problem and the advice of each bad certificate, the most urgent first."""
     found = statuses(view, services, board.reasons[CERTIFICATES])
     ends = {each.secret: (each.validity.end, each) for each in reversed(found) if each.validity}
     bad = sorted((pair for pair in ends.values() if pair[1].state(now) != "valid"), key=lambda pair: pair[0])
-    why = [_problem(each, end, now) for end, each in bad[:MAX_TOLD]]
-    if len(bad) > MAX_TOLD:
-        why.append(
-            f"the same holds for {many(len(bad) - MAX_TOLD, 'more certificate')}: `shoal certificate ls`"
-        )
-    return why, list(dict.fromkeys(_advice(each) for _, each in bad[:MAX_TOLD]))
+    return [(each.host, _problem(each, end, now), _advice(each)) for end, each in bad]
+
+
+def more_certificates(count: int) -> str:
+    """Return the words for the bad certificates that are not named."""
+    return f"the same holds for {many(count, 'more certificate')}: `shoal certificate ls`"
 
 
 def certificate_next(view: View, service: Service, now: int) -> str:

@@ -49,11 +49,11 @@ def standings(view: View, reports: Reports, now: int, *, admin: bool = False) ->
     return found
 
 
-def problems(found: Sequence[Standing]) -> Iterator[str]:
-    """Yield a sentence for each address that has problems."""
+def problems(found: Sequence[Standing]) -> Iterator[tuple[str, str]]:
+    """Yield each address that has problems, with a sentence."""
     for each in found:
         if each.problems:
-            yield f"Floating address {each.address}: {'; '.join(each.problems)}."
+            yield each.address, f"Floating address {each.address}: {'; '.join(each.problems)}."
 
 
 def _name(node: Node) -> str:

@@ -21,6 +21,8 @@ class Shortage(NamedTuple):
 
     text: str
     advice: str
+    reference: str = ""
+    """`shortages` names the image here."""
 
 
 def hostname(nodes: NodesById, node_id: str) -> str:
@@ -58,9 +60,9 @@ def shortages(view: View, services: Iterable[Service]) -> Iterator[Shortage]:
     nodes = view.by_id(Node)
     for reference in sorted({each for service in services for each in served_by(service)}):
         if (image := view.get(ClusterImage, reference)) is None:
-            yield Shortage(f"image {short(reference)} is not in the cluster", f"{REDEPLOY}.")
+            yield Shortage(f"image {short(reference)} is not in the cluster", f"{REDEPLOY}.", reference)
         elif (found := shortage(image, nodes)) and (view.count(Node) > 1 or not up(image.copies, nodes)):
-            yield found
+            yield found._replace(reference=reference)
 
 
 def unavailable(view: View, service_ids: Iterable[str]) -> list[str]:

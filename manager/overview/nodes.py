@@ -6,16 +6,19 @@ from collections.abc import Iterable, Iterator
 
 from cluster.defaults import DATA_PATH_PORT
 from cluster.objects import Node, Task
-from cluster.protocol.reachability import Losses, sentences
+from cluster.protocol.reachability import Losses, keyed_sentences
 from cluster.protocol.usage import NodeUsage
 from cluster.states import NodeState, Role
 from manager.dispatcher.observed import Observed
 from manager.dispatcher.usages import Used
 from manager.explain.words import amount, host, place, sentence, span
+from manager.overview.problem import Problem
 from manager.store import View
 
 FULL = 0.9
 """Of a disk or of the memory: from here on it is told."""
+NO_WRITES = "no-writes"
+"""This is the key of the problem that the leader can't store anything."""
 _ANSWERS = ("", os.strerror(errno.ECONNREFUSED))
 """What a node says that tried to connect to a lost one, if there is a machine."""
 _LOOK = "`journalctl -u shoald` there says why"
@@ -62,7 +65,7 @@ def _awaits_vote(node: Node) -> bool:
     return node.spec.role is Role.MANAGER and node.manager_status is None
 
 
-def _promotion(view: View, node: Node) -> Iterator[str]:
+def _promotion(view: View, node: Node) -> Iterator[Problem]:
     if not _awaits_vote(node):
         return
     name = host(view, node.id)
@@ -72,15 +75,16 @@ def _promotion(view: View, node: Node) -> Iterator[str]:
             f"it is behind NAT ({node.nat.public}), and the managers must reach it. Forward its ports and "
             "start its shoald with --advertise-addr"
         )
-    yield f"Node {name} was promoted, and is no manager yet: {cure}. `docker node demote {name}` undoes it."
+    text = f"Node {name} was promoted, and is no manager yet: {cure}."
+    yield Problem(f"promotion/{node.id}", text, f"`docker node demote {name}` undoes it.")
 
 
-def node_problems(view: View, seen: View, observed: Observed, now: int) -> Iterator[str]:
+def node_problems(view: View, seen: View, observed: Observed, now: int) -> Iterator[Problem]:
     """Yield the problems of all nodes: first those that are lost, then those that soon may be. `seen`: as the
     caller sees it."""
     nodes = list(view.all(Node))
     if observed.trouble:
-        yield sentence(f"nothing can be changed at present: {observed.trouble}")
+        yield Problem(NO_WRITES, sentence(f"nothing can be changed at present: {observed.trouble}"))
     yield from _lost(view, nodes, observed)
     yield from _majority(nodes)
     yield from _parted(view, observed)
@@ -94,20 +98,21 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
             yield from _room(seen, node, used)
 
 
-def _lost(view: View, nodes: Iterable[Node], observed: Observed) -> Iterator[str]:
+def _lost(view: View, nodes: Iterable[Node], observed: Observed) -> Iterator[Problem]:
     """Those that have the same cause in one sentence."""
-    found: dict[tuple[str, str], list[str]] = {}
+    found: dict[tuple[str, str], dict[str, str]] = {}
     for node in nodes:
         if node.status.state is not NodeState.READY:
             manager = ", a manager" if acting_role(node) is Role.MANAGER else ""
             where = f" ({node.status.address}{manager})" if node.status.address else ""
             cause = node.status.state.value, why_down(view, node, observed)
-            found.setdefault(cause, []).append(f"{host(view, node.id)}{where}")
+            found.setdefault(cause, {})[node.id] = f"{host(view, node.id)}{where}"
     for (state, why), names in found.items():
-        yield sentence(
-            f"{'nodes' if len(names) > 1 else 'node'} {', '.join(names)} "
-            f"{'are' if len(names) > 1 else 'is'} {state}: {why}"
+        parts = tuple(
+            Problem(f"node/{id}", sentence(f"node {name} is {state}: {why}")) for id, name in names.items()
         )
+        together = sentence(f"nodes {', '.join(names.values())} are {state}: {why}")
+        yield Problem("nodes", together, parts=parts) if len(parts) > 1 else parts[0]
 
 
 def _joined_anew(view: View, node: Node) -> bool:
@@ -121,61 +126,63 @@ def _joined_anew(view: View, node: Node) -> bool:
     )
 
 
-def _majority(nodes: Iterable[Node]) -> Iterator[str]:
+def _majority(nodes: Iterable[Node]) -> Iterator[Problem]:
     """That there are no managers to spare any more."""
     managers = [node for node in nodes if acting_role(node) is Role.MANAGER]
     up = sum(node.status.state is not NodeState.DOWN for node in managers)
     if up < len(managers) and up <= len(managers) // 2 + 1:
         left = f"{up} of {len(managers)} managers are left"
-        yield f"{left}: if one more fails, nothing can be changed any more."
+        yield Problem("managers", f"{left}: if one more fails, nothing can be changed any more.")
 
 
-def _parted(view: View, observed: Observed) -> Iterator[str]:
+def _parted(view: View, observed: Observed) -> Iterator[Problem]:
     """Nodes that don't get each other's packets, beginning with the one that misses most others."""
     cluster = view.cluster()
-    return sentences(
+    found = keyed_sentences(
         Losses(frozenset(observed.lost_ways), frozenset(observed.lost_tunnels)),
         lambda id: host(view, id),
         lambda id: node.public_address if (node := view.get(Node, id)) is not None else "",
         cluster.data_path_port if cluster is not None else DATA_PATH_PORT,
     )
+    return (Problem(key, text) for key, text in found)
 
 
-def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterator[str]:
+def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterator[Problem]:
     name, refused = host(view, node.id), observed.refused.get(node.id, "")
-    certificate = observed.certificates.get(node.id)
+    key, certificate = f"node-certificate/{node.id}", observed.certificates.get(node.id)
     if certificate is None:
         if refused:
-            yield sentence(f"node {name} can't connect: {refused}")
+            yield Problem(key, sentence(f"node {name} can't connect: {refused}"))
     elif refused or now >= certificate.overdue:
         left = certificate.expires - now
         when = f"expires in {span(left)}" if left > 0 else f"expired {span(-left)} ago"
-        yield sentence(
-            f"node {name} could not renew its certificate, which {when}; without one it is lost: "
-            f"{refused or _LOOK}"
-        )
+        text = f"node {name} could not renew its certificate, which {when}; without one it is lost"
+        yield Problem(key, sentence(f"{text}: {refused or _LOOK}"))
 
 
-def _disk_full(view: View, node: Node) -> Iterator[str]:
+def _disk_full(view: View, node: Node) -> Iterator[Problem]:
     if contents := node.description.disk_full:
-        yield (
-            f"Node {host(view, node.id)} takes no new tasks, as its disk is too full ({contents}). "
-            "`docker system df --verbose` there shows what you could remove."
+        yield Problem(
+            f"disk/{node.id}",
+            f"Node {host(view, node.id)} takes no new tasks, as its disk is too full ({contents}).",
+            "`docker system df --verbose` there shows what you could remove.",
         )
 
 
-def _room(seen: View, node: Node, used: Used) -> Iterator[str]:
+def _room(seen: View, node: Node, used: Used) -> Iterator[Problem]:
     usage, name = used.usage, host(seen, node.id)
     if usage.disk_total and usage.disk / usage.disk_total > FULL and not node.description.disk_full:
-        yield (
+        yield Problem(
+            f"disk/{node.id}",
             f"Node {name}: {usage.disk / usage.disk_total:.0%} of its disk is in use, "
-            f"{amount(usage.disk_total - usage.disk)} are free. `docker system prune` there removes what is "
-            "unused."
+            f"{amount(usage.disk_total - usage.disk)} are free.",
+            "`docker system prune` there removes what is unused.",
         )
     if usage.memory_total and usage.memory / usage.memory_total > FULL:
-        yield (
+        yield Problem(
+            f"memory/{node.id}",
             f"Node {name}: {usage.memory / usage.memory_total:.0%} of its memory is in use, "
-            f"{amount(usage.memory_total - usage.memory)} are free{_most(seen, usage)}."
+            f"{amount(usage.memory_total - usage.memory)} are free{_most(seen, usage)}.",
         )
 
 

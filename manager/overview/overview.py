@@ -1,7 +1,6 @@
 """The overview lists nodes and services, with the reason wherever something is not as it should be."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import islice
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from cluster.extensions.http import routed_names
 from cluster.objects import Network, Node, Service, Task
@@ -14,7 +13,7 @@ from cluster.validation.specs import mode_word
 from manager.controller.board import AUTOSCALER, Board
 from manager.dispatcher.observed import Observed
 from manager.explain import ServiceExplanation, explain_service
-from manager.explain.certificates import certificate_problems
+from manager.explain.certificates import MAX_TOLD, bad_certificates, more_certificates
 from manager.explain.failover import left_data
 from manager.explain.http import unreached
 from manager.explain.ports import TakenPorts, closed_ports, taken_ports
@@ -30,6 +29,7 @@ from manager.overview.failures import controller_problems
 from manager.overview.last_lines import LastLines, Logs
 from manager.overview.log_hint import log_hints
 from manager.overview.nodes import acting_role, node_problems, why_down
+from manager.overview.problem import Problem, capped
 from manager.overview.reasons import Reasons, service_reasons, with_job_reasons
 from manager.overview.rows import NodeRow, Overview, ServiceRow, TaskRow
 from manager.rbac.quotas import quota_problems
@@ -55,8 +55,10 @@ class Overviews:
         self._explained: dict[str, ServiceExplanation] = {}
         self._last_lines = LastLines()
         self._standings: list[_Standing] = []
-        self._over_quota: tuple[str, ...] = ()
-        self._of_images: tuple[str, ...] = ()
+        self._over_quota: tuple[Problem, ...] = ()
+        self._of_images: Sequence[Problem] = ()
+        self.problems: Sequence[Problem] = ()
+        """These are the problems of the latest overview, with their keys."""
 
     async def make(
         self,
@@ -78,13 +80,15 @@ class Overviews:
         if self._of != (view.index, who):
             self._of, taken = (view.index, who), taken_ports(view)
             self._standings = list(_standings(view, seen, taken, board))
-            self._over_quota = tuple(quota_problems(view, who))
-            short = islice(shortages(view, seen.all(Service)), MAX_EXPLAINED)
-            self._of_images = tuple(f"{sentence(each.text)} {each.advice}" for each in short)
+            self._over_quota = tuple(
+                Problem(f"quota/{stack}", text) for stack, text in quota_problems(view, who)
+            )
+            self._of_images = _image_problems(view, seen)
         if now - self._explained_at > _EXPLAIN_AGAIN:
             self._explained_at, self._explained = now, {}
         standings = self._standings
-        reasons = await self._reasons(view, standings, now, board, logs)
+        degraded = [standing.service for standing in standings if standing.degraded(view, now)]
+        reasons = await self._reasons(view, standings, self._explain(view, degraded, now, board), now, logs)
         rates = {id: rate for node in observed.used.values() for id, rate in node.tasks.items()}
         nodes = tuple(_node(view, node, observed, leader) for node in view.all(Node))
         services = tuple(
@@ -93,20 +97,19 @@ class Overviews:
             )
             for standing in standings
         )
+        self.problems = (
+            *controller_problems(board, seen, restricted=bool(who)),
+            *_problems(view, seen, observed, now),
+            *self._of_images,
+            *(Problem(f"floating/{address}", text) for address, text in floating.problems(addresses)),
+            *_service_problems(services, reasons, {each.id for each in degraded}),
+            *_certificate_problems(view, (each.service for each in standings), now, board),
+            *_unavailable(nodes),
+            *self._over_quota,
+        )
         return Overview(
             index=view.index,
-            problems=(
-                *controller_problems(board, seen, restricted=bool(who)),
-                *_problems(view, seen, observed, now),
-                *self._of_images,
-                *floating.problems(addresses),
-                *_service_problems(services, reasons),
-                *map(
-                    sentence, certificate_problems(view, (each.service for each in standings), now, board)[0]
-                ),
-                *_unavailable(nodes),
-                *self._over_quota,
-            ),
+            problems=tuple(map(str, self.problems)),
             nodes=nodes,
             services=services,
             tasks=tuple(_tasks(view, service, rates)) if seen.get(Service, service) else (),
@@ -115,10 +118,14 @@ class Overviews:
         )
 
     async def _reasons(
-        self, view: View, standings: "Sequence[_Standing]", now: int, board: Board, logs: Logs
+        self,
+        view: View,
+        standings: "Sequence[_Standing]",
+        explained: Mapping[str, ServiceExplanation],
+        now: int,
+        logs: Logs,
     ) -> dict[str, Reasons]:
         """Return the reasons of the services that have problems, by id."""
-        explained = self._explain(view, standings, now, board)
         jobs = [
             (each.service, each.run, found)
             for each in standings
@@ -134,10 +141,9 @@ class Overviews:
         return reasons
 
     def _explain(
-        self, view: View, standings: "Iterable[_Standing]", now: int, board: Board
+        self, view: View, degraded: Sequence[Service], now: int, board: Board
     ) -> dict[str, ServiceExplanation]:
         """The services in trouble, by id."""
-        degraded = [standing.service for standing in standings if standing.degraded(view, now)]
         nodes = None
         for service in degraded[:MAX_EXPLAINED]:
             if service.id not in self._explained:
@@ -282,23 +288,67 @@ def _node(view: View, node: Node, observed: Observed, leader: str) -> NodeRow:
     )
 
 
-def _problems(view: View, seen: View, observed: Observed, now: int) -> Iterable[str]:
+def _problems(view: View, seen: View, observed: Observed, now: int) -> Iterable[Problem]:
     yield from node_problems(view, seen, observed, now)
-    of_volumes = volume_problems(view, visible_volumes(view, seen), now)
-    yield from (sentence(str(problem)) for problem in of_volumes[:_MAX_VOLUME_PROBLEMS])
-    if (more := len(of_volumes) - _MAX_VOLUME_PROBLEMS) > 0:
-        yield f"Volumes have {many(more, 'more problem')}: `shoal volume ls` shows all."
+    of_volumes = [
+        Problem(f"volume/{each.volume}/{each.kind}/{each.which}".rstrip("/"), sentence(str(each)))
+        for each in volume_problems(view, visible_volumes(view, seen), now)
+    ]
+    yield from capped(
+        of_volumes,
+        _MAX_VOLUME_PROBLEMS,
+        lambda more: f"Volumes have {many(more, 'more problem')}: `shoal volume ls` shows all.",
+    )
 
 
-def _service_problems(services: Iterable[ServiceRow], reasons: Mapping[str, Reasons]) -> Iterator[str]:
+def _image_problems(view: View, seen: View) -> list[Problem]:
+    found = [
+        Problem(f"image/{each.reference}", sentence(each.text), each.advice)
+        for each in shortages(view, seen.all(Service))
+    ]
+    return capped(found, MAX_EXPLAINED, lambda more: f"Copies are missing of {many(more, 'more image')}.")
+
+
+def _certificate_problems(view: View, services: Iterable[Service], now: int, board: Board) -> list[Problem]:
+    found = [
+        Problem(f"certificate/{name}", sentence(text), advice)
+        for name, text, advice in bad_certificates(view, services, now, board)
+    ]
+    return capped(found, MAX_TOLD, lambda more: sentence(more_certificates(more)))
+
+
+def _service_problems(
+    services: Iterable[ServiceRow], reasons: Mapping[str, Reasons], degraded: Collection[str]
+) -> list[Problem]:
+    found, unexplained = [], []
     for service in services:
+        key, state = (
+            f"service/{service.id}",
+            f"Service {service.name}: {service.running} of {service.desired} run.",
+        )
+        advice = " ".join(service.advice[:1])
         if of_job := reasons.get(service.id, Reasons()).of_job:
-            yield f"Job {service.name}: {' '.join((*service.why[:of_job], *service.advice[:1]))}"
+            found.append(Problem(key, f"Job {service.name}: {' '.join(service.why[:of_job])}", advice))
         elif service.why:
-            cause = " ".join((service.why[0], *service.advice[:1]))
-            yield f"Service {service.name}: {service.running} of {service.desired} run. {cause}"
+            found.append(Problem(key, f"{state} {service.why[0]}", advice))
+        elif service.id in degraded and service.id not in reasons:
+            unexplained.append(Problem(key, state, f"`shoal service explain {service.name}` says why."))
+    return found + capped(
+        unexplained,
+        0,
+        lambda more: f"The same may hold for {many(more, 'more service')}: `shoal service ls`.",
+    )
 
 
-def _unavailable(nodes: Iterable[NodeRow]) -> Iterator[str]:
-    if away := [node.hostname for node in nodes if node.availability != Availability.ACTIVE.value]:
-        yield f"{many(len(away), 'node')} takes no new tasks: {', '.join(away[:5])}."
+def _unavailable(nodes: Iterable[NodeRow]) -> Iterator[Problem]:
+    if away := [node for node in nodes if node.availability != Availability.ACTIVE.value]:
+        parts = tuple(
+            Problem(
+                f"availability/{node.id}",
+                f"Node {node.hostname} takes no new tasks: its availability is {node.availability}.",
+                f"`docker node update --availability active {node.hostname}` changes that.",
+            )
+            for node in away
+        )
+        names = ", ".join(node.hostname for node in away[:5])
+        yield Problem("availability", f"{many(len(away), 'node')} takes no new tasks: {names}.", parts=parts)

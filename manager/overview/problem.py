@@ -1,5 +1,6 @@
 """A problem is something wrong with the cluster, as `shoal top`, the web page and notifications tell it."""
 
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 
@@ -12,6 +13,19 @@ class Problem(NamedTuple):
     key: str
     text: str
     advice: str = ""
+    parts: "tuple[Problem, ...]" = ()
+    """A summary is one line for these problems. Notifications tell of each."""
 
     def __str__(self) -> str:
         return f"{self.text} {self.advice}" if self.advice else self.text
+
+
+def capped(problems: Sequence[Problem], limit: int, rest: Callable[[int], str]) -> list[Problem]:
+    """Return the first problems, and a summary of the others. `rest` makes its text from their number."""
+    more = tuple(problems[limit:])
+    return [*problems[:limit], *([Problem("more", rest(len(more)), parts=more)] if more else [])]
+
+
+def single(problems: Iterable[Problem]) -> list[Problem]:
+    """Return the problems, with each summary replaced by its parts."""
+    return [part for problem in problems for part in problem.parts or (problem,)]

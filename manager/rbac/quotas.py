@@ -56,11 +56,13 @@ def exceeded(quota: Quota, use: Use) -> str:
     )
 
 
-def quota_problems(view: View, stacks: tuple[str, ...]) -> Iterator[str]:
-    """Yield a sentence for each stack that is over its quota: of these stacks, or of all if none is named."""
+def quota_problems(view: View, stacks: tuple[str, ...]) -> Iterator[tuple[str, str]]:
+    """Yield each stack that is over its quota, with a sentence: of these stacks, or of all if none is
+    named."""
     for quota in quotas(view):
         if (not stacks or quota.stack in stacks) and (over := exceeded(quota, stack_use(view, quota))):
-            yield f"Stack {quota.stack} is over its quota: {over}. Use less, or have an admin raise it."
+            cure = "Use less, or have an admin raise it"
+            yield quota.stack, f"Stack {quota.stack} is over its quota: {over}. {cure}."
 
 
 _Write = tuple[StoreObject | None, StoreObject | None]

@@ -40,6 +40,8 @@ class Problem(NamedTuple):
     kind: Kind
     text: str
     advice: str = ""
+    which: str = ""
+    """This tells apart a volume's problems of one kind, where each is a loss of its own."""
 
     def __str__(self) -> str:
         return f"{self.text}. {self.advice}" if self.advice else self.text
@@ -110,7 +112,7 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
         own = [each for each in waiting if _overtaken_by(each, failover)]
         waiting = [each for each in waiting if each not in own]
         advice = f"{_way_back(view, volume, failover, own)}`shoal volume acknowledge {name}` accepts the loss"
-        yield Problem(name, "failover", f"volume {name} {failover_text(failover)}", advice)
+        yield Problem(name, "failover", f"volume {name} {failover_text(failover)}", advice, str(failover.at))
     for data in sorted(waiting, key=lambda each: -each.modified):
         why = (
             "it is not the present data"
@@ -124,6 +126,7 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
             "set-aside",
             f"volume {name} has data set aside on {hostname(view, data.node_id)} since {utc(data.at)}: {why}",
             f"{_uses(name, data)}, and `shoal volume rm {name} --set-aside {data.id}` deletes it",
+            data.id,
         )
 
 
