@@ -1,0 +1,28 @@
+"""Each problem keeps its key, however the overview sums it up."""
+
+from cluster.objects import Node, NodeDescription, NodeStatus
+from cluster.states import NodeState
+from manager.dispatcher.observed import Observed
+from manager.overview.nodes import node_problems
+from manager.overview.problem import Problem, capped, single
+from manager.store import Transaction, View
+
+
+def test_a_summary_stands_for_the_problems_beyond_the_limit() -> None:
+    problems = [Problem(f"image/{number}", f"Image {number} is lost.", "Build it.") for number in range(3)]
+    shown = capped(problems, 1, lambda more: f"{more} more.")
+    assert list(map(str, shown)) == ["Image 0 is lost. Build it.", "2 more."]
+    assert single(shown) == problems
+    assert capped(problems, 3, str) == problems
+
+
+def test_lost_nodes_keep_their_keys_when_their_causes_change() -> None:
+    view, down = Transaction(View.empty()), NodeStatus(state=NodeState.DOWN)
+    for id in "ab":
+        view.create(Node(id=id, description=NodeDescription(hostname=id), status=down))
+    together = list(node_problems(view, view, Observed(), 0))
+    apart = list(node_problems(view, view, Observed(left={"b"}), 0))
+    assert list(map(str, together)) == ["Nodes a, b are down: nothing is heard of it."]
+    assert len(apart) == 2
+    for found in (together, apart):
+        assert [each.key for each in single(found)] == ["node/a", "node/b"]
