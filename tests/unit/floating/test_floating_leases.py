@@ -99,7 +99,8 @@ class Leader:
         return self.now - begun
 
     def problems(self, *, admin: bool = False) -> str:
-        return " ".join(problems(standings(self.view(), self.reports, self.now, admin=admin)))
+        found = problems(standings(self.view(), self.reports, self.now, admin=admin))
+        return " ".join(text for _, text in found)
 
 
 def test_a_silent_holder_is_replaced_after_its_lease_and_does_not_get_the_address_back() -> None:
