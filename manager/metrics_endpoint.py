@@ -9,6 +9,7 @@ from prometheus_client.metrics_core import Metric
 
 from cluster.telemetry.metrics import CONTENT_TYPE, text
 from manager.core import Core
+from manager.metrics.backups import backup_metrics
 from manager.metrics.certificates import certificate_metrics
 from manager.metrics.cluster_state import cluster_state
 from manager.metrics.jobs import job_metrics
@@ -49,6 +50,7 @@ class MetricsAnswer:
             yield session_count(sessions)
             yield from cluster_state(core.store.view())
             yield from job_metrics(core.store.view(), core.clock.now())
+            yield from backup_metrics(core.store.view())
             yield from certificate_metrics(core.store.view())
             yield from volume_metrics(core.store.view(), core.clock.now())
 

@@ -72,13 +72,14 @@ def schedule(labels: Labels) -> Schedule | None:
 
 
 def _build(labels: Mapping[str, str]) -> Schedule:
-    return _in_zone(labels[LABEL], labels.get(ZONE_LABEL, ""))._replace(
+    return in_zone(labels[LABEL], labels.get(ZONE_LABEL, ""))._replace(
         stops_last=_OVERLAP.get(labels) == "stop", skips_missed=_MISSED.get(labels) == "skip"
     )
 
 
 @lru_cache(1000)
-def _in_zone(times: str, zone: str) -> Schedule:
+def in_zone(times: str, zone: str) -> Schedule:
+    """Return the schedule of a cron expression in a time zone. Raises InvalidArgument."""
     found = Schedule(_TIMES.parse(times), _ZONE.parse(zone))
     try:
         found.following(_RECENTLY)

@@ -2,6 +2,9 @@
 
 from cluster.objects.base import Record
 
+BACKUP, CHECK = "backup", "check"
+NOT_SET_UP = "backups are not set up: run `shoal backup setup REPOSITORY`"
+
 
 class BackupStore(Record, frozen=True):
     """A store is a restic repository with all that opens it.
@@ -23,3 +26,78 @@ class BackupStore(Record, frozen=True):
     def is_folder(self) -> bool:
         """Return whether the repository is a folder of a manager."""
         return self.repository.startswith("/")
+
+
+class Retention(Record, frozen=True):
+    """The `last` backups are kept, and the newest of each of so many days, weeks and months that have one."""
+
+    last: int = 3
+    daily: int = 7
+    weekly: int = 4
+    monthly: int = 6
+
+
+class BackupSettings(Record, frozen=True):
+    """These settings say where backups go, and when. The schedules are cron expressions.
+
+    `node_id` is the one manager that has the folder; without it the leader runs restic. `repository_id` is
+    restic's, and shows when another repository has taken the place of the one that was set up.
+    """
+
+    store: BackupStore = BackupStore()
+    repository_id: str = ""
+    node_id: str = ""
+    schedule: str = "0 3 * * *"
+    check_schedule: str = "0 5 * * 0"
+    timezone: str = "UTC"
+    keep: Retention = Retention()
+
+
+class BackupRun(Record, frozen=True):
+    """A run is a backup or a check that is asked for, under way, or over. Times are Unix time in ns.
+
+    `error` says why it failed as a whole. `warnings` say what failed in a backup that was stored, and
+    `left_out` what it does not try to store. `failures` counts the runs in a row with errors or warnings.
+    """
+
+    id: str = ""
+    kind: str = BACKUP
+    node_id: str = ""
+    started_at: int = 0
+    ended_at: int = 0
+    error: str = ""
+    warnings: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
+    failures: int = 0
+
+
+class VolumeBackup(Record, frozen=True):
+    """A volume's newest backup is of this time. `node` is the host name of a local volume, or empty."""
+
+    name: str = ""
+    node: str = ""
+    time: int = 0
+
+
+class Backups(Record, frozen=True):
+    """A cluster has this record from `shoal backup setup` on.
+
+    `since` is the time of the last setup; `stored_at` and `complete_at` are those of the newest backup, and
+    of the newest without a failed part. A restored cluster is `paused`: it may be a trial beside the
+    original, and must not expire that one's backups.
+    """
+
+    settings: BackupSettings = BackupSettings()
+    since: int = 0
+    paused: bool = False
+    asked: tuple[BackupRun, ...] = ()
+    running: BackupRun | None = None
+    last_backup: BackupRun | None = None
+    last_check: BackupRun | None = None
+    stored_at: int = 0
+    complete_at: int = 0
+    volumes: tuple[VolumeBackup, ...] = ()
+
+    def last(self, kind: str) -> BackupRun | None:
+        """Return the latest run of a kind that is over."""
+        return self.last_backup if kind == BACKUP else self.last_check

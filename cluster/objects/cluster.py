@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from cluster.defaults import DATA_PATH_PORT
 from cluster.objects.acme import AcmeState
+from cluster.objects.backup import Backups
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.floating_address import FloatingAddress
 from cluster.objects.ingress import Ingress
@@ -94,4 +95,5 @@ class Cluster(StoreObject, frozen=True):
     floating_addresses: tuple[FloatingAddress, ...] = ()
     ingress: Ingress = Ingress()
     bounded_logs: bool = False  # tasks' logs rotate by default; an upgraded cluster's don't
+    backups: Backups | None = None
     format: int = 0  # see formats.py; 0: founded by a release that stored none, and not finalized since

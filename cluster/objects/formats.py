@@ -31,6 +31,7 @@ CLUSTER_VOLUMES = "cluster volumes"
 REPLICATED_VOLUMES = "replicated volumes"
 PRIVILEGES = "privileges and devices for services"
 VOLUME_IMAGES = "disk images for replicated volumes"
+BACKUPS = "scheduled backups"
 CLUSTER_IMAGES = "cluster images"
 TASK_RIGHTS = "the rights exec, cp, forward and run"
 AFFINITY_GROUPS = "affinity groups"
@@ -40,6 +41,7 @@ FEATURES = {
     REPLICATED_VOLUMES: Format.SECOND,
     PRIVILEGES: Format.SECOND,
     VOLUME_IMAGES: Format.THIRD,
+    BACKUPS: Format.THIRD,
     CLUSTER_IMAGES: Format.THIRD,
     TASK_RIGHTS: Format.THIRD,
     AFFINITY_GROUPS: Format.THIRD,

@@ -4,9 +4,11 @@ import re
 from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
-from cluster.objects.backup import BackupStore
+from cluster.extensions.cron import Schedule, in_zone
+from cluster.objects.backup import BACKUP, CHECK, BackupSettings, BackupStore
 
 MIN_PASSPHRASE_LENGTH = 8
+MAX_KEPT = 500
 MAX_TEXT_LENGTH = 1024
 MAX_FILE_LENGTH = 16384
 VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION")
@@ -57,3 +59,23 @@ def check_store(store: BackupStore) -> None:
         raise InvalidArgument("only an S3 repository takes variables")
     if (store.ssh_key or store.known_hosts) and not sftp:
         raise InvalidArgument("only an SFTP repository takes an SSH key and known hosts")
+
+
+def schedule_of(settings: BackupSettings, kind: str) -> Schedule:
+    """Return the schedule of backups, or of checks. Raises InvalidArgument."""
+    return in_zone(settings.schedule if kind == BACKUP else settings.check_schedule, settings.timezone)
+
+
+def check_settings(settings: BackupSettings) -> None:
+    """Raise InvalidArgument unless backups can be made with these settings."""
+    check_store(settings.store)
+    for kind in (BACKUP, CHECK):
+        try:
+            schedule_of(settings, kind)
+        except InvalidArgument as error:
+            reason = re.sub(r"^label \S+ ", "", str(error))
+            raise InvalidArgument(f"the schedule of {kind}s: {reason}") from error
+    keep = settings.keep
+    counts = (keep.last, keep.daily, keep.weekly, keep.monthly)
+    if keep.last < 1 or min(counts) < 0 or sum(counts) > MAX_KEPT:
+        raise InvalidArgument(f"keep the last backup at least, and at most {MAX_KEPT} backups in all")

@@ -15,6 +15,7 @@ from manager.api import (
     events,
     overview,
     reads,
+    scheduled_backups,
     swarm,
     users,
 )
@@ -54,6 +55,8 @@ def engine_app(access: Access, *extra: web.RouteDef) -> web.Application:
     app.router.add_get("/internal/info", swarm.swarm_info)
     app.router.add_get("/internal/users", users.known_users)
     app.router.add_get("/internal/audit", audit.later_records)
+    app.router.add_get("/internal/backup", scheduled_backups.own_record)
+    app.router.add_get("/internal/backup/due", scheduled_backups.has_work)
     app.add_routes(extra)
     ignore_versions(app)
     return app

@@ -33,6 +33,7 @@ from cluster.rbac import SHOAL, STACK, Caller
 from cluster.seams import Random
 from cluster.spec.differences import Difference, differences
 from cluster.spec.stored_form import with_defaults
+from manager.audit.backups import backup_changes
 from manager.audit.previous_specs import (
     SMALL,
     content,
@@ -244,6 +245,7 @@ def _of_cluster(old: Cluster, new: Cluster) -> Iterator[str]:
             yield f"{name} changed"
     yield from _of_ingress(old.ingress, new.ingress)
     yield from _of_floating(old, new)
+    yield from backup_changes(old.backups, new.backups)
     for stack in sorted({quota.stack for quota in {*old.quotas} ^ {*new.quotas}}):
         had, has = quota_of(old.quotas, stack), quota_of(new.quotas, stack)
         yield f"quota of {stack}: {quota_text(had)} → {quota_text(has)}"

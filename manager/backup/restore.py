@@ -17,6 +17,7 @@ from cluster.seams import Clock, Random
 from cluster.spec import NodeSpec
 from cluster.states import NodeState, Role
 from manager.backup.file import Contents
+from manager.backup.schedule import after_restore
 from manager.ca.authority import issue
 from manager.ca.external import ExternalCAs, https
 from manager.ca.roles import leave_behind
@@ -79,6 +80,7 @@ def restore(
     )
     leave_behind(tx, {node_id}, generation)
     _doubt_nodes(tx)
+    _pause_backups(tx)
     view, _ = tx.commit(index, clock.now())
     members = {node_id: place.advertise}
     _write_raft(
@@ -92,6 +94,11 @@ def restore(
         random,
     )
     return Restored(node_id, Identity(certificate, key, trusted(cluster.root_ca)), cluster.data_path_port)
+
+
+def _pause_backups(tx: Transaction) -> None:
+    if (cluster := tx.cluster()) and cluster.backups:
+        tx.update(replace(cluster, backups=after_restore(cluster.backups)))
 
 
 def _doubt_nodes(tx: Transaction) -> None:

@@ -15,13 +15,13 @@ from cluster.errors import InvalidArgument, Unavailable
 from cluster.seams import MILLISECOND, SECOND
 from cluster.values import text_file
 from shoal.cli.address_options import address_options
+from shoal.cli.backup_store import PASSPHRASE, read_passphrase
 from shoal.cli.client import EngineError, Json
 from shoal.cli.output import print_json, print_line, say, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 
 EXIT = {"healthy": 0, "degraded": 3, "danger": 4}
 """`health` exits with these statuses; 1 means that the request itself failed."""
-PASSPHRASE = "SHOAL_BACKUP_PASSPHRASE"  # noqa: S105 - a variable's name
 
 
 @click.group()
@@ -134,20 +134,6 @@ def _secret_options(command: "Callable[..., Any]") -> "Callable[..., Any]":
     )(command)
 
 
-def _passphrase(file: Path | None, confirm: bool) -> str:
-    """From the file, the environment, or the person at the terminal."""
-    if file is not None:
-        return text_file.read(file).rstrip("\n")
-    if given := os.environ.get(PASSPHRASE):
-        return given
-    if not sys.stdin.isatty():
-        raise InvalidArgument(f"there is no passphrase: use --passphrase-file or the variable {PASSPHRASE}")
-    found = getpass.getpass("Passphrase of the backup: ")
-    if confirm and getpass.getpass("Once more: ") != found:
-        raise InvalidArgument("the two passphrases differ")
-    return found
-
-
 @cluster.command()
 @click.argument("file")
 @_secret_options
@@ -164,9 +150,9 @@ def backup(session: Session, file: str, passphrase_file: Path | None, unlock_key
     """
     if verify:
         with _opened(file) as source:
-            _verify(source.read, _passphrase(passphrase_file, confirm=False), file)
+            _verify(source.read, read_passphrase(passphrase_file, confirm=False), file)
         return
-    secret = "" if unlock_key else _passphrase(passphrase_file, confirm=True)
+    secret = "" if unlock_key else read_passphrase(passphrase_file, confirm=True)
     body = {"Passphrase": secret, "UnlockKey": unlock_key}
     key = session.engine.get("/swarm/unlockkey").get("UnlockKey", "") if unlock_key else secret
     if file == "-":
@@ -243,7 +229,7 @@ def restore(
         "ListenAddr": listen_addr,
         "AdvertiseAddr": advertise_addr,
         "DataPathAddr": data_path_addr,
-        "Passphrase": _passphrase(passphrase_file, confirm=False),
+        "Passphrase": read_passphrase(passphrase_file, confirm=False),
         "Force": force,
     }
     with _opened(file) as source:

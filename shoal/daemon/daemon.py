@@ -18,6 +18,7 @@ from shoal.daemon.api import listeners
 from shoal.daemon.api.app import node_app
 from shoal.daemon.auth.audit import AuditLog
 from shoal.daemon.auth.callers import Callers
+from shoal.daemon.backup.watch import watch_backups
 from shoal.daemon.disk.watch import Cleaner, DiskWatch, space_of
 from shoal.daemon.engine import open_engine
 from shoal.daemon.manager.client import Managers
@@ -179,6 +180,7 @@ class Daemon:
             HealthSupervisor(engine.runtime, self._clock, self._rng, engine.events.container).run(),
             engine.csi.run(self._clock, engine.network.description_changed.set),
             watchdog.run(),
+            watch_backups(swarm, self._clock),
             self._systemd.run(watchdog.well, lambda: _status(engine, swarm.node)),
             self._reloading.run(engine, swarm.reconfigure),
             *([self._collector.run()] if self._collector else []),

@@ -181,6 +181,18 @@ class ManagerProxy:
             raise RemoteError(answer.status, text or f"{method} {path}: {answer.status}")
         return content, answer.headers
 
+    async def download(self, path: str, body: Any) -> AsyncGenerator[bytes]:
+        """Yield the answer to a POST. Raises RemoteError, and Unavailable if the answer is not whole."""
+        try:
+            async with self._require().post(f"http://manager{path}", json=body) as answer:
+                if answer.status >= 400:
+                    content = await answer.json(content_type=None)
+                    raise RemoteError(answer.status, str(content.get("message", "")))
+                async for piece in answer.content.iter_any():
+                    yield piece
+        except (aiohttp.ClientError, OSError) as error:
+            raise Unavailable(_restarting(error)) from error
+
     async def text(self, path: str, *, timeout: float) -> bytes:
         """Return the undecoded body of a GET to the manager. `timeout` is in seconds. Raises Unavailable."""
         http = self._require()

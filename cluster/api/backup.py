@@ -1,0 +1,68 @@
+"""These are the bodies of the routes under /shoal/backup."""
+
+from typing import Literal
+
+import msgspec
+
+from cluster.objects.backup import BackupStore, VolumeBackup
+
+
+class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    pass
+
+
+class StoreRequest(_Body, frozen=True):
+    """A request names a restic repository, with its passphrase and credentials."""
+
+    repository: str = ""
+    passphrase: str = ""
+    environment: dict[str, str] = {}
+    ssh_key: str = msgspec.field(default="", name="SSHKey")
+    known_hosts: str = ""
+
+    def store(self) -> BackupStore:
+        """Return the store, not yet checked."""
+        return BackupStore(**msgspec.structs.asdict(self))
+
+
+class SetupRequest(_Body, frozen=True):
+    """What a request leaves out stays as it is. `shared` says that all managers have the store's folder."""
+
+    store: StoreRequest | None = None
+    shared: bool = False
+    schedule: str | None = None
+    check_schedule: str | None = None
+    timezone: str | None = None
+    keep_last: int | None = None
+    keep_daily: int | None = None
+    keep_weekly: int | None = None
+    keep_monthly: int | None = None
+
+
+class ListRequest(_Body, frozen=True):
+    """Without a `store`, the cluster's own is listed."""
+
+    store: StoreRequest | None = None
+
+
+class RunRequest(_Body, frozen=True):
+    """A request asks for a backup, or for a check."""
+
+    kind: Literal["backup", "check"] = "backup"
+
+
+class Claim(_Body, frozen=True):
+    """A manager's shoald that runs nothing asks for the run that is due."""
+
+    node_id: str = msgspec.field(name="NodeID")
+
+
+class RunResult(_Body, frozen=True):
+    """A run has ended so. `volumes` are those that it stored; `failed` names those that it could not."""
+
+    error: str = ""
+    warnings: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
+    complete: bool = False
+    volumes: tuple[VolumeBackup, ...] = ()
+    failed: tuple[str, ...] = ()

@@ -1,0 +1,174 @@
+"""/shoal/backup has the settings and results of scheduled backups. A manager's shoald runs them."""
+
+from collections.abc import Callable
+
+from aiohttp import web
+from msgspec.structs import replace
+
+from cluster.api.backup import Claim, RunRequest, RunResult
+from cluster.api.documented import documented
+from cluster.api.request import body
+from cluster.engine_json import Json
+from cluster.errors import Conflict, FailedPrecondition, NotFound
+from cluster.ids import new_id
+from cluster.objects.backup import BACKUP, CHECK, NOT_SET_UP, BackupRun, Backups, BackupSettings
+from cluster.objects.formats import BACKUPS
+from cluster.rbac import UserRole
+from cluster.validation.backup import check_settings
+from cluster.values.timestamps import rfc3339
+from manager.api.access import ACCESS, cluster_of
+from manager.api.answer import answer
+from manager.api.caller import caller, writes
+from manager.api.reads import read
+from manager.backup.schedule import can_run, claimed, due, ended, next_time
+from manager.explain.words import host
+from manager.store import Transaction, View
+from manager.store.format import check_allows
+
+_ID_LENGTH = 12
+
+
+@documented(returns=Json)
+async def inspect_backups(request: web.Request) -> web.Response:
+    """Show the settings of backups, without passphrase and credentials, and the latest results."""
+    view = (await read(request)).view
+    backups = _set_up(cluster_of(view).backups)
+    settings, keep = backups.settings, backups.settings.keep
+    return answer(
+        {
+            "Repository": settings.store.repository,
+            "Node": host(view, settings.node_id) if settings.node_id else "",
+            "Schedule": settings.schedule,
+            "CheckSchedule": settings.check_schedule,
+            "Timezone": settings.timezone,
+            "Keep": {"Last": keep.last, "Daily": keep.daily, "Weekly": keep.weekly, "Monthly": keep.monthly},
+            "Paused": backups.paused,
+            "NextBackupAt": None if backups.paused else rfc3339(next_time(backups, BACKUP)),
+            "NextCheckAt": None if backups.paused else rfc3339(next_time(backups, CHECK)),
+            "Waiting": [_shown(view, run) for run in backups.asked],
+            "Running": _shown(view, backups.running),
+            "LastBackup": _shown(view, backups.last_backup),
+            "LastCheck": _shown(view, backups.last_check),
+        }
+    )
+
+
+@documented(status=204)
+async def remove_settings(request: web.Request) -> web.Response:
+    """Stop making backups, and forget the passphrase and credentials. The repository stays as it is."""
+
+    def remove(_: View, backups: Backups | None) -> None:
+        _set_up(backups)
+
+    await _change(request, remove)
+    return web.Response(status=204)
+
+
+@documented(body=RunRequest, returns=Json, status=202)
+async def ask_for_run(request: web.Request) -> web.Response:
+    """Ask for a backup or a check, and return its `ID`. `GET /shoal/backup` shows how it goes."""
+    run = BackupRun(id=_new_id(request), kind=(await body(request, RunRequest)).kind)
+
+    def ask(view: View, found: Backups | None) -> Backups:
+        backups = _set_up(found)
+        if backups.paused:
+            raise Conflict("backups are paused since the cluster was restored: `shoal backup setup` resumes")
+        if (pinned := backups.settings.node_id) and not can_run(view, pinned):
+            raise FailedPrecondition(f"the backups' folder is on {host(view, pinned)}, which is down or no manager")
+        waits = any(each.kind == run.kind for each in backups.asked)
+        return backups if waits else replace(backups, asked=(*backups.asked, run))
+
+    asked = _set_up(await _change(request, ask)).asked
+    return answer({"ID": next(each.id for each in asked if each.kind == run.kind)}, 202)
+
+
+async def set_settings(request: web.Request) -> web.Response:
+    """Store settings whose repository shoald has opened. Another repository starts without results."""
+    settings, now = await body(request, BackupSettings), request.app[ACCESS].clock.now()
+    check_settings(settings)
+
+    def store(view: View, old: Backups | None) -> Backups:
+        check_allows(view, BACKUPS)
+        if old is None or old.settings.repository_id != settings.repository_id:
+            old = Backups()
+        return replace(old, settings=settings, since=now, paused=False)
+
+    await _change(request, store)
+    return web.Response(status=204)
+
+
+async def claim_run(request: web.Request) -> web.Response:
+    """Give a manager's idle shoald the run that is due, or null."""
+    access, node_id, id = request.app[ACCESS], (await body(request, Claim)).node_id, _new_id(request)
+    leads, now = node_id == access.node_id, access.clock.now()
+    found = await _change(request, lambda view, old: old and claimed(view, old, node_id, leads, id, now))
+    return answer(found.running if found and found.running and found.running.node_id == node_id else None)
+
+
+async def end_run(request: web.Request) -> web.Response:
+    """Record a run's result, unless the run was given up meanwhile."""
+    result, now = await body(request, RunResult), request.app[ACCESS].clock.now()
+
+    def end(_: View, backups: Backups | None) -> Backups | None:
+        if backups and backups.running and backups.running.id == request.match_info["id"]:
+            return ended(backups, result, now)
+        return backups
+
+    await _change(request, end)
+    return web.Response(status=204)
+
+
+async def has_work(request: web.Request) -> web.Response:
+    """GET /internal/backup/due tells an idle shoald, from this manager's own state, whether to claim."""
+    access = request.app[ACCESS]
+    view, now = access.store.view(), access.clock.now()
+    cluster = view.cluster()
+    if cluster is None or (backups := cluster.backups) is None or not (backups.running or due(backups, now)):
+        return answer(False)
+    return answer(claimed(view, backups, access.node_id, access.leading(), "", now) is not backups)
+
+
+async def own_record(request: web.Request) -> web.Response:
+    """GET /internal/backup gives this manager's shoald the confirmed record with its secrets, or null."""
+    view = await request.app[ACCESS].confirmed()
+    check_allows(view, BACKUPS)
+    return answer(cluster_of(view).backups)
+
+
+async def _change(
+    request: web.Request, change: Callable[[View, Backups | None], Backups | None]
+) -> Backups | None:
+    caller(request).require(UserRole.ADMIN)
+
+    def write(tx: Transaction) -> Backups | None:
+        cluster = cluster_of(tx)
+        if (backups := change(tx, cluster.backups)) != cluster.backups:
+            tx.update(replace(cluster, backups=backups))
+        return backups
+
+    return await writes(request).update_retrying(write)
+
+
+def _new_id(request: web.Request) -> str:
+    return new_id(request.app[ACCESS].rng)[:_ID_LENGTH]
+
+
+def _set_up(backups: Backups | None) -> Backups:
+    if backups is None:
+        raise NotFound(NOT_SET_UP)
+    return backups
+
+
+def _shown(view: View, run: BackupRun | None) -> Json | None:
+    if run is None:
+        return None
+    return {
+        "ID": run.id,
+        "Kind": run.kind,
+        "Node": host(view, run.node_id) if run.node_id else "",
+        "StartedAt": rfc3339(run.started_at) if run.started_at else None,
+        "EndedAt": rfc3339(run.ended_at) if run.ended_at else None,
+        "Error": run.error,
+        "Warnings": run.warnings,
+        "LeftOut": run.left_out,
+    }

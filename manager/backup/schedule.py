@@ -1,0 +1,97 @@
+"""These pure functions say which backup or check is due, who runs it, and what its end changes."""
+
+from msgspec.structs import replace
+
+from cluster.api.backup import RunResult
+from cluster.objects import Node
+from cluster.objects.backup import BACKUP, CHECK, BackupRun, Backups
+from cluster.seams import SECOND
+from cluster.states import NodeState, Role
+from cluster.validation.backup import schedule_of
+from manager.store import View
+
+RETRY_DELAYS = tuple(minutes * 60 * SECOND for minutes in (1, 5, 30, 120, 360))
+"""A failed run is tried again after these times, and then at the last of them."""
+PARTIAL_RETRIES = 2
+"""A backup with warnings is tried again only so often: each attempt is stored, and displaces an older one."""
+MAX_LINES = 20
+MAX_LINE_LENGTH = 800
+MAX_VOLUMES = 2000
+BROKEN_OFF = "it broke off, because its manager was stopped or lost"
+
+
+def next_time(backups: Backups, kind: str) -> int:
+    """Return when a kind of run is due next, which is in the past for one that was missed."""
+    last = backups.last(kind)
+    regular = schedule_of(backups.settings, kind).following(max(backups.since, last.started_at if last else 0))
+    if last is None or not last.failures or (not last.error and last.failures > PARTIAL_RETRIES):
+        return regular
+    return min(regular, last.ended_at + RETRY_DELAYS[min(last.failures, len(RETRY_DELAYS)) - 1])
+
+
+def due(backups: Backups, now: int) -> BackupRun | None:
+    """Return the run that may begin now. It has an id only if a user asked for it."""
+    if backups.paused or backups.running is not None:
+        return None
+    if backups.asked:
+        return backups.asked[0]
+    # The one that waits longest goes first, so that slow backups in a row don't put off checks for ever.
+    time, kind = min((next_time(backups, kind), kind) for kind in (BACKUP, CHECK))
+    return BackupRun(kind=kind) if time <= now else None
+
+
+def can_run(view: View, node_id: str) -> bool:
+    """Return whether a node is a manager that is not known to be down."""
+    node = view.get(Node, node_id)
+    return node is not None and node.role is Role.MANAGER and node.status.state is not NodeState.DOWN
+
+
+def claimed(view: View, backups: Backups, node_id: str, leads: bool, new_id: str, now: int) -> Backups:
+    """Return the record after an idle manager has asked for work.
+
+    A run that is recorded for that manager, or for a lost one, has broken off.
+    """
+    running, pinned = backups.running, backups.settings.node_id
+    if running is not None and (running.node_id == node_id or (leads and not can_run(view, running.node_id))):
+        backups = ended(backups, RunResult(error=BROKEN_OFF), now)
+    if not (node_id == pinned if pinned else leads) or (run := due(backups, now)) is None:
+        return backups
+    begun = replace(run, id=run.id or new_id, node_id=node_id, started_at=now)
+    return replace(backups, running=begun, asked=backups.asked[1:])
+
+
+def ended(backups: Backups, result: RunResult, now: int) -> Backups:
+    """Return the record after the running backup or check has ended."""
+    assert backups.running is not None
+    before = backups.last(backups.running.kind)
+    run = replace(
+        backups.running,
+        ended_at=now,
+        error=result.error[:MAX_LINE_LENGTH],
+        warnings=_bounded(result.warnings),
+        left_out=_bounded(result.left_out),
+        failures=(before.failures if before else 0) + 1 if result.error or result.warnings else 0,
+    )
+    if run.kind == CHECK:
+        return replace(backups, running=None, last_check=run)
+    backups = replace(backups, running=None, last_backup=run)
+    if result.error:
+        return backups
+    volumes = {(each.name, each.node): each for each in backups.volumes if each.name in result.failed}
+    volumes |= {(each.name, each.node): each for each in result.volumes}
+    return replace(
+        backups,
+        stored_at=run.started_at,
+        complete_at=run.started_at if result.complete else backups.complete_at,
+        volumes=tuple(volumes.values())[:MAX_VOLUMES],
+    )
+
+
+def after_restore(backups: Backups | None) -> Backups | None:
+    """Return the record of a cluster that was just restored from a backup."""
+    return backups and replace(backups, paused=True, asked=(), running=None)
+
+
+def _bounded(lines: tuple[str, ...]) -> tuple[str, ...]:
+    more = [f"and {len(lines) - MAX_LINES} more"] if len(lines) > MAX_LINES else []
+    return (*(line[:MAX_LINE_LENGTH] for line in lines[:MAX_LINES]), *more)

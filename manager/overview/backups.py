@@ -1,0 +1,58 @@
+"""These are the problems of scheduled backups. A cluster that has not set them up has none."""
+
+from collections.abc import Iterator
+
+from cluster.objects.backup import BACKUP, Backups
+from cluster.seams import SECOND
+from manager.backup.schedule import can_run, next_time
+from manager.explain.words import host, sentence, span
+from manager.overview.problem import Problem
+from manager.store import View
+
+LATE = 15 * 60 * SECOND
+"""A backup that is due has this long to begin."""
+TOO_LONG = 24 * 3600 * SECOND
+_NAMED = 3
+
+
+def backup_problems(view: View, now: int) -> Iterator[Problem]:
+    """Yield why backups are not made, not whole, or not readable."""
+    cluster = view.cluster()
+    if cluster is None or (backups := cluster.backups) is None:
+        return
+    if backups.paused:
+        yield Problem(
+            "backup/paused",
+            "Backups are paused, because the cluster was restored.",
+            "When the data is back and the original cluster is gone, resume them with `shoal backup setup`.",
+        )
+        return
+    yield from _not_running(view, backups, now)
+    if (last := backups.last_backup) and last.error:
+        newest = f"The newest is {span(now - backups.stored_at)} old." if backups.stored_at else "There is none."
+        text = f"The last backup failed: {last.error.rstrip('.')}. {newest}"
+        yield Problem("backup/failed", text, "Remove the cause, then run `shoal backup now`.")
+    elif last and last.warnings:
+        text = sentence(f"the last backup had errors: {'; '.join(last.warnings[:_NAMED])}")
+        yield Problem("backup/failed", text, "See `shoal backup status`, then run `shoal backup now`.")
+    if (check := backups.last_check) and check.error:
+        yield Problem(
+            "backup/check",
+            sentence(f"the check of the backups failed: {check.error}"),
+            "Run `shoal backup check` again. If data is damaged, set up a new repository and keep this one.",
+        )
+
+
+def _not_running(view: View, backups: Backups, now: int) -> Iterator[Problem]:
+    pinned, running, key = backups.settings.node_id, backups.running, "backup/late"
+    if pinned and not can_run(view, pinned):
+        text = f"No backups are made: their folder is on {host(view, pinned)}, which is down or no manager."
+        yield Problem(key, text, "Bring it back, or run `shoal backup setup REPOSITORY` on another manager.")
+    elif running is not None and now - running.started_at > TOO_LONG:
+        text = f"A {running.kind} has run on {host(view, running.node_id)} for {span(now - running.started_at)}."
+        yield Problem(key, text, "No backup begins meanwhile. Restart shoald there to end it.")
+    elif running is None:
+        free = max(run.ended_at if run else 0 for run in (backups.last_backup, backups.last_check))
+        if (late := now - max(free, next_time(backups, BACKUP))) > LATE:
+            where = host(view, pinned) if pinned else "the leader"
+            yield Problem(key, f"A backup is overdue by {span(late)}.", f"See the log of shoald on {where}.")

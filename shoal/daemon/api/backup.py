@@ -1,0 +1,73 @@
+"""Serves the routes of backups that need the repository, which only a manager's shoald opens."""
+
+from typing import TYPE_CHECKING
+
+from aiohttp import web
+
+from cluster.api.backup import ListRequest, SetupRequest
+from cluster.api.documented import documented
+from cluster.api.request import body
+from cluster.api.rules import ADMIN
+from cluster.engine_json import Json
+from cluster.values.timestamps import rfc3339
+from shoal.daemon.swarm.parts import SwarmParts
+from worker.api.http import add_route, answer
+
+if TYPE_CHECKING:
+    from shoal.daemon.backup.catalog import Entry
+
+
+def routes(app: web.Application, swarm: SwarmParts) -> None:
+    """Register the routes that set up and list backups."""
+
+    def node_id() -> str:
+        membership = swarm.membership()
+        return membership.node_id if membership else ""
+
+    @documented(body=SetupRequest, returns=Json)
+    async def setup(request: web.Request) -> web.Response:
+        """Set up scheduled backups, change their settings, or resume them.
+
+        A new repository is opened, or `Created`, by the manager that is asked.
+        """
+        from shoal.daemon.backup.settings import set_up
+
+        wanted = await body(request, SetupRequest)
+        return answer({"Created": await set_up(swarm.proxy, node_id(), swarm.engine.data_root, wanted)})
+
+    @documented(body=ListRequest, returns=list[Json])
+    async def index(request: web.Request) -> web.Response:
+        """List the backups in a repository, newest first, with their parts."""
+        from shoal.daemon.backup.catalog import list_backups
+        from shoal.daemon.backup.manifest import TAG
+        from shoal.daemon.backup.settings import open_own, open_store
+
+        store, root = (await body(request, ListRequest)).store, swarm.engine.data_root
+        opened = await (open_store(store.store(), root) if store else open_own(swarm.proxy, node_id(), root))
+        snapshots = await opened.repository.snapshots([TAG])
+        entries = await list_backups(opened.repository, snapshots, opened.catalog)
+        return answer([_shown(entry.without(entry.lost(snapshots))) for entry in reversed(entries)])
+
+    add_route(app, "POST", "/shoal/backup/setup", setup, ADMIN)
+    add_route(app, "POST", "/shoal/backup/list", index, ADMIN)
+
+
+def _shown(entry: "Entry") -> Json:
+    return {
+        "ID": entry.id,
+        "ClusterID": entry.cluster_id,
+        "Time": rfc3339(entry.time),
+        "Parts": [
+            {
+                "Kind": part.kind,
+                "Name": part.name,
+                "Stack": part.stack,
+                "Node": part.node,
+                "Size": part.size,
+                "Snapshot": part.snapshot,
+            }
+            for part in entry.parts
+        ],
+        "Failed": [f"{each.what}: {each.reason}" for each in entry.failed],
+        "LeftOut": [f"{each.what}: {each.reason}" for each in entry.left_out],
+    }

@@ -1,0 +1,82 @@
+"""The catalog lists a repository's backups. It keeps a summary of each manifest, as reading one is slow."""
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from shoal.daemon.backup.manifest import MANIFEST_TAG, Manifest, Missing, read_manifest
+from shoal.daemon.backup.restic import Repository, Snapshot
+
+
+class Part(msgspec.Struct, frozen=True):
+    """A part is the cluster's state, a volume, a dump or an image."""
+
+    key: str
+    kind: str
+    name: str
+    snapshot: str
+    size: int
+    node: str = ""
+    stack: str = ""
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """An entry is a manifest without the volumes' options, which may hold passwords."""
+
+    id: str
+    cluster_id: str
+    time: int
+    parts: tuple[Part, ...] = ()
+    failed: tuple[Missing, ...] = ()
+    left_out: tuple[Missing, ...] = ()
+
+    def has(self, key: str) -> bool:
+        """Return whether the backup has the part with this key."""
+        return any(part.key == key for part in self.parts)
+
+    def without(self, lost: Sequence[Part]) -> "Entry":
+        """Return the entry with these parts as failed ones."""
+        gone = (Missing(part.key, part.name, "its snapshot is gone from the repository") for part in lost)
+        parts = tuple(part for part in self.parts if part not in lost)
+        return msgspec.structs.replace(self, parts=parts, failed=(*self.failed, *gone))
+
+    def lost(self, snapshots: Sequence[Snapshot]) -> list[Part]:
+        """Return the parts whose snapshots are gone from the repository."""
+        there = {each.id[:8] for each in snapshots}
+        return [part for part in self.parts if part.snapshot[:8] not in there]
+
+
+async def list_backups(repository: Repository, snapshots: Sequence[Snapshot], cache: Path) -> list[Entry]:
+    """Return the backups among these snapshots, oldest first. `cache` is a folder for this repository."""
+    manifests = [each.id for each in snapshots if MANIFEST_TAG in (each.tags or ())]
+    entries = [entry for id in manifests if (entry := await _entry(repository, id, cache / id))]
+    with contextlib.suppress(OSError):
+        for file in cache.iterdir():
+            if file.name not in manifests:
+                file.unlink()
+    return sorted(entries, key=lambda each: each.time)
+
+
+async def _entry(repository: Repository, snapshot: str, file: Path) -> Entry | None:
+    with contextlib.suppress(OSError, msgspec.DecodeError):
+        return msgspec.json.decode(file.read_bytes(), type=Entry)
+    if (manifest := await read_manifest(repository, snapshot)) is None:
+        return None
+    entry = _summary(manifest)
+    with contextlib.suppress(OSError):
+        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        file.write_bytes(msgspec.json.encode(entry))
+    return entry
+
+
+def _summary(manifest: Manifest) -> Entry:
+    parts = [Part("state", "state", "cluster", manifest.state.snapshot, manifest.state.size)]
+    for volume in manifest.volumes:
+        stored = volume.stored
+        parts.append(Part(volume.key, volume.kind, volume.name, stored.snapshot, stored.size, volume.node, volume.stack))
+    for image in manifest.images:
+        name = image.names[0] if image.names else image.id
+        parts.append(Part(image.key, "image", name, image.stored.snapshot, image.stored.size, stack=image.stack))
+    return Entry(manifest.id, manifest.cluster_id, manifest.time, tuple(parts), manifest.failed, manifest.left_out)

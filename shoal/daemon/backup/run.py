@@ -1,0 +1,176 @@
+"""A run stores a backup and expires old ones, or reads the repository back.
+
+Nothing that exists is changed before the new manifest is stored, so a run may break off at any step.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
+from typing import NamedTuple, Protocol
+
+from msgspec.structs import replace
+
+from cluster.api.backup import RunResult
+from cluster.errors import ShoalError, Unavailable
+from cluster.objects.backup import BACKUP, BackupSettings, VolumeBackup
+from cluster.validation.backup import schedule_of
+from shoal.daemon.backup.catalog import list_backups
+from shoal.daemon.backup.manifest import (
+    STATE_FILE,
+    TAG,
+    ImagePart,
+    Manifest,
+    Missing,
+    VolumePart,
+    find_manifest,
+    tags,
+    write_manifest,
+)
+from shoal.daemon.backup.restic import Stored
+from shoal.daemon.backup.restic_process import ResticError
+from shoal.daemon.backup.retention import expired, kept
+from shoal.daemon.backup.settings import Opened
+
+SILENCE_SECONDS = 3600.0
+"""A part fails if its node or its dump command sends nothing for this long."""
+
+
+class Source(NamedTuple):
+    """A source is read by `read`, stored as `file`, and listed as `part` with what was stored."""
+
+    part: VolumePart | ImagePart
+    what: str
+    file: str
+    read: Callable[[], AsyncIterator[bytes]]
+
+
+class Inventory(NamedTuple):
+    """An inventory has what can be read now, what should be and can't, and what backups leave out."""
+
+    sources: list[Source]
+    failed: list[Missing]
+    left_out: list[Missing]
+
+
+class Contents(Protocol):
+    """This is the cluster, as a backup reads it. Every method may raise ShoalError."""
+
+    def state(self, passphrase: str) -> AsyncIterator[bytes]:
+        """Yield the managers' state, encrypted."""
+
+    async def inventory(self) -> Inventory:
+        """List the volumes and images."""
+
+
+@dataclass(frozen=True)
+class Run:
+    """This is one backup or check. `confirm` raises unless the cluster still has this run as its only one."""
+
+    id: str
+    cluster_id: str
+    settings: BackupSettings
+    opened: Opened
+    now: Callable[[], int]
+    confirm: Callable[[], Awaitable[None]]
+
+    async def back_up(self, contents: Contents) -> RunResult:
+        """Store a backup, then apply the retention. Raises ShoalError if there is no new backup."""
+        try:
+            manifest = await self._store_all(contents)
+        except ShoalError:
+            with contextlib.suppress(ShoalError):  # what it has stored must not fill the store
+                await self._expire()
+            raise
+        warnings = [f"{each.what}: {each.reason}" for each in manifest.failed]
+        try:
+            await self._expire()
+        except ShoalError as error:
+            warnings.append(f"removing old backups: {error}")
+        return RunResult(
+            warnings=tuple(warnings),
+            left_out=tuple(f"{each.what}: {each.reason}" for each in manifest.left_out),
+            complete=not manifest.failed,
+            volumes=tuple(VolumeBackup(name=each.name, node=each.node, time=each.time) for each in manifest.volumes),
+            failed=tuple(each.what for each in manifest.failed),
+        )
+
+    async def check(self) -> RunResult:
+        """Verify the repository, and the newest backup against its checksums. Raises ShoalError."""
+        repository = self.opened.repository
+        await repository.check()
+        snapshots = await repository.snapshots([TAG])
+        backups = await list_backups(repository, snapshots, self.opened.catalog)
+        own = [each for each in backups if each.cluster_id == self.cluster_id]
+        for backup in own:
+            if lost := backup.lost(snapshots):
+                raise ResticError(f"backup {backup.id} has lost the snapshot of {lost[0].name}")
+        for part in (await find_manifest(repository, own[-1].id)).parts if own else ():
+            async for _ in repository.verified(part):
+                pass
+        return RunResult()
+
+    async def _store_all(self, contents: Contents) -> Manifest:
+        time = self.now()
+        state = await self._store(STATE_FILE, contents.state(self.settings.store.passphrase))
+        inventory = await contents.inventory()
+        volumes, images, failed = [], [], list(inventory.failed)
+        for source in inventory.sources:
+            begun = self.now()
+            try:
+                stored = await self._store(source.file, source.read())
+            except ResticError:
+                raise
+            except (ShoalError, OSError) as error:
+                failed.append(Missing(source.part.key, source.what, str(error) or type(error).__name__))
+                continue
+            if isinstance(source.part, VolumePart):
+                volumes.append(replace(source.part, stored=stored, time=begun))
+            else:
+                images.append(replace(source.part, stored=stored))
+        manifest = Manifest(
+            id=self.id,
+            cluster_id=self.cluster_id,
+            time=time,
+            state=state,
+            volumes=tuple(volumes),
+            images=tuple(images),
+            failed=tuple(failed),
+            left_out=tuple(inventory.left_out),
+        )
+        await self.confirm()
+        await write_manifest(self.opened.repository, manifest)
+        return manifest
+
+    async def _store(self, file: str, chunks: AsyncIterator[bytes]) -> Stored:
+        return await self.opened.repository.store(file, _flowing(chunks), tags(self.cluster_id, self.id))
+
+    async def _expire(self) -> None:
+        repository = self.opened.repository
+        snapshots = await repository.snapshots([TAG])
+        backups = await list_backups(repository, snapshots, self.opened.catalog)
+        own = [each.without(each.lost(snapshots)) for each in backups if each.cluster_id == self.cluster_id]
+        keep = kept(own, self.settings.keep, schedule_of(self.settings, BACKUP).zone)
+        await self.confirm()  # after the listing, which so has no snapshot of a later run
+        await repository.forget([each.id for each in expired(snapshots, self.cluster_id, keep)])
+        await repository.prune()
+
+
+async def _flowing(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+    """Pass a stream on, and raise Unavailable if it is empty or falls silent."""
+    empty = True
+    try:
+        while True:
+            async with asyncio.timeout(SILENCE_SECONDS):
+                chunk = await anext(chunks, None)
+            if chunk is None:
+                break
+            empty = empty and not chunk
+            yield chunk
+    except TimeoutError as error:
+        raise Unavailable("its data stopped coming") from error
+    finally:
+        if isinstance(chunks, AsyncGenerator):
+            await chunks.aclose()
+    if empty:
+        raise Unavailable("it gave no data")

@@ -1,0 +1,106 @@
+"""The runner claims the backup or check that is due, runs it while it is its own, and reports the result."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+
+from cluster.api.backup import RunResult
+from cluster.cancellation import cancel_and_wait
+from cluster.errors import Conflict, ShoalError
+from cluster.objects.backup import BACKUP, BackupRun, Backups
+from cluster.seams import SECOND, Clock
+from shoal.daemon.backup.contents import ClusterContents
+from shoal.daemon.backup.run import Run
+from shoal.daemon.backup.settings import open_store, read_record
+from shoal.daemon.manager.proxy import ManagerProxy
+from shoal.daemon.swarm.parts import SwarmParts
+
+log = logging.getLogger("shoal.daemon.backup")
+
+_INTERVAL = 2 * SECOND
+_ATTEMPTS = 30
+"""A request to the managers is sent this often, so that a run outlasts an election."""
+T = TypeVar("T")
+
+
+async def run_due(swarm: SwarmParts, clock: Clock) -> None:
+    """Run what the leader gives this manager, if anything. Raises ShoalError if no manager answers."""
+    if (membership := swarm.membership()) is None:
+        return
+    proxy = swarm.proxy
+    claimed = await proxy.call("POST", "/shoal/backup/claim", {"NodeID": membership.node_id})
+    if claimed is None:
+        return
+    run = msgspec.convert(claimed, BackupRun)
+    work = asyncio.create_task(_result(swarm, membership.cluster_id, run, clock))
+    lost = asyncio.create_task(_until_lost(proxy, run.id, clock))
+    try:
+        await asyncio.wait((work, lost), return_when=asyncio.FIRST_COMPLETED)
+        if not work.done():
+            log.warning("a backup run was given up", extra={"id": run.id, "kind": run.kind})
+            return
+    finally:
+        await cancel_and_wait(lost)
+        if not work.done():
+            await cancel_and_wait(work)
+    result = work.result()
+    reason = result.error or "; ".join(result.warnings)
+    level = logging.WARNING if reason else logging.INFO
+    log.log(level, "a backup run ended", extra={"id": run.id, "kind": run.kind, "reason": reason})
+    path = f"/shoal/backup/runs/{run.id}/result"
+    await _patiently(partial(proxy.call, "POST", path, msgspec.to_builtins(result)), clock)
+
+
+async def _result(swarm: SwarmParts, cluster_id: str, claimed: BackupRun, clock: Clock) -> RunResult:
+    async def own_record() -> Backups:
+        record = await _patiently(partial(read_record, swarm.proxy), clock)
+        if record is None or not _runs(record, claimed.id):
+            raise Conflict("it was given up")
+        return record
+
+    async def confirm() -> None:
+        await own_record()
+
+    try:
+        settings = (await own_record()).settings
+        opened = await open_store(settings.store, swarm.engine.data_root, settings.repository_id)
+        await opened.repository.unlock()
+        run = Run(claimed.id, cluster_id, settings, opened, clock.now, confirm)
+        return await (run.back_up(ClusterContents(swarm)) if claimed.kind == BACKUP else run.check())
+    except ShoalError as error:
+        return RunResult(error=str(error) or type(error).__name__)
+    except Exception:
+        log.exception("a backup run failed", extra={"id": claimed.id})
+        return RunResult(error=f"an internal error, which shoald's log on {swarm.engine.machine.hostname} has")
+
+
+def _runs(record: Backups | None, id: str) -> bool:
+    return record is not None and record.running is not None and record.running.id == id
+
+
+async def _until_lost(proxy: ManagerProxy, id: str, clock: Clock) -> None:
+    """Return when the cluster has given the run up, or this node has had no manager for a while."""
+    detached = 0
+    while detached < _ATTEMPTS:
+        await clock.sleep(_INTERVAL)
+        try:
+            if not _runs(await read_record(proxy), id):
+                return
+        except ShoalError as error:
+            log.debug("a backup run goes on unconfirmed", extra={"reason": str(error)})
+        detached = 0 if proxy.attached else detached + 1
+
+
+async def _patiently(ask: Callable[[], Awaitable[T]], clock: Clock) -> T:
+    for _ in range(_ATTEMPTS - 1):
+        try:
+            return await ask()
+        except ShoalError as error:
+            if error.status < 500:
+                raise
+        await clock.sleep(_INTERVAL)
+    return await ask()

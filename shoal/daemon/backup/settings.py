@@ -1,0 +1,104 @@
+"""shoald reads the settings of backups from its manager, opens their repository, and changes them."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.api.backup import SetupRequest
+from cluster.errors import FailedPrecondition, InvalidArgument, NotFound
+from cluster.objects.backup import NOT_SET_UP, Backups, BackupSettings, BackupStore
+from cluster.validation.backup import check_settings
+from shoal.daemon.backup.restic import Repository
+from shoal.daemon.backup.restic_process import NoRepository, ResticError
+from shoal.daemon.manager.proxy import ManagerProxy
+
+CACHE = "backup-cache"
+"""This folder of the data root has restic's cache and the catalog's. It may be deleted at any time."""
+
+
+class Opened(NamedTuple):
+    """This repository answers, and takes the passphrase. `catalog` is the folder for its summaries."""
+
+    repository: Repository
+    id: str
+    catalog: Path
+
+
+async def read_record(proxy: ManagerProxy) -> Backups | None:
+    """Return the cluster's confirmed record of backups, with its secrets. Raises ShoalError."""
+    found = await proxy.call("GET", "/internal/backup")
+    return None if found is None else msgspec.convert(found, Backups)
+
+
+async def open_store(store: BackupStore, data_root: Path, expected_id: str = "") -> Opened:
+    """Open a repository. Raises ResticError, also if it is not the expected one."""
+    repository = Repository(store, data_root / CACHE / "restic")
+    id = await repository.open()
+    if expected_id not in ("", id):
+        raise ResticError(f"{store.repository} is another repository than the one that was set up")
+    return Opened(repository, id, data_root / CACHE / id)
+
+
+async def open_own(proxy: ManagerProxy, node_id: str, data_root: Path) -> Opened:
+    """Open the cluster's repository on this manager. Raises ShoalError."""
+    if (record := await read_record(proxy)) is None:
+        raise NotFound(NOT_SET_UP)
+    await _check_here(proxy, record.settings, node_id)
+    return await open_store(record.settings.store, data_root, record.settings.repository_id)
+
+
+async def set_up(proxy: ManagerProxy, node_id: str, data_root: Path, wanted: SetupRequest) -> bool:
+    """Change the settings, and return whether a repository was created.
+
+    One is created only at a new place: where the cluster's own is missing, a disk may not be mounted.
+    """
+    record = await read_record(proxy)
+    if record is None and wanted.store is None:
+        raise InvalidArgument(NOT_SET_UP)
+    old = record.settings if record else BackupSettings()
+    settings, created = changed(old, wanted, node_id), False
+    check_settings(settings)
+    if wanted.store is not None:
+        store = settings.store
+        try:
+            opened = await open_store(store, data_root)
+        except NoRepository as error:
+            if store.repository == old.store.repository:
+                raise FailedPrecondition(
+                    f"{error} any more: mount or restore it, or start anew with `shoal backup rm`"
+                ) from error
+            if store.is_folder and not (parent := Path(store.repository).parent).is_dir():
+                raise FailedPrecondition(f"the manager has no folder {parent}: mount or create it") from error
+            await Repository(store).create()
+            opened, created = await open_store(store, data_root), True
+        settings = replace(settings, repository_id=opened.id)
+    elif record is not None and record.paused:
+        await _check_here(proxy, settings, node_id)
+    await proxy.call("POST", "/shoal/backup/settings", msgspec.to_builtins(settings))
+    return created
+
+
+def changed(old: BackupSettings, wanted: SetupRequest, node_id: str) -> BackupSettings:
+    """Return the settings with what a request to this manager gives. Raises InvalidArgument."""
+    if wanted.shared and not (wanted.store and wanted.store.store().is_folder):
+        raise InvalidArgument("only a folder can be shared: name it as the repository")
+    if wanted.store is not None:
+        store = wanted.store.store()
+        if store.is_folder:
+            store = replace(store, repository=str(Path(store.repository)))
+        old = replace(old, store=store, node_id=node_id if store.is_folder and not wanted.shared else "")
+    times = {name: getattr(wanted, name) for name in ("schedule", "check_schedule", "timezone")}
+    counts = {name: getattr(wanted, f"keep_{name}") for name in ("last", "daily", "weekly", "monthly")}
+    keep = replace(old.keep, **{name: count for name, count in counts.items() if count is not None})
+    return replace(old, keep=keep, **{name: text.strip() for name, text in times.items() if text is not None})
+
+
+async def _check_here(proxy: ManagerProxy, settings: BackupSettings, node_id: str) -> None:
+    if settings.node_id not in ("", node_id):
+        node = (await proxy.call("GET", "/shoal/backup"))["Node"]
+        raise FailedPrecondition(
+            f"the backups are in the folder {settings.store.repository} of manager {node}: ask that manager, "
+            "or name the repository if it is here now"
+        )

@@ -1,0 +1,30 @@
+"""A manager's shoald asks whether a backup or a check is due, and loads their code only then."""
+
+import logging
+from typing import TYPE_CHECKING
+
+from cluster.errors import ShoalError
+from cluster.seams import SECOND, Clock
+
+if TYPE_CHECKING:
+    from shoal.daemon.swarm.parts import SwarmParts
+
+log = logging.getLogger("shoal.daemon.backup")
+
+INTERVAL = 2 * SECOND
+
+
+async def watch_backups(swarm: "SwarmParts", clock: Clock) -> None:
+    """Run what is due on this manager, until cancelled."""
+    while True:
+        await swarm.proxy.wait_attached()
+        try:
+            if await swarm.proxy.call("GET", "/internal/backup/due"):
+                from shoal.daemon.backup.runner import run_due
+
+                await run_due(swarm, clock)
+        except ShoalError as error:
+            log.debug("backups wait for the manager", extra={"reason": str(error)})
+        except Exception:
+            log.exception("a backup could not be run")
+        await clock.sleep(INTERVAL)
