@@ -74,7 +74,9 @@ async def ask_for_run(request: web.Request) -> web.Response:
         if backups.paused:
             raise Conflict("backups are paused since the cluster was restored: `shoal backup setup` resumes")
         if (pinned := backups.settings.node_id) and not can_run(view, pinned):
-            raise FailedPrecondition(f"the backups' folder is on {host(view, pinned)}, which is down or no manager")
+            raise FailedPrecondition(
+                f"the backups' folder is on {host(view, pinned)}, which is down or no manager"
+            )
         waits = any(each.kind == run.kind for each in backups.asked)
         return backups if waits else replace(backups, asked=(*backups.asked, run))
 

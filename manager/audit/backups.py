@@ -20,7 +20,9 @@ def backup_changes(old: Backups | None, new: Backups | None) -> Iterator[str]:
             yield "backup passphrase or credentials changed"
         if old.paused and not new.paused:
             yield "backups resumed"
-        yield from (f"backup run {run.id} ({run.kind}) requested" for run in new.asked if run not in old.asked)
+        yield from (
+            f"backup run {run.id} ({run.kind}) requested" for run in new.asked if run not in old.asked
+        )
 
 
 def _open(settings: BackupSettings) -> dict[str, str]:

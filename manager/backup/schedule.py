@@ -23,7 +23,9 @@ BROKEN_OFF = "it broke off, because its manager was stopped or lost"
 def next_time(backups: Backups, kind: str) -> int:
     """Return when a kind of run is due next, which is in the past for one that was missed."""
     last = backups.last(kind)
-    regular = schedule_of(backups.settings, kind).following(max(backups.since, last.started_at if last else 0))
+    regular = schedule_of(backups.settings, kind).following(
+        max(backups.since, last.started_at if last else 0)
+    )
     if last is None or not last.failures or (not last.error and last.failures > PARTIAL_RETRIES):
         return regular
     return min(regular, last.ended_at + RETRY_DELAYS[min(last.failures, len(RETRY_DELAYS)) - 1])

@@ -29,7 +29,9 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
         return
     yield from _not_running(view, backups, now)
     if (last := backups.last_backup) and last.error:
-        newest = f"The newest is {span(now - backups.stored_at)} old." if backups.stored_at else "There is none."
+        newest = (
+            f"The newest is {span(now - backups.stored_at)} old." if backups.stored_at else "There is none."
+        )
         text = f"The last backup failed: {last.error.rstrip('.')}. {newest}"
         yield Problem("backup/failed", text, "Remove the cause, then run `shoal backup now`.")
     elif last and last.warnings:
@@ -49,7 +51,9 @@ def _not_running(view: View, backups: Backups, now: int) -> Iterator[Problem]:
         text = f"No backups are made: their folder is on {host(view, pinned)}, which is down or no manager."
         yield Problem(key, text, "Bring it back, or run `shoal backup setup REPOSITORY` on another manager.")
     elif running is not None and now - running.started_at > TOO_LONG:
-        text = f"A {running.kind} has run on {host(view, running.node_id)} for {span(now - running.started_at)}."
+        text = (
+            f"A {running.kind} has run on {host(view, running.node_id)} for {span(now - running.started_at)}."
+        )
         yield Problem(key, text, "No backup begins meanwhile. Restart shoald there to end it.")
     elif running is None:
         free = max(run.ended_at if run else 0 for run in (backups.last_backup, backups.last_check))

@@ -25,6 +25,7 @@ from manager.images.problems import shortages
 from manager.orchestrator.job import is_job, never_ran, of_iteration
 from manager.orchestrator.job_outcome import present_run, problems
 from manager.orchestrator.replicated import replicas
+from manager.overview.backups import backup_problems
 from manager.overview.failures import controller_problems
 from manager.overview.last_lines import LastLines, Logs
 from manager.overview.log_hint import log_hints
@@ -106,6 +107,7 @@ class Overviews:
             *_certificate_problems(view, (each.service for each in standings), now, board),
             *_unavailable(nodes),
             *self._over_quota,
+            *(() if who else backup_problems(view, now)),
         )
         return Overview(
             index=view.index,

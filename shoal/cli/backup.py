@@ -32,7 +32,7 @@ _PARTS = _columns("Kind", "Name", "Stack", "Node", "Size", "Snapshot")
 
 @click.group(cls=Group)
 def backup() -> None:
-    """Manage scheduled backups of state, volumes and images."""
+    """Manage scheduled backups."""
 
 
 @backup.command()
@@ -110,7 +110,9 @@ def check(session: Session, detach: bool) -> None:
 @store_options
 @format_option
 @pass_session
-def list_backups(session: Session, /, id: str | None, repository: str | None, form: str, **files: Any) -> None:
+def list_backups(
+    session: Session, /, id: str | None, repository: str | None, form: str, **files: Any
+) -> None:
     """List the backups, newest first, or the parts of one."""
     found = _slowly(session, "/shoal/backup/list", {"Store": store_request(repository, **files)})
     if id is None:
@@ -187,10 +189,14 @@ def _show(found: Json) -> None:
         ("Keep", ", ".join(f"{name.lower()} {count}" for name, count in found["Keep"].items())),
     ]
     if run := found["Running"]:
-        lines.append(("Running", f"{run['Kind']} on {run['Node']}, begun {ago(parse_time(run['StartedAt']))}"))
+        lines.append(
+            ("Running", f"{run['Kind']} on {run['Node']}, begun {ago(parse_time(run['StartedAt']))}")
+        )
     for name, run in (("Last backup", found["LastBackup"]), ("Last check", found["LastCheck"])):
         if run:
-            outcome = f"failed: {run['Error']}" if run["Error"] else "with errors" if run["Warnings"] else "ok"
+            outcome = (
+                f"failed: {run['Error']}" if run["Error"] else "with errors" if run["Warnings"] else "ok"
+            )
             lines.append((name, f"{_time(run['StartedAt'])}, {outcome}"))
             lines += [("  Failed", line) for line in run["Warnings"]]
             lines += [("  Left out", line) for line in run["LeftOut"]]

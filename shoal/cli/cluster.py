@@ -1,6 +1,5 @@
 """`shoal cluster` checks the managers' health, finalizes upgrades, and backs up and restores the cluster."""
 
-import getpass
 import json
 import os
 import sys
@@ -13,7 +12,6 @@ import click
 
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.seams import MILLISECOND, SECOND
-from cluster.values import text_file
 from shoal.cli.address_options import address_options
 from shoal.cli.backup_store import PASSPHRASE, read_passphrase
 from shoal.cli.client import EngineError, Json

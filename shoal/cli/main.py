@@ -17,7 +17,7 @@ from shoal.version import version_option
 
 _COMMANDS = {
     "audit": ("shoal.cli.audit", "audit", "Show the audit log: who changed what."),
-    "backup": ("shoal.cli.backup", "backup", "Manage scheduled backups of state, volumes and images."),
+    "backup": ("shoal.cli.backup", "backup", "Manage scheduled backups."),
     "certificate": ("shoal.cli.certificate", "certificate", "Manage the HTTPS certificates of services."),
     "cluster": ("shoal.cli.cluster", "cluster", "Check the managers; back up and restore the cluster."),
     "completion": ("shoal.cli.completion", "completion", "Print a shell's completion script."),

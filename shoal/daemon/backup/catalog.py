@@ -75,8 +75,16 @@ def _summary(manifest: Manifest) -> Entry:
     parts = [Part("state", "state", "cluster", manifest.state.snapshot, manifest.state.size)]
     for volume in manifest.volumes:
         stored = volume.stored
-        parts.append(Part(volume.key, volume.kind, volume.name, stored.snapshot, stored.size, volume.node, volume.stack))
+        parts.append(
+            Part(
+                volume.key, volume.kind, volume.name, stored.snapshot, stored.size, volume.node, volume.stack
+            )
+        )
     for image in manifest.images:
         name = image.names[0] if image.names else image.id
-        parts.append(Part(image.key, "image", name, image.stored.snapshot, image.stored.size, stack=image.stack))
-    return Entry(manifest.id, manifest.cluster_id, manifest.time, tuple(parts), manifest.failed, manifest.left_out)
+        parts.append(
+            Part(image.key, "image", name, image.stored.snapshot, image.stored.size, stack=image.stack)
+        )
+    return Entry(
+        manifest.id, manifest.cluster_id, manifest.time, tuple(parts), manifest.failed, manifest.left_out
+    )

@@ -91,7 +91,9 @@ class Run:
             warnings=tuple(warnings),
             left_out=tuple(f"{each.what}: {each.reason}" for each in manifest.left_out),
             complete=not manifest.failed,
-            volumes=tuple(VolumeBackup(name=each.name, node=each.node, time=each.time) for each in manifest.volumes),
+            volumes=tuple(
+                VolumeBackup(name=each.name, node=each.node, time=each.time) for each in manifest.volumes
+            ),
             failed=tuple(each.what for each in manifest.failed),
         )
 

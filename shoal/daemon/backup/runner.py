@@ -75,7 +75,9 @@ async def _result(swarm: SwarmParts, cluster_id: str, claimed: BackupRun, clock:
         return RunResult(error=str(error) or type(error).__name__)
     except Exception:
         log.exception("a backup run failed", extra={"id": claimed.id})
-        return RunResult(error=f"an internal error, which shoald's log on {swarm.engine.machine.hostname} has")
+        return RunResult(
+            error=f"an internal error, which shoald's log on {swarm.engine.machine.hostname} has"
+        )
 
 
 def _runs(record: Backups | None, id: str) -> bool:

@@ -1,0 +1,131 @@
+"""Scheduled backups: when they run, which are kept, and what a broken-off run leaves in a real repository."""
+
+import itertools
+import shutil
+from datetime import UTC
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.api.backup import RunResult
+from cluster.errors import InvalidArgument, Unavailable
+from cluster.objects.backup import BACKUP, BackupRun, Backups, BackupSettings, BackupStore, Retention
+from cluster.seams import SECOND
+from cluster.validation.backup import check_store
+from manager.audit.backups import backup_changes
+from manager.backup.schedule import BROKEN_OFF, after_restore, claimed, due, ended, next_time
+from shoal.daemon.backup.catalog import Entry, Part, list_backups
+from shoal.daemon.backup.manifest import Missing, VolumePart, tag_of
+from shoal.daemon.backup.restic import Repository, Stored
+from shoal.daemon.backup.restic_process import NoRepository, ResticError, WrongPassphrase
+from shoal.daemon.backup.retention import kept
+from shoal.daemon.backup.run import Inventory, Run, Source
+from shoal.daemon.backup.settings import open_store
+
+MINUTE, HOUR, DAY = 60 * SECOND, 3600 * SECOND, 86400 * SECOND
+STORE = BackupStore(repository="/backups", passphrase="a long passphrase")
+
+
+def test_missed_backups_are_made_once_and_a_failed_one_is_tried_again():
+    assert due(Backups(), 3 * HOUR - 1) is None
+    running = claimed(None, Backups(), "n", True, "b", 2 * DAY)
+    assert next_time(ended(running, RunResult(), 2 * DAY), BACKUP) == 2 * DAY + 3 * HOUR
+    assert next_time(ended(running, RunResult(error="full"), 2 * DAY), BACKUP) == 2 * DAY + MINUTE
+
+
+def test_a_run_of_a_restarted_daemon_counts_as_failed():
+    found = claimed(None, Backups(running=BackupRun(id="b", node_id="n")), "n", True, "c", MINUTE)
+    assert (found.running, found.last_backup.error) == (None, BROKEN_OFF)
+
+
+def test_only_the_manager_with_the_folder_runs_and_a_restored_cluster_runs_nothing():
+    pinned = Backups(settings=BackupSettings(node_id="n"))
+    assert claimed(None, pinned, "leader", True, "b", DAY).running is None
+    assert claimed(None, pinned, "n", False, "b", DAY).running.id == "b"
+    assert due(after_restore(pinned), DAY) is None
+
+
+def test_retention_counts_periods_and_keeps_the_last_good_copy_of_a_failed_part():
+    backups = [Entry(str(day), "c", day * DAY) for day in range(70)]
+    backups[2] = replace(backups[2], parts=(Part("db", "local", "db", "s", 1),))
+    backups[-1] = replace(backups[-1], failed=(Missing("db", "db", "down"),))
+    assert kept(backups, Retention(last=1, daily=2, weekly=0, monthly=3), UTC) == {
+        "69",
+        "68",
+        "58",
+        "30",
+        "2",
+    }
+
+
+def test_the_audit_log_has_no_passphrase():
+    old, new = (Backups(settings=BackupSettings(store=replace(STORE, passphrase=word))) for word in "ab")
+    assert list(backup_changes(old, new)) == ["backup passphrase or credentials changed"]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"repository": "rclone:x"},
+        {"repository": "relative"},
+        {"repository": "sftp:-oOption:/x"},
+        {"environment": {"RESTIC_PASSWORD_COMMAND": "true"}},
+        {"passphrase": "short"},
+    ],
+)
+def test_a_bad_store_is_refused(change):
+    with pytest.raises(InvalidArgument):
+        check_store(replace(STORE, **change))
+
+
+class Contents:
+    """A cluster with one volume. The stream named by `breaks` ends with an error."""
+
+    def __init__(self, breaks=""):
+        self.breaks = breaks
+
+    async def stream(self, name):
+        yield name.encode()
+        if name == self.breaks:
+            raise Unavailable("broken")
+
+    def state(self, passphrase):
+        return self.stream("state")
+
+    async def inventory(self):
+        part = VolumePart(name="db", kind="local", node="n", time=0, stored=Stored("", 0, ""))
+        return Inventory([Source(part, "db", "db.tar", lambda: self.stream("db"))], [], [])
+
+
+@pytest.mark.long
+async def test_older_backups_outlive_broken_ones_in_a_real_repository(tmp_path):
+    assert shutil.which("restic"), "this test needs restic on the PATH"
+    store = replace(STORE, repository=str(tmp_path / "repository"))
+    with pytest.raises(NoRepository):
+        await open_store(store, tmp_path)
+    await Repository(store).create()
+    with pytest.raises(WrongPassphrase):
+        await open_store(replace(store, passphrase="another one"), tmp_path)
+    opened, times = await open_store(store, tmp_path), itertools.count(DAY)
+    settings = BackupSettings(store=store, keep=Retention(last=1, daily=0, weekly=0, monthly=0))
+
+    async def confirm():
+        pass
+
+    def run(id):
+        return Run(id, "c", settings, opened, lambda: next(times), confirm)
+
+    assert (await run("good").back_up(Contents())).complete
+    with pytest.raises(Unavailable):
+        await run("none").back_up(Contents("state"))
+    for id in ("expired", "partial"):
+        assert (await run(id).back_up(Contents("db"))).warnings == ("db: broken",)
+    snapshots = await opened.repository.snapshots()
+    assert {tag_of(each, "backup") for each in snapshots} == {"good", "partial"}
+    assert (await list_backups(opened.repository, snapshots, opened.catalog))[0].has("local db n")
+    await run("check").check()
+    pack = next(path for path in (tmp_path / "repository/data").rglob("*") if path.is_file())
+    pack.chmod(0o600)
+    pack.write_bytes(bytes(pack.stat().st_size))
+    with pytest.raises(ResticError):
+        await run("check").check()
