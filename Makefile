@@ -66,7 +66,7 @@ test-apps: setup
 	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m playground tests/apps
 
 test-long: setup
-	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m long tests/playground
+	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m long tests/playground tests/unit/backup
 
 test-roots: tools
 	@$(OWNED) $(BIN)/python -m tests.roots

@@ -14,6 +14,7 @@ from cluster.objects import Cluster, RootCA
 from cluster.pki.identity import create_root_ca
 from cluster.seams import SystemClock
 from cluster.states import Role
+from manager.metrics.backups import backup_metrics
 from manager.metrics.certificates import certificate_metrics
 from manager.metrics.cluster_state import cluster_state
 from manager.metrics.counts import Counts as ManagerCounts
@@ -125,6 +126,7 @@ def _leader() -> Iterator[Row]:
         [session_count(0)],
         cluster_state(view),
         job_metrics(view, 0),
+        backup_metrics(view),
         certificate_metrics(view),
         volume_metrics(view, 0),
     )
