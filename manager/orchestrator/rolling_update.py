@@ -16,6 +16,7 @@ from cluster.spec.effective import update_config, update_monitor
 from cluster.states import TaskState, UpdateState
 from manager.controller.plan import Change, Plan
 from manager.orchestrator.canary import Split, await_promotion, overdue
+from manager.orchestrator.disk_wait import awaited_space
 from manager.orchestrator.disruption_budget import spare
 from manager.orchestrator.image_wait import awaited_image
 from manager.orchestrator.plan import Create, Desire, SetUpdateStatus
@@ -106,8 +107,9 @@ def progress(
     open_to_it = (slot for slot in todo if slot.name not in busy and (room > 0 or slot.name in double))
     due = [slot for slot in open_to_it if _is_due(split, slot, config)]
     awaited = {slot.name: why for slot in due if (why := awaited_image(_coming(split, slot), slot))}
-    due = [slot for slot in due if slot.name not in awaited]
     stops_first = config.order != "start-first"
+    awaited |= {slot.name: why for slot in due if stops_first and (why := awaited_space(snapshot, slot))}
+    due = [slot for slot in due if slot.name not in awaited]
     can_stop = left if left is not None and stops_first else len(slots)
     out = (config.parallelism or len(slots)) - len(begun) if stops_first else len(slots)
     for slot in due:

@@ -15,7 +15,7 @@ from cluster.seams import SECOND, Clock
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import Reference
 from shoal.daemon.agent.runner import AgentRunner
-from shoal.daemon.disk.contents import described, measure
+from shoal.daemon.disk.contents import described, kept_images, measure
 from shoal.daemon.disk.watch import space_of
 from shoal.daemon.manager.client import Managers
 from worker.agent.task_images import credential
@@ -81,7 +81,10 @@ class Cleanup:
         root, stop = self._engine.data_root, Event()
         free, total = space_of(root)
         try:
-            return described(free, await asyncio.to_thread(measure, root, total - free, stop))
+            sizes = await asyncio.to_thread(measure, root, total - free, stop)
+            store = self._engine.images
+            unconfirmed = sum(image.id in self._unconfirmed for image in store.list())
+            return described(free, sizes) + kept_images(unconfirmed, len(store.copies.held))
         finally:
             stop.set()
 

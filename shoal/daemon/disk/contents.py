@@ -45,3 +45,13 @@ def described(free: int, sizes: Mapping[str, int]) -> str:
     largest = sorted(sizes, key=lambda kind: -sizes[kind])
     used = ", ".join(f"{amount(sizes[kind])} {kind}" for kind in largest if sizes[kind] >= 1 << 20)
     return f"{amount(free)} free" + (f"; in use: {used}" if used else "")
+
+
+def kept_images(unconfirmed: int, held: int) -> str:
+    """Return an addition to `described` that says why the cleanup has left images, or ""."""
+    reasons = (
+        (unconfirmed, "that no registry confirms, as with a private one that this node has no login for"),
+        (held, "held for the cluster's services and rollbacks"),
+    )
+    kept = ", and ".join(f"{count} {why}" for count, why in reasons if count)
+    return f"; images that stay: {kept}" if kept else ""

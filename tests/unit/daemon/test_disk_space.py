@@ -6,7 +6,7 @@ import pytest
 
 from cluster.defaults import SHARED_DISK
 from cluster.errors import InvalidArgument
-from shoal.daemon.disk.contents import described, measure
+from shoal.daemon.disk.contents import described, kept_images, measure
 from shoal.daemon.disk.watch import REST, DiskWatch
 from shoal.daemon.settings.disk_marks import Marks, checked, marks
 from tests.fakes.clock import ManualClock
@@ -90,3 +90,9 @@ def test_the_largest_kind_comes_first_and_a_file_with_two_names_counts_once(tmp_
     (tmp_path / "volumes/b").hardlink_to(tmp_path / "volumes/a")
     said = described(5 << 20, measure(tmp_path, 10 << 20, Event()))
     assert said == "5 MiB free; in use: 7 MiB files outside of Shoal, 3 MiB volumes"
+
+
+def test_the_user_is_told_which_images_stay():
+    assert kept_images(0, 0) == ""
+    assert "3 that no registry confirms, as with a private one" in kept_images(3, 0)
+    assert kept_images(0, 2) == "; images that stay: 2 held for the cluster's services and rollbacks"
