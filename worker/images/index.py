@@ -161,6 +161,8 @@ class ImageIndex:
         """The image of a record, made once: every task that starts asks for one."""
         made = self._made.get(record.id)
         if made is None or made[0] is not record:
+            if len(self._made) > 2 * len(self.documents):  # most are of removed images
+                self._made = {id: each for id, each in self._made.items() if id in self.documents}
             made = self._made[record.id] = (record, self._make(record))
         return made[1]
 
