@@ -18,10 +18,11 @@ def test_a_full_node_keeps_only_what_is_needed_or_unique_and_takes_tasks_when_th
             images = [each["Spec"]["ContainerSpec"]["Image"] for each in cluster.tasks_in("app", "running")]
             return images == [f"{REPOSITORY}:{tag}"]
 
-        for tag in (1, 2, 3):
+        for tag in (1, 2, 3, 7):
             cluster.docker("pull", f"{REPOSITORY}:{tag}")
         forget(cluster, 2)
         cluster.docker("tag", f"{REPOSITORY}:3", "mine")
+        cluster.docker("tag", f"{REPOSITORY}:7", f"{REPOSITORY}:g")
         quick = ("--detach", "--no-resolve-image", "--stop-signal=KILL")
         options = ("--name=app", "--mount=source=kept,target=/kept", *quick)
         cluster.docker("service", "create", *options, f"{REPOSITORY}:4", "/bin/sleep", "1000")
@@ -29,13 +30,13 @@ def test_a_full_node_keeps_only_what_is_needed_or_unique_and_takes_tasks_when_th
         for tag in (5, 6):
             cluster.docker("service", "update", *quick, f"--image={REPOSITORY}:{tag}", "app")
             eventually("the next version runs", lambda tag=tag: runs(tag))
-        assert tags() == set("123456")
+        assert tags() == set("1234567g")
 
         filler = str(cluster.playground.host(HOST).data / "volumes/kept/_data/filler")
         assert not cluster.playground.run(
             HOST, ["fallocate", "-l", f"{free_mb(cluster) - 50}M", filler]
         ).returncode
-        eventually("the unused image and that of an ended task are removed", lambda: tags() == set("2356"))
+        eventually("the unused image and an ended task's are removed", lambda: tags() == set("23567g"))
         assert len(cluster.docker("ps", "--all", "--quiet").split()) == 1
 
         def problems():

@@ -90,7 +90,10 @@ class Transfers:
             )
 
     async def confirm(self, reference: Reference, auth: RegistryAuth | None) -> None:
-        """Raise ShoalError unless the registry, or a mirror of it, has a reference's digest."""
+        """Raise ShoalError unless the registry, or a mirror of it, has a reference's digest or tag."""
+        if not reference.digest:
+            await self._helpers.attempt(reference, auth, lambda login: self._puller.digest(reference, login))
+            return
         await self._helpers.attempt(
             reference, auth, lambda login: self._puller.locate(reference, login, (reference.digest,))
         )

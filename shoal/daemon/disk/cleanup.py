@@ -127,7 +127,9 @@ class Cleanup:
         return [(arrived[each.id], partial(self._remove_image, each)) for each in oldest if each.id in spare]
 
     async def _remove_image(self, image: Image) -> None:
-        for source in sources(image):
+        """A tag that no registry has is the user's own mark, such as `known-good`, and keeps the image."""
+        marked = not all([await self._in_registry(Reference.parse(tag)) for tag in image.repo_tags])
+        for source in () if marked else sources(image):
             if is_cluster_image(str(source)) or await self._in_registry(source):
                 await self._engine.images.evict(image, users=lambda: image_users(self._engine))
                 log.info("removed an image to free disk space", extra={"image": source.familiar})
