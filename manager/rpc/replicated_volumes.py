@@ -70,6 +70,7 @@ def routes(
         "/disown": disown,
         "/mount": volume_users.mount,
         "/storage": volume_users.storage,
+        "/survey": volume_users.surveyed,
         "/locate": volume_users.locate,
         "/replace": volume_users.replace_data,
     }

@@ -22,6 +22,7 @@ from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.replicated_volumes import operations
 from manager.replicated_volumes.status import status
+from manager.replicated_volumes.survey import survey
 from manager.replicated_volumes.tickets import check_ticket, ticket
 from manager.rpc import volume_records as records
 from manager.store import Transaction
@@ -67,6 +68,14 @@ async def locate(request: web.Request) -> web.Response:
             found, ticket=ticket(view, asked.volume, found.node_id, request.app[ACCESS].clock.now())
         )
     return answer(found)
+
+
+async def surveyed(request: web.Request) -> web.Response:
+    """Tell a manager which volumes a backup takes (POST …/survey)."""
+    view = await request.app[ACCESS].confirmed()
+    if not operations.is_manager(view, request.match_info["node_id"]):
+        raise Forbidden("this node is not a manager: type the command on one")
+    return answer(survey(view))
 
 
 async def replace_data(request: web.Request) -> web.Response:

@@ -23,7 +23,9 @@ KEEPALIVE_SECONDS, IDLE_TIMEOUT_SECONDS = 10.0, 60.0
 _MESSAGE, _DATA, _END, _ALIVE = b"m", b"d", b"e", b"k"
 BROKEN = "the connection to the other node broke off"
 
-Action = Literal["copy", "export", "import", "convert", "restore", "discard"]
+Action = Literal[
+    "copy", "export", "import", "convert", "restore", "discard", "list-local", "read-local", "write-local"
+]
 Purpose = Literal["renew", "prepare", "last"]
 
 
@@ -43,6 +45,7 @@ class Order(msgspec.Struct, frozen=True):
     ticket: str = ""
     user: Caller = SHOAL
     options: dict[str, str] = {}
+    labels: dict[str, str] = {}
 
 
 class Offer(msgspec.Struct, frozen=True):

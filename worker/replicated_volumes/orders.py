@@ -47,7 +47,7 @@ class Orders:
         async with self._local.lock(name):
             said = await self._ask(name, order)
             new = not self._local.driver(name)
-            contents = await self._local.create(name, {})
+            contents = await self._local.create(name, order.labels, order.options)
             try:
                 if contents.is_empty() and not said.plain:
                     await self._local.try_image(name)
@@ -115,9 +115,8 @@ class Orders:
 
     async def _ask(self, name: str, order: Order, *, commit: bool = False) -> Replaced:
         self._check_idle(name)
-        return await self._managers.ask(
-            "/replace", Replace(name, order.ticket, commit, order.force, user=order.user), Replaced
-        )
+        asked = Replace(name, order.ticket, commit, order.force, user=order.user, options=order.options)
+        return await self._managers.ask("/replace", replace(asked, labels=order.labels), Replaced)
 
     async def _replace(self, name: str, contents: Contents, source: Path, order: Order) -> Done:
         """First the node, then the managers. If they never hear of it, the owner has the new data all the

@@ -251,18 +251,24 @@ class ReplicatedVolumes:
         if order.action == "copy":
             await self._giving.copy(link, name, peer, order)
             return
+        from worker.replicated_volumes.local_backups import LocalBackups
+
+        backups = LocalBackups(self._local, self._moments, self._clock)
         orders: dict[str, Callable[[Link, str, Order], Awaitable[Done]]] = {
             "export": self._orders.export,
             "import": self._orders.import_,
             "restore": self._orders.restore,
             "discard": self._orders.discard,
             "convert": self._orders.convert,
+            "list-local": backups.list_,
+            "read-local": backups.read,
+            "write-local": backups.write,
         }
         try:
             done = await orders[order.action](link, name, order)
         finally:
             self.changed()
-        if order.action != "export":
+        if order.action not in ("export", "list-local", "read-local"):
             with suppress(ShoalError):
                 await self._fetch()  # the managers list what was set aside before the user looks
             await link.say(done)

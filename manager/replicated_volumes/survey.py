@@ -1,0 +1,92 @@
+"""A survey lists the volumes that a backup takes, as far as the managers know them. Pure."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+
+from cluster.objects import Node, ReplicatedVolume, Service
+from cluster.rbac import STACK
+from cluster.seams import SECOND
+from cluster.volumes import replicated
+from cluster.volumes.backup import Host, Survey, VolumeSource
+from cluster.volumes.local_data import local_names, local_volumes
+from manager.replicated_volumes.nodes import host, knows_leases, owner_host, reached
+from manager.replicated_volumes.operations import exists
+from manager.replicated_volumes.users import volume_names
+from manager.store import View
+
+
+def survey(view: View) -> Survey:
+    """Return all nodes, and the volumes that services use or have used."""
+    nodes = view.by_id(Node)
+    hosts = {each.id: Host(each.id, host(nodes, each.id), _problem(view, each.id)) for each in view.all(Node)}
+    return Survey(tuple(hosts.values()), tuple(_volumes(view, hosts)))
+
+
+def _problem(view: View, node_id: str) -> str:
+    nodes = view.by_id(Node)
+    if not reached(nodes, node_id):
+        return "its node is down"
+    return "" if knows_leases(nodes, node_id) else "its node has an older release: upgrade Shoal there"
+
+
+def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
+    users: dict[str, dict[str, Service]] = defaultdict(dict)
+    placed: dict[str, set[str]] = defaultdict(set)
+    remote: set[str] = set()
+    for service in view.all(Service):
+        container = service.spec.task_template.container_spec
+        on_nodes = [*local_volumes(container), *replicated.mounts(container)]
+        for name, mount in volume_names(service.id, service.spec).items():
+            users[name][service.id] = service
+            if mount not in on_nodes:
+                remote.add(name)
+        for task in view.tasks_of_service(service.id):
+            for name in local_names(task, view.get(Node, task.node_id)):
+                users[name][service.id] = service
+                placed[task.node_id].add(name)
+
+    for node in view.all(Node):
+        has, at = node.description, hosts[node.id]
+        for name in sorted(placed[node.id].union(has.local_volumes)):
+            if users[name] or name in has.used_volumes:
+                stack, services = _owners(users[name].values())
+                if name in has.local_volumes or not at.problem:
+                    yield VolumeSource(
+                        name=name,
+                        node_id=node.id,
+                        hostname=at.hostname,
+                        stack=stack,
+                        services=services,
+                        problem=at.problem,
+                    )
+    for volume in filter(exists, view.all(ReplicatedVolume)):
+        stack, services = _owners(users[volume.id].values())
+        yield VolumeSource(
+            name=volume.id,
+            driver=replicated.DRIVER,
+            node_id=volume.node_id,
+            hostname=owner_host(view.by_id(Node), volume),
+            stack=stack or dict(volume.labels).get(STACK, ""),
+            services=services,
+            options=_options(volume),
+            labels=dict(volume.labels),
+            problem=_problem(view, volume.node_id),
+        )
+    for name in sorted(remote):
+        stack, services = _owners(users[name].values())
+        yield VolumeSource(name=name, stack=stack, services=services, left_out="it is on no node's disk")
+
+
+def _owners(services: Collection[Service]) -> tuple[str, tuple[str, ...]]:
+    stacks = filter(None, ((each.spec.labels or {}).get(STACK, "") for each in services))
+    return min(stacks, default=""), tuple(sorted(each.spec.name for each in services))
+
+
+def _options(volume: ReplicatedVolume) -> dict[str, str]:
+    given = {
+        replicated.COPIES: str(volume.most_copies),
+        replicated.EVERY: volume.every and f"{volume.every // SECOND}s",
+        replicated.MAX_AGE: volume.max_age and f"{-(-volume.max_age // SECOND)}s",
+        replicated.STORAGE: volume.plain and replicated.FOLDER,
+    }
+    return {name: str(value) for name, value in given.items() if value}

@@ -1,0 +1,125 @@
+"""A manager lists, reads and writes the volumes of all nodes, as `shoal volume export` and `import` do."""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from msgspec.structs import replace
+
+from cluster.errors import Conflict, NotFound, ShoalError, Unavailable
+from cluster.volumes.backup import Held, Host, Survey, VolumeSource, VolumeTarget
+from cluster.volumes.replicated import DRIVER, Locate, Located, Named
+from shoal.daemon.swarm.parts import SwarmParts
+from worker.api.caller import ASKS
+from worker.replicated_volumes.link import HELLO, Done, Link, Order, linked
+from worker.replicated_volumes.pipes import PIECE
+
+__all__ = ["VolumeSource", "VolumeTarget", "list_volumes", "read_volume", "write_volume"]
+
+_NODES_AT_ONCE = 8
+_HELLO_SECONDS = 30.0
+
+
+async def list_volumes(node: SwarmParts) -> list[VolumeSource]:
+    """Return each named volume that a service uses or has used, and each replicated one.
+
+    Raises ShoalError.
+    """
+    survey, turns = await _survey(node), asyncio.Semaphore(_NODES_AT_ONCE)
+
+    async def of(host: Host) -> list[VolumeSource]:
+        known = {e.name: e for e in survey.volumes if e.node_id == host.node_id and e.driver != DRIVER}
+        if host.problem or not known:
+            return list(known.values())
+        there = Located(host.node_id, host.hostname)
+        try:
+            async with turns, _ordered(node, there, "", Order("list-local")) as link:
+                held = await link.hear(Held)
+        except ShoalError as error:
+            return [replace(each, problem=str(error)) for each in known.values()]
+        found = []
+        for each in held.volumes:
+            source = replace(each, node_id=host.node_id, hostname=host.hostname)
+            if (named := known.get(each.name)) is not None:
+                found.append(replace(source, stack=named.stack or each.stack, services=named.services))
+            elif each.name in held.used:
+                found.append(source)
+        return found
+
+    local = [each for found in await asyncio.gather(*map(of, survey.hosts)) for each in found]
+    others = [each for each in survey.volumes if each.driver == DRIVER or not each.node_id]
+    return sorted([*local, *others], key=lambda each: (each.name, each.hostname))
+
+
+async def read_volume(node: SwarmParts, source: VolumeSource) -> AsyncGenerator[bytes, None]:
+    """Yield a tar of a volume as it is at one moment. Raises ShoalError unless the tar is whole."""
+    if why := source.problem or source.left_out:
+        raise Unavailable(why)
+    there, order = Located(source.node_id, source.hostname), Order("read-local")
+    if source.driver == DRIVER:
+        there = await node.volumes.managers.ask("/locate", Locate(source.name, "export"), Located)
+        order = Order("export")
+    async with _ordered(node, there, source.name, order) as link:
+        async for piece in link:
+            yield piece
+        await link.ended()
+
+
+async def write_volume(node: SwarmParts, target: VolumeTarget, chunks: AsyncIterator[bytes]) -> str:
+    """Make a tar a volume's data; if `chunks` raises, nothing is replaced. Raises ShoalError.
+
+    Return where the earlier data is: the id of a replicated volume's set-aside data, the name of another
+    local volume on the same node, or "" if there was none.
+    """
+    order = Order("write-local", force=target.force, options=target.options, labels=target.labels)
+    if target.driver == DRIVER:
+        there = await node.volumes.managers.ask("/locate", Locate(target.name, "import"), Located)
+        order = replace(order, action="import")
+    else:
+        there = _named(await _survey(node), target)
+    async with _ordered(node, there, target.name, order) as link:
+        await link.hear(Done)
+        async for chunk in chunks:
+            for start in range(0, len(chunk), PIECE):
+                try:
+                    await link.send(chunk[start : start + PIECE])
+                except OSError:
+                    await link.ended()  # the node's reason says more
+                    raise
+        with suppress(OSError):
+            await link.end()
+        done = await link.hear(Done)
+        await link.ended()
+    return done.set_aside
+
+
+async def _survey(node: SwarmParts) -> Survey:
+    return await node.volumes.managers.ask("/survey", Named(""), Survey)
+
+
+def _named(survey: Survey, target: VolumeTarget) -> Located:
+    named = [each for each in survey.hosts if target.hostname in (each.hostname, each.node_id)]
+    ready = [each for each in named if not each.problem]
+    if not named:
+        raise NotFound(f"volume {target.name}: the cluster has no node {target.hostname}")
+    if len(ready) != 1:
+        why = "several nodes have that name" if ready else named[0].problem
+        raise Conflict(f"volume {target.name} can't be written on {target.hostname}: {why}")
+    return Located(ready[0].node_id, ready[0].hostname)
+
+
+@asynccontextmanager
+async def _ordered(node: SwarmParts, there: Located, name: str, order: Order) -> AsyncIterator[Link]:
+    async with node.volumes.managers.copy(name, there.node_id, still=False, address=there.address) as stream:
+        frames, hello = aiter(stream), b""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_HELLO_SECONDS):
+                hello = await anext(frames, b"")
+        if hello != HELLO:
+            raise Unavailable(f"{there.hostname} does not answer")
+        async with linked(stream, frames) as link:
+            try:
+                await link.say(replace(order, ticket=there.ticket, user=ASKS.get()))
+                yield link
+            except ConnectionError as error:
+                raise Unavailable(f"the connection to {there.hostname} broke off") from error
