@@ -13,6 +13,7 @@ export function useToken(token) {
   sessionStorage.setItem(KEY, token.trim());
 }
 
+export const token = () => sessionStorage.getItem(KEY);
 export const hasToken = () => sessionStorage.getItem(KEY) !== null;
 
 export function forgetToken() {

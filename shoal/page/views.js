@@ -163,7 +163,7 @@ export class Service {
       this.replicas.value = row.Desired;
       const name = encodeURIComponent(row.Name);
       this.paths.append("Trace a packet ", make("a", { href: `#/paths/${name}` }, "from here"), " or ", make("a", { href: `#/paths//${name}` }, "to here"), ". ");
-      this.paths.append(historyOf("service", row.Name, "History"));
+      this.paths.append(historyOf("service", row.Name, "History"), " ", make("a", { href: `#/terminal/${name}` }, "Terminal"));
     }
     this.row = row;
     this.hosts.textContent = row.Hosts?.length ? `It gets the HTTP requests for ${row.Hosts.join(", ")}` : "";

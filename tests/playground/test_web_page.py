@@ -200,3 +200,25 @@ def test_it_says_who_one_is_until_one_logs_out(cluster: Cluster, page: tuple[Chr
         assert driver.execute_script("return sessionStorage.length") == 0
     finally:
         cluster.playground.run("host1", ["shoal", "user", "rm", "ann"])
+
+
+def test_a_terminal_opens_for_those_with_the_right(cluster: Cluster, page: tuple[Chrome, str]) -> None:
+    driver, address = page
+    cluster.run("web")
+    driver.get(address)
+    follow(driver, "web")
+    follow(driver, "Terminal")
+    eventually("it is connected", lambda: "Connected to web.1" in text(driver, ".terminal"))
+    ActionChains(driver).send_keys(r"printf '<b>%sx\b\033[K</b>\n' $((6*7)); exit 3" + Keys.ENTER).perform()
+    eventually("the output is text", lambda: "<b>42</b>" in text(driver, ".window"))
+    eventually("the end is told", lambda: "exit code 3" in text(driver, ".terminal"))
+    assert not [line for line in driver.get_log("browser") if line["level"] == "SEVERE"]
+
+    create = ["shoal", "user", "create", "vera", "--role", "viewer"]
+    (token,) = re.findall(r"shoal-[\w-]{16,}", cluster.playground.run("host1", create).stdout)
+    try:
+        driver.execute_script("sessionStorage.setItem('shoal-token', arguments[0])", token)
+        press(driver, "Reconnect")
+        eventually("she is refused", lambda: "exec" in text(driver, ".terminal [role=status]"))
+    finally:
+        cluster.playground.run("host1", ["shoal", "user", "rm", "vera"])

@@ -90,7 +90,7 @@ def node_app(
     EventsAPI(sources, clock).routes(app)
     cluster.routes(app, node, proxy, swarm.images.loss)
     backup.routes(app, swarm)
-    tunnel.routes(app, proxy)
+    tunnel.routes(app, proxy, web_page=web_page)
     overview.routes(app, proxy, swarm.membership, OwnOverview(engine, agents, clock))
     page.routes(app, on=web_page)
     ignore_versions(app)

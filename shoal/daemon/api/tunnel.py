@@ -1,19 +1,23 @@
-"""Serves POST /shoal/tunnel: passes a client's bytes to this node's manager, and the task's bytes back."""
+"""Serves tunnels: passes a client's bytes to this node's manager, and the task's bytes back.
+
+Programs use POST /shoal/tunnel. A browser can't take over a connection, so it has a WebSocket.
+"""
 
 import asyncio
 import socket
-from contextlib import suppress
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager, suppress
 from urllib.parse import quote
 
 import aiohttp
 import msgspec
 from aiohttp import web
 
-from cluster.api.documented import documented
+from cluster.api.documented import Query, documented
 from cluster.api.request import body
 from cluster.api.rules import VIEWER
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import InvalidArgument, Unavailable
+from cluster.errors import InvalidArgument, NotFound, ShoalError, Unavailable
 from cluster.protocol.tunnels import NODE_HEADER, TASK_HEADER, Opened, TunnelRequest
 from cluster.validation.tunnel import check_tunnel
 from shoal.daemon.manager.proxy import ManagerProxy, RemoteError
@@ -23,10 +27,11 @@ from worker.http.hijack import Done, Hijacked
 
 _KEEPALIVE = ((socket.TCP_KEEPIDLE, 15), (socket.TCP_KEEPINTVL, 5), (socket.TCP_KEEPCNT, 6))
 """A client whose machine has vanished is noticed after 45 s."""
+_TERMINAL_PROTOCOL = "shoal.terminal"
 
 
-def routes(app: web.Application, proxy: ManagerProxy) -> None:
-    """Register the route. Its rule lets every viewer ask, so that the leader records a refusal."""
+def routes(app: web.Application, proxy: ManagerProxy, *, web_page: bool) -> None:
+    """Register the routes. Their rule lets every viewer ask, so that the leader records a refusal."""
 
     @while_client_waits
     @documented(body=TunnelRequest, returns="application/octet-stream", status=101)
@@ -40,14 +45,7 @@ def routes(app: web.Application, proxy: ManagerProxy) -> None:
         check_tunnel(wanted)
         if request.headers.get("Upgrade", "").lower() != "tcp":
             raise InvalidArgument("a tunnel needs the headers `Connection: Upgrade` and `Upgrade: tcp`")
-        async with proxy.websocket("/internal/tunnel") as manager:
-            await manager.send_bytes(msgspec.json.encode(wanted))
-            answer = await manager.receive()
-            if answer.type is not aiohttp.WSMsgType.BINARY:
-                raise Unavailable("the manager of this node has stopped: try again shortly")
-            opened = msgspec.json.decode(answer.data, type=Opened)
-            if opened.error:
-                raise RemoteError(opened.status, opened.error)
+        async with _opened(proxy, wanted) as (manager, opened):
             _notice_loss(request)
             headers = {TASK_HEADER: quote(opened.task_name), NODE_HEADER: quote(opened.node_name)}
             with suppress(ConnectionError, asyncio.CancelledError):  # the client has gone
@@ -55,7 +53,69 @@ def routes(app: web.Application, proxy: ManagerProxy) -> None:
                     await _carry(client, manager)
         return Done()
 
+    @documented(
+        Query("target", "A service, a slot such as `web.2`, or a task"),
+        returns="application/octet-stream",
+        status=101,
+    )
+    async def terminal(request: web.Request) -> web.StreamResponse:
+        """Open a shell in a task over a WebSocket, for the web page's terminal.
+
+        It needs the setting `web-page` and the right `exec`. The subprotocol is `shoal.terminal`; a browser
+        gives its token as a second one. The first message is JSON, with `Task` and `Node`, or with `Error`.
+        Binary messages then carry the frames of `POST /shoal/tunnel`.
+        """
+        if not web_page:
+            raise NotFound('the web page is off: set "web-page": true in daemon.json, and restart shoald')
+        wanted = TunnelRequest("exec", request.query.get("target", ""), tty=True, height=24, width=80)
+        check_tunnel(wanted)
+        client = web.WebSocketResponse(protocols=(_TERMINAL_PROTOCOL,), compress=False, timeout=1.0)
+        offered = map(str.strip, request.headers.get("Sec-WebSocket-Protocol", "").split(","))
+        # In this order: aiohttp logs subprotocols if it knows none of them, and one may be a token.
+        if _TERMINAL_PROTOCOL not in offered or not client.can_prepare(request).ok:
+            raise InvalidArgument(f"a terminal needs a WebSocket with the subprotocol {_TERMINAL_PROTOCOL}")
+        await client.prepare(request)  # first, as a browser hides a refused handshake's reason from the page
+        _notice_loss(request)
+        with suppress(ConnectionError, asyncio.CancelledError):  # the client has gone
+            try:
+                async with _opened(proxy, wanted) as (manager, opened):
+                    await client.send_json({"Task": opened.task_name, "Node": opened.node_name})
+                    await _carry(_Browser(client), manager)
+            except ShoalError as error:
+                await client.send_json({"Error": str(error)})
+            await client.close()
+        return client
+
     add_route(app, "POST", "/shoal/tunnel", tunnel, VIEWER)
+    add_route(app, "GET", "/shoal/terminal", terminal, VIEWER)
+
+
+class _Browser:
+    def __init__(self, client: web.WebSocketResponse) -> None:
+        self._client = client
+
+    async def read(self) -> bytes:
+        message = await self._client.receive()
+        return bytes(message.data) if message.type is aiohttp.WSMsgType.BINARY else b""
+
+    async def write(self, data: bytes) -> None:
+        await self._client.send_bytes(data)
+
+
+@asynccontextmanager
+async def _opened(
+    proxy: ManagerProxy, wanted: TunnelRequest
+) -> AsyncGenerator[tuple[aiohttp.ClientWebSocketResponse, Opened]]:
+    """Ask this node's manager for a tunnel. Raises RemoteError, Unavailable."""
+    async with proxy.websocket("/internal/tunnel") as manager:
+        await manager.send_bytes(msgspec.json.encode(wanted))
+        answer = await manager.receive()
+        if answer.type is not aiohttp.WSMsgType.BINARY:
+            raise Unavailable("the manager of this node has stopped: try again shortly")
+        opened = msgspec.json.decode(answer.data, type=Opened)
+        if opened.error:
+            raise RemoteError(opened.status, opened.error)
+        yield manager, opened
 
 
 def _notice_loss(request: web.Request) -> None:
@@ -66,7 +126,7 @@ def _notice_loss(request: web.Request) -> None:
             sock.setsockopt(socket.IPPROTO_TCP, option, value)
 
 
-async def _carry(client: Hijacked, manager: aiohttp.ClientWebSocketResponse) -> None:
+async def _carry(client: Hijacked | _Browser, manager: aiohttp.ClientWebSocketResponse) -> None:
     """Pass bytes both ways until either side ends: a half-close is a frame, so an end means gone."""
 
     async def up() -> None:

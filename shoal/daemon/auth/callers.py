@@ -169,7 +169,10 @@ def _certified(transport: asyncio.BaseTransport) -> str | None:
 
 def _token(headers: Mapping[str, str]) -> str:
     """Shoal's token among a request's headers, "" if there is none. Programs that know names and passwords
-    only (RFC 7617) give it as the password."""
+    only (RFC 7617) give it as the password, and a browser's WebSocket as a subprotocol."""
+    if "Authorization" not in headers:
+        offered = (each.strip() for each in headers.get("Sec-WebSocket-Protocol", "").split(","))
+        return next(filter(is_token, offered), "")
     scheme, _, given = headers.get("Authorization", "").strip().partition(" ")
     given = given.strip()
     if scheme.lower() == "basic":

@@ -42,6 +42,7 @@ ELSEWHERE = {
     "GET /services/{}/logs",
     "GET /tasks/{}/logs",
     "GET /shoal/logs",
+    "GET /shoal/terminal",
 }
 """Streams, and what needs Raft: their own tests hold them against users of stacks."""
 ROUTES = sorted(
