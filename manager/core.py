@@ -36,6 +36,7 @@ from manager.locking import KeyStore, LockFollower, NoKeyStore
 from manager.metrics.counts import Counts
 from manager.metrics.measured import MeasuredProposer, MeasuredSessions
 from manager.metrics.task_lives import TaskLives
+from manager.notifications.controller import NotificationController
 from manager.one_offs.controller import OneOffController
 from manager.orchestrator.cron import PeriodicJobs
 from manager.orchestrator.failover import TaskFailover
@@ -212,6 +213,7 @@ class Core(Reader):
             ClusterImages(store, clock, self.agents.tell),
             scheduler,
             Rebalancer(store, clock, rng, lambda: scheduler.table),
+            NotificationController(store, clock, self.agents),
             TaskLives(store, clock, self.counts),
             *([TaskStarts(store, clock, self.tracer)] if self.tracer.on else []),
             self.agents,

@@ -8,6 +8,7 @@ from cluster.objects.backup import Backups
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.floating_address import FloatingAddress
 from cluster.objects.ingress import Ingress
+from cluster.objects.notifications import Channel
 from cluster.objects.quota import Quota
 from cluster.objects.user import User
 from cluster.spec import ClusterSpec
@@ -96,4 +97,5 @@ class Cluster(StoreObject, frozen=True):
     ingress: Ingress = Ingress()
     bounded_logs: bool = False  # tasks' logs rotate by default; an upgraded cluster's don't
     backups: Backups | None = None
+    channels: tuple[Channel, ...] = ()
     format: int = 0  # see formats.py; 0: founded by a release that stored none, and not finalized since

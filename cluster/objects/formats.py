@@ -35,6 +35,7 @@ BACKUPS = "scheduled backups"
 CLUSTER_IMAGES = "cluster images"
 TASK_RIGHTS = "the rights exec, cp, forward and run"
 AFFINITY_GROUPS = "affinity groups"
+CHANNELS = "notifications"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -44,6 +45,7 @@ FEATURES = {
     BACKUPS: Format.THIRD,
     CLUSTER_IMAGES: Format.THIRD,
     TASK_RIGHTS: Format.THIRD,
+    CHANNELS: Format.THIRD,
     AFFINITY_GROUPS: Format.THIRD,
 }
 """These features store what releases of an earlier format can't read, or give it another meaning."""

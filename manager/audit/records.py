@@ -244,6 +244,9 @@ def _of_cluster(old: Cluster, new: Cluster) -> Iterator[str]:
         if changed:
             yield f"{name} changed"
     yield from _of_ingress(old.ingress, new.ingress)
+    channels = [{each.name: (each.type, each.url) for each in cluster.channels} for cluster in (old, new)]
+    for name in sorted({name for name, _ in channels[0].items() ^ channels[1].items()}):
+        yield f"notification channel {name} {'set' if name in channels[1] else 'removed'}"
     yield from _of_floating(old, new)
     yield from backup_changes(old.backups, new.backups)
     for stack in sorted({quota.stack for quota in {*old.quotas} ^ {*new.quotas}}):

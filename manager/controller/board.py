@@ -9,6 +9,8 @@ from manager.controller.stack_leases import Leases
 
 AUTOSCALER, CERTIFICATES = "autoscaler", "certificates"
 """The controllers whose reasons `explain` puts into sentences of its own."""
+NOTIFICATIONS = "notifications"
+"""This controller's reasons are the errors of the last deliveries, by channel."""
 WHOLE = ""
 """The subject of a failure that no single object caused."""
 

@@ -38,6 +38,7 @@ _COMMANDS = {
     "network": ("shoal.cli.network", "network", "Manage networks."),
     "node": ("shoal.cli.node", "node", "Manage the nodes of the cluster."),
     "plan": ("shoal.cli.plan", "plan", "Preview a change (dry run)."),
+    "notify": ("shoal.cli.notify", "notify", "Manage notifications of problems."),
     "playground": ("shoal.playground.commands", "playground", "Run a test cluster on this machine."),
     "ps": ("shoal.cli.system", "ps", "List the containers on this node."),
     "quota": ("shoal.cli.quota", "quota", "Manage resource quotas of stacks."),

@@ -181,9 +181,11 @@ def logged(caplog: pytest.LogCaptureFixture, controller: str) -> list[Any]:
 def test_every_controller_has_a_case() -> None:
     names = [controller.name for controller in Leader().controllers()]
     assert len(names) == len(set(names))
-    assert set(names) - {case.controller for case in CASES} == {"encryption", "floating addresses"}, (
-        "their one subject is the cluster"
-    )
+    assert set(names) - {case.controller for case in CASES} == {
+        "encryption",
+        "notifications",
+        "floating addresses",
+    }, "their one subject is the cluster"
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.function)

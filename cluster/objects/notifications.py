@@ -1,0 +1,21 @@
+"""The cluster stores where notifications go, and which problems each channel has been told of."""
+
+from cluster.objects.base import Record
+
+
+class Told(Record, frozen=True):
+    """A channel was told of this problem. `ended_at` is Unix time in ns, and 0 while the problem lasts."""
+
+    key: str
+    text: str
+    flaps: bool = False
+    ended_at: int = 0
+
+
+class Channel(Record, frozen=True):
+    """A channel receives notifications. Its `url` is a secret."""
+
+    name: str
+    type: str
+    url: str
+    told: tuple[Told, ...] = ()

@@ -1,0 +1,1 @@
+"""The leader tells webhooks and chats when problems begin and end."""

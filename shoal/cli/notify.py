@@ -1,0 +1,48 @@
+"""`shoal notify …` adds, lists and removes notification channels."""
+
+import click
+
+from shoal.cli.forms import Group
+from shoal.cli.output import print_line, table
+from shoal.cli.removing import remove_each
+from shoal.cli.session import Session, pass_session
+
+_PATH = "/shoal/notifications"
+
+
+@click.group(cls=Group)
+def notify() -> None:
+    """Manage notifications of problems."""
+
+
+@notify.command()
+@click.argument("name")
+@click.argument("url")
+@click.option(
+    "--type",
+    "kind",
+    type=click.Choice(["webhook", "slack", "heartbeat"]),
+    default="webhook",
+    help="What the URL receives.",
+)
+@pass_session
+def add(session: Session, name: str, url: str, kind: str) -> None:
+    """Add a channel, or replace the one of that name."""
+    session.engine.post(_PATH, {"Name": name, "URL": url, "Type": kind})
+    print_line(name)
+
+
+@notify.command(name="ls")
+@pass_session
+def list_channels(session: Session) -> None:
+    """List channels, with the error of the last delivery."""
+    rows = [(each["Name"], each["Type"], each["Error"]) for each in session.engine.get(_PATH)]
+    table(("NAME", "TYPE", "ERROR"), rows)
+
+
+@notify.command(name="rm")
+@click.argument("names", metavar="NAME…", nargs=-1, required=True)
+@pass_session
+def remove(session: Session, names: tuple[str, ...]) -> None:
+    """Remove channels."""
+    remove_each(names, lambda name: session.engine.delete(f"{_PATH}/{name}"))
