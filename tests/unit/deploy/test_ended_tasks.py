@@ -13,7 +13,7 @@ from shoal.deploy.rollout import Standing
 from shoal.deploy.task_sentences import task_sentences
 from shoal.stack.deploy import Deployment, Options
 from tests.unit.stack.compose import stack
-from tests.unit.stack.test_live_runs import deployment
+from tests.unit.stack.steps import deployment
 
 NONE = "condition: none"
 
