@@ -225,6 +225,8 @@ class Lifecycle:
         except NetworkError as error:  # another sandbox's rules, say: this one goes all the same
             log.warning("sandbox %s is removed before it was withdrawn: %s", sandbox.id, error)
         self._sandboxes.let_go(sandbox.id)
+        if not self._shared.records.knows(record.spec.task_id):  # so no batch of records will forget it
+            self._shared.withdrawn.discard(record.spec.task_id)
         if record.dns_port or sandbox.ports or record.spec.service_id:
             async with self._work.lock:
                 await self._work.run(self._balancers.remove, record)

@@ -127,6 +127,8 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
         case "spare":
             plane._cluster.spare = arguments[0]
             return None
+        case "withdrawn":
+            return sorted(plane._withdrawn)
         case "flaws":
             return await plane.flaws()
         case "patient":

@@ -194,6 +194,15 @@ def test_withdraw_is_at_once_and_local(lab: Lab) -> None:
     assert {answer.split()[0] for answer in cluster.through(1, 6)} == {"t1", "t2"}
 
 
+def test_a_removed_task_without_cluster_networks_is_forgotten(lab: Lab) -> None:
+    (host,) = Cluster(lab, 1).hosts
+    host.create(SandboxSpec(id="box", hostname="t", task_id="t"))
+    host.call("withdraw", "box")
+    assert host.call("withdrawn") == ["t"]
+    host.call("remove", "box")
+    assert host.call("withdrawn") == []
+
+
 def test_connections_that_a_vanished_task_never_answered_choose_again(lab: Lab) -> None:
     """The client's second attempt, a second after its first, reaches a task that is there."""
     cluster = Cluster(lab, 2)
