@@ -17,3 +17,10 @@ def return_freed_memory() -> None:
     if mallopt is not None:
         mallopt(_M_TRIM_THRESHOLD, _BYTES)
         mallopt(_M_MMAP_THRESHOLD, _BYTES)
+
+
+def trim() -> None:
+    """Return the free pages amid the heap, which no threshold reaches (malloc_trim(3))."""
+    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    if malloc_trim is not None:
+        malloc_trim(0)

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from cluster.errors import ShoalError
 from cluster.seams import SECOND, Clock
+from shoal.daemon import malloc
 from shoal.daemon.settings.disk_marks import Marks
 
 log = logging.getLogger("shoal.daemon.disk")
@@ -90,6 +91,7 @@ class DiskWatch:
             await self._loaded().free_up(lambda: self._space()[0] >= target, urgent=urgent)
         finally:
             self._left_free, self._rests_until = self._space()[0], self._clock.monotonic() + REST
+            malloc.trim()  # what the pulls since the last cleanup have freed
 
     async def _report(self, marks: Marks) -> None:
         free, total = self._space()
