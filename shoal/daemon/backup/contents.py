@@ -1,12 +1,15 @@
 """This module reads from the cluster what a backup stores."""
 
 from collections.abc import AsyncIterator
+from functools import partial
 
-from shoal.daemon.backup.manifest import Missing
-from shoal.daemon.backup.run import Inventory
+from shoal.daemon.backup.manifest import Missing, VolumePart
+from shoal.daemon.backup.restic import Stored
+from shoal.daemon.backup.run import Inventory, Source
+from shoal.daemon.backup.volumes import VolumeSource, list_volumes, read_volume
 from shoal.daemon.swarm.parts import SwarmParts
 
-_NO_DATA = Missing("data", "volumes and images", "a scheduled backup has only the cluster's state")
+_NO_IMAGES = Missing("images", "images", "a scheduled backup has none")
 
 
 class ClusterContents:
@@ -21,4 +24,31 @@ class ClusterContents:
 
     async def inventory(self) -> Inventory:
         """Return what a backup has beside the state, and what it lacks."""
-        return Inventory(sources=[], failed=[], left_out=[_NO_DATA])
+        found = Inventory(sources=[], failed=[], left_out=[_NO_IMAGES])
+        for volume in await list_volumes(self._swarm):
+            part = _part(volume)
+            what = f"volume {volume.name}" + (f" on {volume.hostname}" if volume.hostname else "")
+            if volume.left_out:
+                found.left_out.append(Missing(part.key, what, volume.left_out))
+            elif volume.problem:
+                found.failed.append(Missing(part.key, what, volume.problem))
+            else:
+                read = partial(read_volume, self._swarm, volume)
+                found.sources.append(Source(part, what, f"{volume.name}.tar", read))
+        return found
+
+
+def _part(volume: VolumeSource) -> VolumePart:
+    """Return a volume's entry in the manifest; the run fills in its time and what was stored."""
+    return VolumePart(
+        name=volume.name,
+        kind="local" if volume.driver == "local" else "replicated",
+        node=volume.hostname,
+        time=0,
+        stored=Stored("", 0, ""),
+        stack=volume.stack,
+        services=volume.services,
+        driver=volume.driver,
+        options=volume.options,
+        labels=volume.labels,
+    )
