@@ -86,11 +86,12 @@ def terminal_svg(lines: list[Line]) -> str:
 def take_screenshots(cluster: Cluster) -> None:
     """Write web-page.png, and top.svg with the lines that `shoal top` draws."""
     with at_loopback(cluster.playground.host("host1").socket) as port, browser() as driver:
-        size = {"width": 1100, "height": 390, "deviceScaleFactor": 1.5, "mobile": False}
+        size = {"width": 1280, "height": 660, "deviceScaleFactor": 1.5, "mobile": False}
         driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
         driver.get(f"http://127.0.0.1:{port}/ui/")
         eventually("the page lists the services", lambda: driver.find_elements(By.LINK_TEXT, "shop_web"))
         eventually("the autoscaler has measured", lambda: "not known yet" not in driver.page_source, 120)
+        eventually("the graphs have data", lambda: "peak " in driver.page_source, 240)
         time.sleep(WARM_UP_SECONDS)
         driver.save_screenshot(HERE / "web-page.png")
         overview = cluster.playground.engine("host1").get("/shoal/overview")

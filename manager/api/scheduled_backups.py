@@ -49,6 +49,9 @@ async def inspect_backups(request: web.Request) -> web.Response:
             "Running": _shown(view, backups.running),
             "LastBackup": _shown(view, backups.last_backup),
             "LastCheck": _shown(view, backups.last_check),
+            "Volumes": [
+                {"Name": each.name, "Node": each.node, "Time": rfc3339(each.time)} for each in backups.volumes
+            ],
         }
     )
 

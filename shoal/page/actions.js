@@ -9,7 +9,7 @@ const dialog = document.getElementById("dialog");
 async function confirm(title, sentences, act) {
   const list = make("ul", {}, make("li", {}, "Previewing the change …"));
   const problem = make("p", { class: "bad", role: "alert" });
-  const go = make("button", { type: "button", disabled: true }, "Apply");
+  const go = make("button", { type: "button", class: "primary", disabled: true }, "Apply");
   const cancel = make("button", { type: "button", onclick: () => dialog.close() }, "Cancel");
   go.addEventListener("click", async () => {
     go.disabled = true;
@@ -77,3 +77,17 @@ export async function setAvailability(row, availability) {
     post(path, { ...node.Spec, Availability: availability }),
   );
 }
+
+// The dialog may stay open while somebody deploys again, and the user has not agreed to that version.
+function endTrial(service, title, words, verb, body) {
+  return confirm(`${title} ${service.Spec.Name}`, Promise.resolve([words]), async () => {
+    const { Rollout: now } = await get(`/services/${service.ID}`);
+    if (JSON.stringify(now?.OnTrial) !== JSON.stringify(service.Rollout.OnTrial)) throw new Error("This version is no longer on trial.");
+    const { Warnings: warnings } = await post(`/shoal/services/${service.ID}/${verb}`, body);
+    if (warnings?.length) alert(warnings.join("\n"));
+  });
+}
+
+export const promote = (service) => endTrial(service, "Promote", "All tasks get the new version.", "promote", { To: "100%" });
+
+export const abort = (service) => endTrial(service, "Abort the update of", "All tasks return to the last good version.", "abort", {});

@@ -24,6 +24,8 @@ export function patch(parent, children) {
   for (const old of shown.slice(children.length)) old.remove();
 }
 
+export const badge = (text, kind) => make("span", { class: `badge ${kind}` }, text);
+
 export function size(bytes) {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   let unit = 0;
@@ -49,7 +51,7 @@ const AT_ONCE = 200;
 // A table that can be sorted and filtered, and shows so many rows that the page stays fast.
 // A column: { name, value(row), text(row), number, wide, order }; `text` may give an element.
 export class Table {
-  constructor(columns, { filter = false } = {}) {
+  constructor(columns, { filter = false, empty = "" } = {}) {
     this.columns = columns;
     this.rows = [];
     this.sorted = null;
@@ -60,14 +62,16 @@ export class Table {
       make("th", { scope: "col", class: classes(column) }, make("button", { type: "button", onclick: () => this.sort(index) }, column.name)),
     );
     this.more = make("button", { type: "button", class: "more", hidden: true, onclick: () => this.showMore() });
+    this.empty = make("p", { class: "empty", hidden: true }, empty);
     this.input = make("input", { type: "search", placeholder: "Filter", "aria-label": "Filter", oninput: () => this.draw() });
     const form = make("form", { class: "filter", onsubmit: (event) => event.preventDefault() }, this.input);
     const table = make("table", {}, make("thead", {}, make("tr", {}, this.heads)), this.body);
-    this.element = make("div", {}, filter ? form : null, make("div", { class: "scroll" }, table), this.more);
+    this.element = make("div", {}, filter ? form : null, make("div", { class: "scroll" }, table, empty ? this.empty : null), this.more);
   }
 
   show(rows) {
     this.rows = rows;
+    this.empty.hidden = rows.length > 0;
     this.draw();
   }
 

@@ -3,12 +3,13 @@
 import { forgetToken, get, hasToken, useToken } from "./api.js";
 import { make } from "./elements.js";
 import { History } from "./history.js";
+import { Certificates, Rollouts, Volumes } from "./lists.js";
 import { Paths } from "./paths.js";
 import { Terminal } from "./terminal.js";
 import { Changes, Events, Node, Nodes, Overview, Service, Stacks } from "./views.js";
 
 const SECONDS = 3;
-const VIEWS = { "": Overview, nodes: Nodes, node: Node, service: Service, stacks: Stacks, paths: Paths, events: Events, changes: Changes, history: History, terminal: Terminal };
+const VIEWS = { "": Overview, nodes: Nodes, node: Node, service: Service, stacks: Stacks, rollouts: Rollouts, volumes: Volumes, certificates: Certificates, paths: Paths, events: Events, changes: Changes, history: History, terminal: Terminal };
 
 const main = document.getElementById("main");
 const standing = document.getElementById("standing");

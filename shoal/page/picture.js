@@ -4,7 +4,7 @@ const SVG = "http://www.w3.org/2000/svg";
 const ROW = 44;
 const BOX = 260;
 
-function draw(name, attributes, ...children) {
+export function draw(name, attributes, ...children) {
   const element = document.createElementNS(SVG, name);
   for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
   element.append(...children);
@@ -15,7 +15,7 @@ export function picture(services) {
   const networks = [...new Set(services.flatMap((service) => service.Networks))].sort();
   const height = Math.max(services.length, networks.length, 1) * ROW + 10;
   const place = (index, count) => 10 + (index + 0.5) * ((height - 20) / Math.max(count, 1));
-  const svg = draw("svg", { viewBox: `0 0 720 ${height}`, width: "100%", role: "img", "aria-label": words(services) });
+  const svg = draw("svg", { class: "map", viewBox: `0 0 720 ${height}`, width: "100%", role: "img", "aria-label": words(services) });
   services.forEach((service, index) => {
     const y = place(index, services.length);
     for (const name of service.Networks) {

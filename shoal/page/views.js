@@ -2,7 +2,8 @@
 
 import { get, jsonLines, serviceLog } from "./api.js";
 import { restart, rollBack, scale, setAvailability } from "./actions.js";
-import { ago, make, patch, percent, size, Table } from "./elements.js";
+import { ago, badge, make, patch, percent, size, Table } from "./elements.js";
+import { Graphs } from "./graphs.js";
 import { historyOf } from "./history.js";
 import { picture } from "./picture.js";
 
@@ -15,7 +16,7 @@ const SERVICES = [
     name: "Running",
     number: true,
     value: (row) => row.Running - row.Desired,
-    text: (row) => make("span", { class: row.Running < row.Desired ? "bad" : null }, `${row.Running}/${row.Desired}`),
+    text: (row) => badge(`${row.Running}/${row.Desired}`, row.Running < row.Desired ? "bad" : "good"),
   },
   { name: "CPU", number: true, value: (row) => row.CPU, text: (row) => cpu(row.CPU) },
   { name: "Memory", number: true, value: (row) => row.Memory, text: (row) => size(row.Memory) },
@@ -32,7 +33,7 @@ const NODES = [
     value: (row) => (row.State === "ready" && row.Availability !== "active" ? row.Availability : row.State),
     text: (row) => {
       const words = row.State === "ready" && row.Availability !== "active" ? row.Availability : row.State;
-      return make("span", { class: row.State === "ready" ? null : "bad" }, words);
+      return badge(words, row.State !== "ready" ? "bad" : words === "ready" ? "good" : "warn");
     },
   },
   { name: "Role", wide: true, value: (row) => (row.Leader ? "leader" : row.Role) },
@@ -55,11 +56,13 @@ export class Overview {
   constructor() {
     this.note = make("p");
     this.problems = make("ul", { class: "problems", "aria-label": "Problems", hidden: true });
-    this.services = new Table(SERVICES, { filter: true });
-    this.element = make("div", {}, make("h1", {}, "Services"), this.note, this.problems, this.services.element);
+    this.services = new Table(SERVICES, { filter: true, empty: "No services yet." });
+    this.graphs = new Graphs();
+    this.element = make("div", {}, make("h1", {}, "Services"), this.note, this.problems, this.graphs.element, this.services.element);
   }
 
   update(found) {
+    this.graphs.update();
     this.note.textContent = found.Note;
     this.problems.hidden = !found.Problems.length;
     patch(this.problems, found.Problems.map((words) => make("li", {}, words)));
@@ -103,9 +106,10 @@ export class Node {
     this.id = id;
     this.title = make("h1");
     this.facts = make("p");
+    this.graphs = new Graphs({ node: id });
     this.tasks = new Table([{ name: "Task", value: (row) => row.name }, { name: "State", value: (row) => row.state }, { name: "Image", value: (row) => row.image }]);
     this.button = make("button", { type: "button", onclick: () => setAvailability(this.row, this.row.Availability === "active" ? "drain" : "active") });
-    this.element = make("div", {}, this.title, this.facts, make("div", { class: "actions" }, this.button), make("h2", {}, "Tasks"), this.tasks.element);
+    this.element = make("div", {}, this.title, this.facts, make("div", { class: "actions" }, this.button), this.graphs.element, make("h2", {}, "Tasks"), this.tasks.element);
   }
 
   async update(found) {
@@ -115,6 +119,7 @@ export class Node {
       return;
     }
     const { Hostname, State, Message, Role, Availability, Memory, MemoryTotal, Disk, DiskTotal } = this.row;
+    this.graphs.update();
     this.title.textContent = Hostname;
     this.button.textContent = Availability === "active" ? "Drain" : "Activate";
     const used = MemoryTotal && Memory ? `; memory ${size(Memory)} of ${size(MemoryTotal)}, disk ${size(Disk)} of ${size(DiskTotal)}` : "";
@@ -139,6 +144,7 @@ export class Service {
     this.title = make("h1");
     this.why = make("ul", { class: "problems", "aria-label": "Why", hidden: true });
     this.tasks = new Table(TASKS);
+    this.graphs = new Graphs({ service: id });
     this.replicas = make("input", { type: "number", min: 0, max: 10000, "aria-label": "Replicas", size: 5 });
     const act = (action) => () => action().catch((error) => alert(error.message));
     const button = (text, action) => make("button", { type: "button", onclick: act(action) }, text);
@@ -148,7 +154,7 @@ export class Service {
     this.hosts = make("p", { "aria-label": "Host names" });
     this.paths = make("p");
     this.log = make("pre", { tabindex: 0, "aria-label": "Log" });
-    this.element = make("div", {}, this.title, this.why, make("div", { class: "actions" }, actions), this.load, this.hosts, this.paths, make("h2", {}, "Tasks"), this.tasks.element, make("h2", {}, "Log"), this.log);
+    this.element = make("div", {}, this.title, this.why, make("div", { class: "actions" }, actions), this.load, this.hosts, this.paths, this.graphs.element, make("h2", {}, "Tasks"), this.tasks.element, make("h2", {}, "Log"), this.log);
     this.ending = new AbortController();
     follow(this.log, () => serviceLog(id, this.ending.signal));
   }
@@ -166,6 +172,7 @@ export class Service {
       this.paths.append(historyOf("service", row.Name, "History"), " ", make("a", { href: `#/terminal/${name}` }, "Terminal"));
     }
     this.row = row;
+    this.graphs.update();
     this.hosts.textContent = row.Hosts?.length ? `It gets the HTTP requests for ${row.Hosts.join(", ")}` : "";
     this.scaling.hidden = row.Mode !== "replicated" || Boolean(row.Load);
     this.load.textContent = row.Load ?? "";

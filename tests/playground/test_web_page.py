@@ -10,6 +10,7 @@ from selenium.webdriver import ActionChains, Chrome
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
+from cluster.extensions.canary import CANARY
 from tests.support.browser import at_loopback, browser, browser_program
 from tests.support.cluster import Cluster, eventually
 
@@ -94,10 +95,27 @@ def test_by_keyboard_and_on_a_phone(cluster: Cluster, page: tuple[Chrome, str]) 
         "stacks": "web 1/1",
         "events": "service web: create",
         "changes": "create",
+        "volumes": "shoal backup setup",
+        "certificates": "No service has an HTTPS host name",
+        "": "Errors (5xx)",
     }.items():
         driver.get(f"{address}#/{view}")
         eventually(f"{view} are shown", lambda words=words: words in text(driver, "main"))
         assert not driver.execute_script(wide), view
+
+
+def test_a_canary_is_aborted_and_the_next_is_promoted(cluster: Cluster, page: tuple[Chrome, str]) -> None:
+    driver, address = page
+    cluster.run("web", "--label", f"{CANARY}=1", "--stop-grace-period", "0s", replicas=2)
+    driver.get(f"{address}#/rollouts")
+    for button, hostname in (("Abort", None), ("Promote", "new")):
+        cluster.update("web", "--hostname", "new")
+        eventually("the canary is shown", lambda: "canary: 1" in text(driver, ".card"))
+        press(driver, button)
+        press(driver, "Apply")
+        eventually("the trial has ended", lambda: not driver.find_elements(By.CSS_SELECTOR, ".card"))
+        (service,) = json.loads(cluster.docker("service", "inspect", "web"))
+        assert service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Hostname") == hostname
 
 
 def test_a_refresh_keeps_what_the_user_has_selected(cluster: Cluster, page: tuple[Chrome, str]) -> None:

@@ -1,0 +1,112 @@
+// The last day as graphs, with deployments as marks.
+
+import { get } from "./api.js";
+import { make, percent, size } from "./elements.js";
+import { draw } from "./picture.js";
+
+const [WIDTH, HEIGHT] = [1000, 100];
+const HOURS = [24, 6, 1];
+const AGAIN_MS = 30000;
+const rate = (value) => `${Number(value.toPrecision(3))}/s`;
+const SERIES = [
+  { key: "CPU", name: "CPU", text: percent, least: 0.05 },
+  { key: "Memory", name: "Memory", text: size, least: 2 ** 20 },
+  { key: "Requests", name: "Requests", text: rate, least: 1 },
+  { key: "Errors", name: "Errors (5xx)", text: rate, least: 1, fault: true },
+  { key: "Restarts", name: "Restarts", text: String, least: 1, fault: true, count: true },
+];
+const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
+
+export class Graphs {
+  // `which`: { service } or { node }; without it, the sum of all services.
+  constructor(which = {}) {
+    this.path = `/shoal/trends?${new URLSearchParams(which)}`;
+    this.askedAt = -Infinity;
+    const hours = HOURS.map((value) => make("option", { value }, value > 1 ? `Last ${value} hours` : "Last hour"));
+    this.hours = make("select", { "aria-label": "Time range", onchange: () => this.draw() }, hours);
+    this.cards = make("div", { class: "graphs" });
+    this.note = make("span", { class: "faint" });
+    this.element = make("section", { hidden: true }, make("div", { class: "actions" }, this.hours, this.note), this.cards);
+  }
+
+  async update() {
+    if (performance.now() - this.askedAt < AGAIN_MS) return;
+    this.askedAt = performance.now();
+    try {
+      const trends = await get(this.path);
+      if (!this.trends) this.hours.value = shortestRange(trends);
+      this.trends = trends;
+      this.draw();
+    } catch (error) {
+      this.note.textContent = `No graphs: ${error.message}`;
+      this.cards.replaceChildren();
+    }
+    this.element.hidden = false;
+  }
+
+  draw() {
+    if (!this.trends) return;
+    const { Start, Step, CPU, Marks } = this.trends;
+    const skipped = Math.max(0, CPU.length - (this.hours.value * 3600) / Step);
+    const start = Start + skipped * Step;
+    const marks = Marks.filter((mark) => mark.Time >= start);
+    const shown = SERIES.filter(({ key }) => this.trends[key].length);
+    this.note.textContent = marks.length ? "Dashed lines mark deployments." : "";
+    this.cards.replaceChildren(...shown.map((series) => graph(series, this.trends[series.key].slice(skipped), start, Step, marks)));
+  }
+}
+
+// The shortest range that holds all points, so that a new service is more than a sliver at the edge.
+function shortestRange({ CPU, Step }) {
+  const first = CPU.findIndex((value) => value !== null);
+  return HOURS.findLast((hours) => first < 0 || hours * 3600 >= (CPU.length - first) * Step) ?? HOURS[0];
+}
+
+// Each run of measured points is a shape of its own, so that a gap does not look like zero.
+function outlines(values, top) {
+  const step = WIDTH / values.length;
+  const runs = [];
+  values.forEach((value, index) => {
+    if (value === null) return;
+    if (values[index - 1] == null) runs.push([]);
+    const y = HEIGHT * (1 - value / top);
+    runs.at(-1).push([index * step, y], [(index + 1) * step, y]);
+  });
+  return {
+    line: runs.map((run) => `M${run.join("L")}`).join(""),
+    area: runs.map((run) => `M${run[0][0]},${HEIGHT}L${run.join("L")}V${HEIGHT}Z`).join(""),
+  };
+}
+
+function graph({ name, text, least, fault, count }, values, start, step, marks) {
+  const known = values.filter((value) => value !== null);
+  const peak = Math.max(0, ...known);
+  const words = (value) => (value == null ? "–" : text(value));
+  const summary = words(count && known.length ? known.reduce((sum, value) => sum + value) : (values.at(-1) ?? values.at(-2)));
+  const hint = known.length ? `peak ${text(peak)}` : "no data yet";
+  const [number, detail] = [make("strong", {}, summary), make("small", {}, hint)];
+  const { line, area } = outlines(values, Math.max(peak, least) * 1.15);
+  const span = values.length * step;
+  const upright = (kind, x) => draw("line", { class: kind, x1: x, x2: x, y1: 0, y2: HEIGHT });
+  const svg = draw(
+    "svg",
+    { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${name}: ${summary}, ${hint}` },
+    draw("path", { class: "area", d: area }),
+    draw("path", { class: "line", d: line }),
+    ...marks.map((mark) => upright("mark", ((mark.Time - start) / span) * WIDTH)),
+  );
+  svg.addEventListener("pointermove", ({ clientX }) => {
+    const { left, width } = svg.getBoundingClientRect();
+    const index = Math.max(0, Math.min(values.length - 1, Math.floor(((clientX - left) / width) * values.length)));
+    const time = start + index * step;
+    const near = marks.findLast((mark) => Math.abs(mark.Time - time - step / 2) <= Math.max(step / 2, span / 50));
+    number.textContent = words(values[index]);
+    detail.textContent = near ? `${clock(near.Time)} ${near.User}: ${near.Action} ${near.Service}` : `at ${clock(time)}`;
+  });
+  svg.addEventListener("pointerleave", () => {
+    number.textContent = summary;
+    detail.textContent = hint;
+  });
+  const axis = make("div", { class: "axis" }, [clock(start), clock(start + span / 2), "now"].map((time) => make("span", {}, time)));
+  return make("figure", { class: fault && peak ? "fault" : null }, make("figcaption", {}, name), number, detail, svg, axis);
+}

@@ -1,0 +1,115 @@
+// The views that list rollouts, volumes and certificates.
+
+import { abort, promote } from "./actions.js";
+import { get } from "./api.js";
+import { ago, badge, make, size, Table } from "./elements.js";
+
+const since = (time) => `${ago(Date.parse(time) * 1e6)} ago`;
+const lines = (texts) => make("div", {}, texts.map((text) => make("div", {}, text)));
+const image = (version) => version.Image.split("@")[0];
+
+class List {
+  constructor(title, path, columns, empty) {
+    this.path = path;
+    this.table = new Table(columns, { filter: true, empty });
+    this.element = make("div", {}, make("h1", {}, title), this.table.element);
+  }
+
+  async update() {
+    this.table.show(await get(this.path));
+  }
+}
+
+const copies = (row) => row.Copies.map(({ Node, Age }) => `${Node}: ${Age === null ? "not yet" : `${ago(Date.now() * 1e6 - Age)} old`}`);
+const problems = (row) => row.Problems.map(({ Message, Advice }) => `${Message}. ${Advice}`).join(" ");
+
+const BACKUPS = [
+  { name: "Volume", value: (row) => row.Name },
+  { name: "Node", value: (row) => row.Node || "replicated" },
+  { name: "Last backup", value: (row) => row.Time, text: (row) => since(row.Time) },
+];
+
+export class Volumes extends List {
+  constructor() {
+    const columns = [
+      { name: "Volume", value: (row) => row.Name },
+      { name: "Node", value: (row) => row.Node },
+      { name: "Size", number: true, value: (row) => row.Size, text: (row) => size(row.Size) },
+      { name: "Services", wide: true, value: (row) => row.Services.join(", ") },
+      { name: "Copies", value: (row) => copies(row).join(" "), text: (row) => (row.Copies.length ? lines(copies(row)) : "none") },
+      { name: "Status", why: true, value: problems, text: (row) => (row.Problems.length ? make("span", { class: "bad" }, problems(row)) : badge("ok", "good")) },
+    ];
+    super("Replicated volumes", "/shoal/volumes", columns, "No replicated volumes.");
+    this.note = make("p", { class: "faint" });
+    this.backups = new Table(BACKUPS, { empty: "No volume has been backed up yet." });
+    this.backups.element.hidden = true;
+    this.element.append(make("h2", {}, "Backups"), this.note, this.backups.element);
+  }
+
+  async update() {
+    await super.update();
+    if (this.refused) return;
+    try {
+      const { Volumes: volumes = [], NextBackupAt: next } = await get("/shoal/backup");
+      this.note.textContent = next ? `Next backup: ${new Date(next).toLocaleString()}` : "Backups are paused.";
+      this.backups.show(volumes);
+      this.backups.element.hidden = false;
+    } catch (error) {
+      if (![403, 404].includes(error.status)) throw error;
+      this.refused = true;
+      this.note.textContent = error.message;
+      this.backups.element.hidden = true;
+    }
+  }
+}
+
+export class Certificates extends List {
+  constructor() {
+    const columns = [
+      { name: "Host name", value: (row) => row.Name },
+      { name: "State", value: (row) => row.State, text: (row) => badge(row.State, row.State === "valid" ? "good" : "bad") },
+      { name: "Expires", value: (row) => row.NotAfter ?? "", text: (row) => (row.NotAfter ? new Date(row.NotAfter).toLocaleDateString() : "–") },
+      { name: "Issuer", wide: true, value: (row) => row.Issuer },
+      { name: "Services", wide: true, value: (row) => row.Services.join(", ") },
+      { name: "Last failure", why: true, value: (row) => row.LastFailure },
+    ];
+    super("Certificates", "/shoal/certificates", columns, "No service has an HTTPS host name.");
+  }
+}
+
+export class Rollouts {
+  constructor() {
+    this.trials = make("div");
+    this.table = new Table(
+      [
+        { name: "Service", value: (row) => row.Spec.Name, text: (row) => make("a", { href: `#/service/${row.ID}` }, row.Spec.Name) },
+        { name: "State", value: (row) => row.UpdateStatus.State, text: ({ UpdateStatus: { State } }) => badge(State.replace("_", " "), State === "completed" ? "good" : "warn") },
+        { name: "Started", value: (row) => row.UpdateStatus.StartedAt, text: (row) => since(row.UpdateStatus.StartedAt) },
+        { name: "Message", why: true, value: ({ UpdateStatus: { Message, Cause } }) => [Message, Cause].filter(Boolean).join(": ") },
+      ],
+      { empty: "No service has been updated." },
+    );
+    this.element = make("div", {}, make("h1", {}, "Rollouts"), this.trials, make("h2", {}, "Last update of each service"), this.table.element);
+  }
+
+  async update(found) {
+    if (found.Index !== this.index) this.services = await get("/services");
+    this.index = found.Index;
+    const updated = this.services.filter((service) => service.UpdateStatus);
+    this.table.show(updated.sort((a, b) => b.UpdateStatus.StartedAt.localeCompare(a.UpdateStatus.StartedAt)));
+    const open = this.services.filter((service) => service.Rollout);
+    const now = JSON.stringify(open.map((service) => [service.ID, service.Rollout]));
+    if (now !== this.drawn) this.trials.replaceChildren(...open.map(trial));
+    this.drawn = now;
+  }
+}
+
+function trial(service) {
+  const { LastGood, OnTrial, Share } = service.Rollout;
+  const buttons = [
+    make("button", { type: "button", class: "primary", onclick: () => promote(service) }, "Promote"),
+    make("button", { type: "button", onclick: () => abort(service) }, "Abort"),
+  ];
+  const title = make("h2", {}, service.Spec.Name, " ", badge(`canary: ${Share}`, "warn"));
+  return make("section", { class: "card" }, title, make("p", {}, `${image(LastGood)} → ${image(OnTrial)}`), make("div", { class: "actions" }, buttons));
+}
