@@ -3,6 +3,9 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 
+from msgspec.structs import replace
+
+from cluster.extensions.backup import EXCLUDE, excludes
 from cluster.objects import Node, ReplicatedVolume, Service
 from cluster.rbac import STACK
 from cluster.seams import SECOND
@@ -19,7 +22,25 @@ def survey(view: View) -> Survey:
     """Return all nodes, and the volumes that services use or have used."""
     nodes = view.by_id(Node)
     hosts = {each.id: Host(each.id, host(nodes, each.id), _problem(view, each.id)) for each in view.all(Node)}
-    return Survey(tuple(hosts.values()), tuple(_volumes(view, hosts)))
+    excluded, why = _excluded(view), f"its services have {EXCLUDE.label}"
+    volumes = (
+        replace(each, left_out=why) if _all(each, excluded) else each for each in _volumes(view, hosts)
+    )
+    return Survey(tuple(hosts.values()), tuple(volumes))
+
+
+def _excluded(view: View) -> set[tuple[str, str]]:
+    """Return the names of services, each with a volume that it leaves out."""
+    return {
+        (service.spec.name, name)
+        for service in view.all(Service)
+        for name, mount in volume_names(service.id, service.spec).items()
+        if excludes(service.spec, mount)
+    }
+
+
+def _all(volume: VolumeSource, excluded: set[tuple[str, str]]) -> bool:
+    return bool(volume.services) and all((each, volume.name) in excluded for each in volume.services)
 
 
 def _problem(view: View, node_id: str) -> str:

@@ -41,7 +41,8 @@ async def list_volumes(node: SwarmParts) -> list[VolumeSource]:
         for each in held.volumes:
             source = replace(each, node_id=host.node_id, hostname=host.hostname)
             if (named := known.get(each.name)) is not None:
-                found.append(replace(source, stack=named.stack or each.stack, services=named.services))
+                stack, left_out = named.stack or each.stack, named.left_out or each.left_out
+                found.append(replace(source, stack=stack, services=named.services, left_out=left_out))
             elif each.name in held.used:
                 found.append(source)
         return found
