@@ -30,7 +30,9 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
     yield from _not_running(view, backups, now)
     if (last := backups.last_backup) and last.error:
         newest = (
-            f"The newest is {span(now - backups.stored_at)} old." if backups.stored_at else "There is none."
+            f"The newest is {span(now - backups.stored_at)} old."
+            if backups.stored_at
+            else "None was stored since setup."
         )
         text = f"The last backup failed: {last.error.rstrip('.')}. {newest}"
         yield Problem("backup/failed", text, "Remove the cause, then run `shoal backup now`.")

@@ -32,6 +32,9 @@ _INHERITED = (
     "NO_PROXY",
 )
 _MISSING = re.compile(r"does not exist|no such file or directory", re.IGNORECASE)
+_NO_BUCKET = re.compile(rb"Stat\(<config/\w*>\) returned error.*bucket does not exist")
+"""restic 0.18 would try again for a quarter of an hour."""
+_IN_JSON = re.compile(r'^\{"message_type":"exit_error".*?"message":"(.*)"\}$', re.MULTILINE)
 _NOISE = re.compile(r"Is there a repository|the `unlock` command|github\.com/|runtime\.|main\.|\s|$")
 
 
@@ -69,6 +72,8 @@ class Restic:
     async def _listen(self, stderr: asyncio.StreamReader) -> None:
         while piece := await stderr.read(PIECE):
             self._said = (self._said + piece)[-_TAIL_BYTES:]
+            if _NO_BUCKET.search(self._said):
+                self._signal(signal.SIGKILL)
 
     async def finish(self) -> None:
         """Wait for the end. Raises ResticError unless restic succeeded."""
@@ -82,8 +87,10 @@ class Restic:
         said, place = self._said.decode(errors="replace"), self._store.repository
         if "wrong password" in said:
             return WrongPassphrase(f"the passphrase does not open the repository {place}")
-        if "unable to open config file" in said and _MISSING.search(said) and "Access Key" not in said:
+        missing = "unable to open config file" in said and _MISSING.search(said) and "Access Key" not in said
+        if missing or _NO_BUCKET.search(self._said):
             return NoRepository(f"there is no repository at {place}")
+        said = _IN_JSON.sub(r"\1", said)
         for secret in (self._store.passphrase, self._store.environment.get("AWS_SECRET_ACCESS_KEY")):
             said = said.replace(secret, "***") if secret else said
         lines = [line.strip() for line in said.splitlines() if not _NOISE.match(line) and line != place]
