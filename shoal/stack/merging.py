@@ -61,7 +61,7 @@ def _merged(base: Config, over: Config) -> Config:
         old = base.get(key)
         if old is None or key in _COMMANDS:
             merged[key] = new
-        elif not isinstance(old, dict | list):  # also a variable that has the name of a service's key
+        elif type(old) not in (dict, list):  # also a variable that has the name of a service's key
             merged[key] = new if _says_something(new) else old
         elif key in _TEXTS:
             merged[key] = {**old, **new}
