@@ -213,7 +213,7 @@ class Core(Reader):
             ClusterImages(store, clock, self.agents.tell),
             scheduler,
             Rebalancer(store, clock, rng, lambda: scheduler.table),
-            NotificationController(store, clock, self.agents),
+            NotificationController(store, clock, self.agents, self.error),
             TaskLives(store, clock, self.counts),
             *([TaskStarts(store, clock, self.tracer)] if self.tracer.on else []),
             self.agents,

@@ -39,6 +39,7 @@ from manager.keys.locks import lock_of
 from manager.keys.tls import server_context
 from manager.locking import DaemonPipe
 from manager.metrics_endpoint import MetricsAnswer
+from manager.notifications.controller import watch_quorum
 from manager.port import ClusterPort
 from manager.raft import Raft, TlsMaterial
 from manager.raft.disk_reserve import RESERVE
@@ -121,6 +122,10 @@ class Manager(Core):
             else:
                 await self.ensure_member(self._settings.peers, self._post)
             stack.push_async_callback(cancel_and_wait, asyncio.create_task(self._recorder.run()))
+            quorum = watch_quorum(
+                self.node_id, self.store, self.clock, self.known_leader, self.cluster_health
+            )
+            stack.push_async_callback(cancel_and_wait, asyncio.create_task(quorum))
             await self._serve(stack)
             log.info("manager ready", extra={"node": self.node_id, "address": self._settings.advertise})
             await self.lead_until(stop, self._post)

@@ -19,3 +19,4 @@ class Channel(Record, frozen=True):
     type: str
     url: str
     told: tuple[Told, ...] = ()
+    error: str = ""  # why deliveries keep failing

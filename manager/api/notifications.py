@@ -11,7 +11,7 @@ from yarl import URL
 from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.engine_json import Json
-from cluster.errors import InvalidArgument, NotFound
+from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.objects.formats import CHANNELS
 from cluster.objects.notifications import Channel
 from cluster.rbac import UserRole
@@ -20,6 +20,8 @@ from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.controller.board import NOTIFICATIONS
+from manager.notifications.decide import NO_CHANGE
+from manager.notifications.send import send
 from manager.store import Transaction
 from manager.store.format import check_allows
 
@@ -27,11 +29,11 @@ MAX_CHANNELS, MAX_URL = 5, 2000
 
 
 class Wanted(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
-    """A request gives a whole channel."""
+    """A request gives a whole channel. The default type is mail for an SMTP URL, and otherwise webhook."""
 
     name: str
     url: str = msgspec.field(name="URL")
-    type: Literal["webhook", "slack", "heartbeat"] = "webhook"
+    type: Literal["webhook", "slack", "mail", "heartbeat"] | None = None
 
 
 @documented(returns=list[Json])
@@ -40,7 +42,7 @@ async def list_channels(request: web.Request) -> web.Response:
     caller(request).require(UserRole.ADMIN)
     errors = request.app[ACCESS].board.reasons[NOTIFICATIONS]
     channels = cluster_of((await read(request)).view).channels
-    return answer([{"Name": e.name, "Type": e.type, "Error": errors.get(e.name, "")} for e in channels])
+    return answer([{"Name": e.name, "Type": e.type, "Error": errors.get(e.name, e.error)} for e in channels])
 
 
 @documented(body=Wanted, status=204)
@@ -50,7 +52,10 @@ async def add_channel(request: web.Request) -> web.Response:
     asked = await body(request, Wanted)
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}", asked.name):
         raise InvalidArgument("a channel's name has up to 63 letters, digits, dots, dashes and underscores")
-    channel = Channel(name=asked.name, type=asked.type, url=_url(asked.url.strip()))
+    url = asked.url.strip()
+    kind = asked.type or ("mail" if url.lower().startswith("smtp") else "webhook")
+    _check_url(kind, url)
+    channel = Channel(name=asked.name, type=kind, url=url)
 
     def write(tx: Transaction) -> None:
         check_allows(tx, CHANNELS)
@@ -61,6 +66,30 @@ async def add_channel(request: web.Request) -> web.Response:
         tx.update(replace(cluster, channels=(*others, channel)))
 
     await writes(request).update_retrying(write)
+    request.app[ACCESS].board.reasons[NOTIFICATIONS].pop(channel.name, None)
+    return web.Response(status=204)
+
+
+@documented(status=204)
+async def try_channel(request: web.Request) -> web.Response:
+    """Send a test message to a notification channel."""
+    caller(request).require(UserRole.ADMIN)
+    name, cluster = request.match_info["name"], cluster_of((await read(request)).view)
+    channel = next((each for each in cluster.channels if each.name == name), None)
+    if channel is None:
+        raise _unknown(name)
+    error = await send(channel, cluster.id, NO_CHANGE)
+    request.app[ACCESS].board.reasons[NOTIFICATIONS][name] = error
+    if error:
+        raise Conflict(f"the message to channel {name} was not delivered: {error}")
+
+    def write(tx: Transaction) -> None:
+        cluster = cluster_of(tx)
+        channels = (replace(each, error="") if each.name == name else each for each in cluster.channels)
+        tx.update(replace(cluster, channels=tuple(channels)))
+
+    if channel.error:
+        await writes(request).update_retrying(write)
     return web.Response(status=204)
 
 
@@ -74,19 +103,29 @@ async def remove_channel(request: web.Request) -> web.Response:
         cluster = cluster_of(tx)
         others = tuple(each for each in cluster.channels if each.name != name)
         if others == cluster.channels:
-            raise NotFound(f"there is no channel {name}: `shoal notify ls` lists them")
+            raise _unknown(name)
         tx.update(replace(cluster, channels=others))
 
     await writes(request).update_retrying(write)
     return web.Response(status=204)
 
 
-def _url(text: str) -> str:
-    wrong = InvalidArgument(f"a channel needs an http:// or https:// URL of up to {MAX_URL} characters")
+def _unknown(name: str) -> NotFound:
+    return NotFound(f"there is no channel {name}: `shoal notify ls` lists them")
+
+
+def _check_url(kind: str, text: str) -> None:
+    if len(text) > MAX_URL:
+        raise InvalidArgument(f"a channel's URL has {MAX_URL} characters at most")
+    if kind == "mail":
+        from manager.notifications.mail import read_account
+
+        read_account(text)
+        return
+    wrong = InvalidArgument(f"a {kind} channel needs an http:// or https:// URL")
     try:
         url = URL(text)
     except ValueError:
         raise wrong from None
-    if url.scheme not in ("http", "https") or not url.raw_host or len(text) > MAX_URL:
+    if url.scheme not in ("http", "https") or not url.raw_host:
         raise wrong
-    return text

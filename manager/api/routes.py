@@ -142,6 +142,7 @@ ROUTES = (
     Route("POST", "/shoal/certificates/retry", DEPLOYER, Where.LEADER, "certificates:retry"),
     Route("GET", "/shoal/notifications", ADMIN, Where.LEADER, "notifications:list_channels"),
     Route("POST", "/shoal/notifications", ADMIN, Where.LEADER, "notifications:add_channel"),
+    Route("POST", "/shoal/notifications/{name}/test", ADMIN, Where.LEADER, "notifications:try_channel"),
     Route("DELETE", "/shoal/notifications/{name}", ADMIN, Where.LEADER, "notifications:remove_channel"),
     Route("GET", "/shoal/quotas", VIEWER, Where.LOCAL, "quotas:list_quotas"),
     Route("POST", "/shoal/quotas/{stack}", ADMIN, Where.LEADER, "quotas:set_quota"),

@@ -1,1 +1,1 @@
-"""The leader tells webhooks and chats when problems begin and end."""
+"""The leader tells webhooks, chats and mailboxes when problems begin and end."""

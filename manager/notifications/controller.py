@@ -1,5 +1,7 @@
-"""This controller runs the notifier while the cluster has channels, and loads its code only then."""
+"""These loops run the notifiers while the cluster has channels, and load their code only then."""
 
+import logging
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from cluster.objects import Cluster
@@ -7,10 +9,13 @@ from cluster.seams import SECOND, Clock
 from manager.controller.board import NOTIFICATIONS
 from manager.controller.loop import PeriodicController
 from manager.dispatcher import Dispatcher
+from manager.health import ClusterHealth
 from manager.store import Store
 
 if TYPE_CHECKING:
     from manager.notifications.notifier import Notifier
+
+log = logging.getLogger("shoal.manager.notifications")
 
 INTERVAL = 3 * SECOND
 
@@ -21,9 +26,9 @@ class NotificationController(PeriodicController):
     name = NOTIFICATIONS
     watches = (Cluster,)
 
-    def __init__(self, store: Store, clock: Clock, agents: Dispatcher) -> None:
+    def __init__(self, store: Store, clock: Clock, agents: Dispatcher, trouble: Callable[[], str]) -> None:
         super().__init__(store, clock)
-        self._agents = agents
+        self._agents, self._trouble = agents, trouble
         self._notifier: Notifier | None = None
 
     async def reconcile(self) -> int | None:
@@ -35,5 +40,29 @@ class NotificationController(PeriodicController):
         from manager.notifications.notifier import Notifier
 
         self._notifier = self._notifier or Notifier(self.store, self.clock, self._agents, self.board)
-        await self._notifier.look()
+        await self._notifier.look(self._trouble())
         return self.clock.monotonic() + INTERVAL
+
+
+async def watch_quorum(
+    own: str,
+    store: Store,
+    clock: Clock,
+    leader: Callable[[], str],
+    health: Callable[[], Awaitable[ClusterHealth]],
+) -> None:
+    """Tell of a lost quorum and its return, until cancelled. Every manager runs this."""
+    notifier = None
+    while True:
+        await clock.sleep(INTERVAL)
+        cluster = store.view().cluster()
+        if cluster is None or not cluster.channels:
+            notifier = None
+        elif notifier or not leader():
+            from manager.notifications.quorum import QuorumNotifier
+
+            notifier = notifier or QuorumNotifier(own, clock, health)
+            try:
+                await notifier.look(cluster, has_leader=bool(leader()))
+            except Exception:
+                log.exception("the check of the quorum failed")

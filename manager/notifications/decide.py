@@ -24,6 +24,10 @@ class Change(NamedTuple):
     told: tuple[Told, ...]
 
 
+NO_CHANGE = Change((), (), ())
+"""Heartbeats and test messages tell of this."""
+
+
 def decide(
     told: Sequence[Told],
     present: Mapping[str, Problem],

@@ -1,24 +1,28 @@
 """The notifier looks at the overview's problems, sends what is new, and then records that."""
 
 import asyncio
+from contextlib import suppress
 
 from msgspec.structs import replace
 
+from cluster.errors import ShoalError
 from cluster.objects import Node
-from cluster.objects.notifications import Channel
+from cluster.objects.notifications import Channel, Told
 from cluster.seams import SECOND, Clock
 from cluster.states import NodeState
 from manager.controller.board import NOTIFICATIONS, Board
 from manager.dispatcher import Dispatcher
 from manager.floating.standing import standings
-from manager.notifications.decide import Change, decide
-from manager.notifications.send import send
+from manager.notifications.decide import NO_CHANGE, Change, decide
+from manager.notifications.send import RETRY, send
 from manager.overview import Overviews
+from manager.overview.channels import channel_key
 from manager.overview.problem import single
 from manager.store import Store, Transaction
 
 HEARTBEAT = 60 * SECOND
-RETRY = 15 * SECOND
+FAILING_AFTER = 3
+"""A channel is a problem after so many failed deliveries in a row."""
 WARM_UP = 30 * SECOND
 """A new leader needs this long to hear from the nodes. It counts no problem as absent before."""
 
@@ -33,47 +37,65 @@ class Notifier:
         self._since: dict[str, int] = {}
         self._present: set[str] = set()
         self._due: dict[tuple[str, str], int] = {}
+        self._failures: dict[str, int] = {}
+        self._sent: dict[tuple[str, str], tuple[Told, ...]] = {}
+        """Channels were told of this, which the store may not have yet: its disk may be full."""
 
-    async def look(self) -> None:
-        """Do one round. Raises ShoalError if what was sent can't be recorded."""
+    async def look(self, trouble: str = "") -> None:
+        """Do one round. `trouble` says why the leader can't write."""
         view, now, at = self._store.view(), self._clock.now(), self._clock.monotonic()
         if (cluster := view.cluster()) is None:
             return
-        observed, addresses = self._agents.observed(), standings(view, self.board.floating, at)
+        observed = self._agents.observed()._replace(trouble=trouble)
+        addresses = standings(view, self.board.floating, at)
         await self._overviews.make(
             view, view, observed, "", now, self._agents.logs, board=self.board, addresses=addresses
         )
-        present = {each.key: each for each in single(self._overviews.problems)}
-        keys = {*present, *(each.key for channel in cluster.channels for each in channel.told)}
+        problems = single(self._overviews.problems)
+        present = {each.key: each for each in problems if not each.expected}
+        sent = self._sent = {_id(e): self._sent.get(_id(e), e.told) for e in cluster.channels}
+        keys = {*present, *(each.key for told in sent.values() for each in told)}
         same = keys - (self._present ^ present.keys())
         since = {key: self._since.get(key, at) if key in same else at for key in keys}
         self._since, self._present = since, set(present)
         steady = {key: at - (t if key in present else max(t, self._warm)) for key, t in since.items()}
         unsure = {node.id for node in view.all(Node) if node.status.state is not NodeState.READY}
+        unsure |= {each.key.partition("/")[2] for each in problems if each.expected}
         self._due = {key: due for key, due in self._due.items() if due > at}
-        changes = {
-            channel: Change((), (), ())
-            if channel.type == "heartbeat"
-            else decide(channel.told, present, steady, unsure, now)
-            for channel in cluster.channels
-            if (channel.name, channel.url) not in self._due
-        }
-        await asyncio.gather(*(self._tell(each, cluster.id, change) for each, change in changes.items()))
 
-    async def _tell(self, channel: Channel, cluster_id: str, change: Change) -> None:
-        beats = channel.type == "heartbeat"
-        if beats or change.began or change.ended:
-            error = self.board.reasons[NOTIFICATIONS][channel.name] = await send(channel, cluster_id, change)
-            if error or beats:
-                self._due[channel.name, channel.url] = self._clock.monotonic() + (
-                    RETRY if error else HEARTBEAT
-                )
-                return
+        async def serve(stored: Channel) -> None:
+            channel, change = replace(stored, told=sent[_id(stored)]), NO_CHANGE
+            if channel.type != "heartbeat":
+                others = {key: each for key, each in present.items() if key != channel_key(channel.name)}
+                change = decide(channel.told, others, steady, unsure, now)
+            if _id(channel) not in self._due:
+                channel = await self._tell(channel, cluster.id, change)
+                sent[_id(channel)] = channel.told
+            if channel != stored:
+                with suppress(ShoalError):  # the next round tries again
+                    await self._store.update_retrying(lambda tx: _record(tx, stored, channel))
 
-        def record(tx: Transaction) -> None:
-            if (cluster := tx.cluster()) is not None:
-                new = (replace(e, told=change.told) if e == channel else e for e in cluster.channels)
-                tx.update(replace(cluster, channels=tuple(new)))
+        await asyncio.gather(*map(serve, cluster.channels))
 
-        if change.told != channel.told:
-            await self._store.update_retrying(record)
+    async def _tell(self, channel: Channel, cluster_id: str, change: Change) -> Channel:
+        """Send what is due, and return the channel as it is to be stored."""
+        beats, errors = channel.type == "heartbeat", self.board.reasons[NOTIFICATIONS]
+        if not (beats or change.began or change.ended):
+            return replace(channel, told=change.told)
+        before = self._failures.get(channel.name, 0) if errors.get(channel.name) else 0
+        error = errors[channel.name] = await send(channel, cluster_id, change)
+        if error or beats:
+            self._due[_id(channel)] = self._clock.monotonic() + (RETRY if error else HEARTBEAT)
+        if not error:
+            return replace(channel, told=change.told, error="")
+        self._failures[channel.name] = before + 1
+        return replace(channel, error=error) if before + 1 >= FAILING_AFTER else channel
+
+
+def _id(channel: Channel) -> tuple[str, str]:
+    return channel.name, channel.url
+
+
+def _record(tx: Transaction, old: Channel, new: Channel) -> None:
+    if (cluster := tx.cluster()) is not None and old in cluster.channels:
+        tx.update(replace(cluster, channels=tuple(new if e == old else e for e in cluster.channels)))

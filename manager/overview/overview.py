@@ -26,6 +26,7 @@ from manager.orchestrator.job import is_job, never_ran, of_iteration
 from manager.orchestrator.job_outcome import present_run, problems
 from manager.orchestrator.replicated import replicas
 from manager.overview.backups import backup_problems
+from manager.overview.channels import channel_problems
 from manager.overview.failures import controller_problems
 from manager.overview.last_lines import LastLines, Logs
 from manager.overview.log_hint import log_hints
@@ -43,6 +44,8 @@ from manager.store.format import reminders
 MAX_EXPLAINED = 20
 """Services whose reasons are told; with more in trouble, the cause is the same for most."""
 _MAX_VOLUME_PROBLEMS = 20
+_START_GRACE = 300 * SECOND
+"""A new task may take this long to start before notifications tell of it."""
 _EXPLAIN_AGAIN = 5 * SECOND
 """Reasons say for how long something lasts."""
 
@@ -98,15 +101,17 @@ class Overviews:
             )
             for standing in standings
         )
+        starting = {each.service.id for each in standings if each.only_starts(view, now)}
         self.problems = (
             *controller_problems(board, seen, restricted=bool(who)),
             *_problems(view, seen, observed, now),
             *self._of_images,
             *(Problem(f"floating/{address}", text) for address, text in floating.problems(addresses)),
-            *_service_problems(services, reasons, {each.id for each in degraded}),
+            *_service_problems(services, reasons, {each.id for each in degraded}, starting),
             *_certificate_problems(view, (each.service for each in standings), now, board),
             *_unavailable(nodes),
             *self._over_quota,
+            *(() if who else channel_problems(view)),
             *(() if who else backup_problems(view, now)),
         )
         return Overview(
@@ -178,7 +183,12 @@ class _Standing:
         self.update = update.state.value if update is not None else ""
         waits = self.running + done < self.desired and not never_ran(service)
         closed = bool(closed_ports(service, taken) or unreached(view, service)[0])
-        self._degraded = waits or "paused" in self.update or closed or any(left_data(view, service))
+        faulty = "paused" in self.update or closed or any(left_data(view, service))
+        self._degraded = waits or faulty
+        starting = [task.created_at for task in wanted if _starts(view, task)] if waits and not faulty else []
+        self._starts_since = (
+            min(starting) if starting and self.running + done + len(starting) >= self.desired else None
+        )
         self._restarted = [task for task in running if task.restarts.count > 1]
         self.networks = tuple(
             network.spec.name
@@ -189,6 +199,12 @@ class _Standing:
     def degraded(self, view: View, now: int) -> bool:
         """Whether it is not as its spec asks, or was not a moment ago and may soon be so again."""
         return self._degraded or any(ended_before(view, task, now) for task in self._restarted)
+
+    def only_starts(self, view: View, now: int) -> bool:
+        """Whether nothing is wrong but that new tasks have not started yet."""
+        if self._starts_since is None or now - self._starts_since > _START_GRACE:
+            return False
+        return not any(ended_before(view, task, now) for task in self._restarted)
 
     def row(self, rates: Mapping[str, Rate], reasons: Reasons, load: str) -> ServiceRow:
         """With what its tasks use."""
@@ -267,6 +283,16 @@ def _well(view: View, task: Task) -> bool:
     return task.status.state is TaskState.RUNNING and task.status.fit and ready
 
 
+def _starts(view: View, task: Task) -> bool:
+    """Whether a task is on its way up, and neither it nor one before it has failed."""
+    status, node = task.status, view.get(Node, task.node_id)
+    if task.restarts.count or status.state.terminal:
+        return False
+    if node is None or node.status.state is not NodeState.READY:
+        return task.held
+    return status.healthy and not status.ready if status.state is TaskState.RUNNING else not status.error
+
+
 def _node(view: View, node: Node, observed: Observed, leader: str) -> NodeRow:
     used = observed.used.get(node.id)
     usage, resources = used.usage if used else None, node.description.resources
@@ -320,7 +346,10 @@ def _certificate_problems(view: View, services: Iterable[Service], now: int, boa
 
 
 def _service_problems(
-    services: Iterable[ServiceRow], reasons: Mapping[str, Reasons], degraded: Collection[str]
+    services: Iterable[ServiceRow],
+    reasons: Mapping[str, Reasons],
+    degraded: Collection[str],
+    starting: Collection[str],
 ) -> list[Problem]:
     found, unexplained = [], []
     for service in services:
@@ -332,9 +361,10 @@ def _service_problems(
         if of_job := reasons.get(service.id, Reasons()).of_job:
             found.append(Problem(key, f"Job {service.name}: {' '.join(service.why[:of_job])}", advice))
         elif service.why:
-            found.append(Problem(key, f"{state} {service.why[0]}", advice))
+            found.append(Problem(key, f"{state} {service.why[0]}", advice, expected=service.id in starting))
         elif service.id in degraded and service.id not in reasons:
-            unexplained.append(Problem(key, state, f"`shoal service explain {service.name}` says why."))
+            advice = f"`shoal service explain {service.name}` says why."
+            unexplained.append(Problem(key, state, advice, expected=service.id in starting))
     return found + capped(
         unexplained,
         0,

@@ -15,6 +15,8 @@ class Problem(NamedTuple):
     advice: str = ""
     parts: "tuple[Problem, ...]" = ()
     """A summary is one line for these problems. Notifications tell of each."""
+    expected: bool = False
+    """It is a normal part of a deployment so far, and worth no notification."""
 
     def __str__(self) -> str:
         return f"{self.text} {self.advice}" if self.advice else self.text

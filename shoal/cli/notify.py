@@ -1,4 +1,7 @@
-"""`shoal notify …` adds, lists and removes notification channels."""
+"""`shoal notify …` adds, lists, tests and removes notification channels."""
+
+import sys
+from urllib.parse import quote
 
 import click
 
@@ -21,13 +24,13 @@ def notify() -> None:
 @click.option(
     "--type",
     "kind",
-    type=click.Choice(["webhook", "slack", "heartbeat"]),
-    default="webhook",
-    help="What the URL receives.",
+    type=click.Choice(["webhook", "slack", "mail", "heartbeat"]),
+    help="What the URL receives. Default: mail for an SMTP URL, otherwise webhook.",
 )
 @pass_session
-def add(session: Session, name: str, url: str, kind: str) -> None:
-    """Add a channel, or replace the one of that name."""
+def add(session: Session, name: str, url: str, kind: str | None) -> None:
+    """Add a channel, or replace the one of that name. With - as URL, read it from standard input."""
+    url = sys.stdin.readline().removeprefix("\ufeff") if url == "-" else url
     session.engine.post(_PATH, {"Name": name, "URL": url, "Type": kind})
     print_line(name)
 
@@ -38,6 +41,15 @@ def list_channels(session: Session) -> None:
     """List channels, with the error of the last delivery."""
     rows = [(each["Name"], each["Type"], each["Error"]) for each in session.engine.get(_PATH)]
     table(("NAME", "TYPE", "ERROR"), rows)
+
+
+@notify.command(name="test")
+@click.argument("name")
+@pass_session
+def try_channel(session: Session, name: str) -> None:
+    """Send a test message to a channel."""
+    session.engine.post(f"{_PATH}/{quote(name, safe='')}/test")
+    print_line(name)
 
 
 @notify.command(name="rm")

@@ -2,17 +2,22 @@
 
 from types import SimpleNamespace
 
+import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 from msgspec.structs import replace
 
-from cluster.objects import Node, NodeStatus
+from cluster.errors import Unavailable
+from cluster.objects import Node, NodeStatus, Task, TaskStatus
 from cluster.objects.formats import NEWEST_FORMAT
+from cluster.objects.task import RestartHistory
 from cluster.seams import SECOND
-from cluster.states import NodeState
+from cluster.states import NodeState, TaskState
 from manager.controller.board import Board
 from manager.dispatcher.observed import Observed
+from manager.health import ManagerHealth, judge
 from manager.notifications.notifier import Notifier
+from manager.notifications.quorum import QuorumNotifier
 
 PATH = "/shoal/notifications"
 
@@ -52,3 +57,109 @@ async def test_a_flapping_node_is_told_of_twice_across_leaders_and_failed_delive
             assert "hush" not in str(await api.ok("GET", path))
         await api.ok("DELETE", f"{PATH}/ops")
     assert await api.ok("GET", PATH) == []
+
+
+@pytest.fixture
+async def told(api):
+    """Two webhooks, `a` and `b`, and a notifier whose time the test moves."""
+    store, time = api.manager.store, [api.manager.clock.now()]
+    clock = SimpleNamespace(now=lambda: time[0], monotonic=lambda: time[0])
+    notifier = Notifier(store, clock, SimpleNamespace(observed=Observed, logs=None), Board())
+    heard, broken = {"a": [], "b": []}, set()
+
+    async def hook(request):
+        name, said = request.match_info["name"], await request.json()
+        if name in broken:
+            return web.Response(status=500)
+        heard[name] += [f"{kind} {each['key']}" for kind in ("began", "ended") for each in said[kind]]
+        return web.Response()
+
+    async def after(seconds, look=notifier.look):
+        """Let time pass, and return what each channel heard meanwhile."""
+        heard.update(a=[], b=[])
+        for _ in range(seconds // 5):
+            await look()
+            time[0] += 5 * SECOND
+        return heard["a"], heard["b"]
+
+    app = web.Application()
+    app.router.add_post("/{name}", hook)
+    await store.update_retrying(lambda tx: tx.update(replace(tx.cluster(), format=int(NEWEST_FORMAT))))
+    async with TestServer(app) as server:
+        for name in heard:
+            await api.ok("POST", PATH, {"Name": name, "URL": str(server.make_url(f"/{name}"))})
+        await after(60)
+        yield SimpleNamespace(after=after, broken=broken, notifier=notifier, clock=clock, store=store)
+
+
+async def test_a_leader_with_a_full_disk_says_so_once_and_records_that_later(told, monkeypatch):
+    async def refuse(write):
+        raise Unavailable("the disk is full")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(told.store, "update_retrying", refuse)
+        heard = await told.after(120, lambda: told.notifier.look("the disk is full"))
+    assert heard == (["began no-writes"],) * 2
+    assert await told.after(5) == ([], [])
+    assert "no-writes" in [each.key for each in told.store.view().cluster().channels[0].told]
+    assert await told.after(60) == (["ended no-writes"],) * 2
+
+
+async def test_a_failing_channel_is_told_of_on_the_others_until_a_test_gets_through(api, told):
+    told.broken.add("a")
+    heard = await told.after(90, lambda: told.notifier.look("full"))
+    assert heard == ([], ["began no-writes", "began channel/a"])
+    assert await told.after(60) == ([], ["ended no-writes"])
+    status, said = await api("POST", f"{PATH}/a/test")
+    assert (status, "HTTP status 500" in str(said)) == (409, True)
+    assert (await api("POST", f"{PATH}/c/test"))[0] == 404
+    told.broken.clear()
+    await api.ok("POST", f"{PATH}/a/test")
+    assert await told.after(60) == ([], ["ended channel/a"])
+
+
+@pytest.mark.parametrize(
+    ("status", "restarts", "at_once"),
+    [
+        (TaskStatus(state=TaskState.PREPARING), 0, False),
+        (TaskStatus(state=TaskState.STARTING), 0, False),
+        (TaskStatus(state=TaskState.RUNNING, ready=False), 0, False),
+        (TaskStatus(state=TaskState.RUNNING, healthy=False), 0, True),
+        (TaskStatus(state=TaskState.PENDING, error="no suitable node"), 0, True),
+        (TaskStatus(state=TaskState.STARTING), 2, True),
+    ],
+)
+async def test_a_task_has_minutes_to_start_unless_it_fails(api, told, status, restarts, at_once):
+    spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web"}}}
+    id = (await api.ok("POST", "/services/create", spec))["ID"]
+    task = Task(id="t", service_id=id, slot=1, node_id="n", status=status, desired_state=TaskState.RUNNING)
+
+    def write(tx):
+        tx.create(Node(id="n", status=NodeStatus(state=NodeState.READY)))
+        tx.create(replace(task, restarts=RestartHistory(count=restarts)))
+
+    await told.store.update_retrying(write)
+    began = [f"began service/{id}"]
+    assert (await told.after(200))[0] == (began if at_once else [])
+    assert (await told.after(200))[0] == ([] if at_once else began)
+
+
+async def test_one_of_two_surviving_managers_tells_of_a_lost_quorum_and_its_return(told):
+    members = {id: f"{id}:2377" for id in "vwxyz"}
+    found = [
+        ManagerHealth(id=id, address=id, role="follower" if id in "wy" else "unreachable") for id in members
+    ]
+
+    async def health():
+        return judge("w", members, found, 0)
+
+    survivors = [QuorumNotifier(id, told.clock, health) for id in "wy"]
+
+    async def look(has_leader):
+        for each in survivors:
+            await each.look(told.store.view().cluster(), has_leader=has_leader)
+
+    assert await told.after(10, lambda: look(False)) == ([], [])
+    assert await told.after(60, lambda: look(True)) == ([], [])
+    assert await told.after(120, lambda: look(False)) == (["began quorum"],) * 2
+    assert await told.after(120, lambda: look(True)) == (["ended quorum"],) * 2

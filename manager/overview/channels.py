@@ -1,0 +1,23 @@
+"""The overview lists the notification channels that keep failing among its problems."""
+
+from manager.overview.problem import Problem
+from manager.store import View
+
+
+def channel_key(name: str) -> str:
+    """Return the key of a channel's problem."""
+    return f"channel/{name}"
+
+
+def channel_problems(view: View) -> list[Problem]:
+    """Describe each failing channel."""
+    cluster = view.cluster()
+    return [
+        Problem(
+            channel_key(each.name),
+            f"Notification channel {each.name} keeps failing: {each.error.rstrip('.')}.",
+            f"`shoal notify test {each.name}` tries it again.",
+        )
+        for each in (cluster.channels if cluster else ())
+        if each.error
+    ]
