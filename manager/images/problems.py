@@ -23,6 +23,7 @@ class Shortage(NamedTuple):
     advice: str
     reference: str = ""
     """`shortages` names the image here."""
+    copying: bool = False
 
 
 def hostname(nodes: NodesById, node_id: str) -> str:
@@ -43,7 +44,7 @@ def shortage(image: ClusterImage, nodes: NodesById) -> Shortage | None:
         return Shortage(f"{name} is on no node that is up, so no task of it can start", f"{REDEPLOY}{back}.")
     text = f"{name} is only on {hostname(nodes, there[0])}"
     if coming := pending(image):
-        return Shortage(text, f"Wait: {hostname(nodes, coming[0])} is fetching a second copy.")
+        return Shortage(text, f"Wait: {hostname(nodes, coming[0])} is fetching a second copy.", copying=True)
     if failed := [each for each in image.wanted if each in image.failures]:
         why = f"{hostname(nodes, failed[0])} can't fetch it: {image.failures[failed[0]]}"
         return Shortage(f"{text}; {why}", "Check the node's disk, and that `volume-port` (7946/tcp) is open.")

@@ -331,7 +331,7 @@ def _problems(view: View, seen: View, observed: Observed, now: int) -> Iterable[
 
 def _image_problems(view: View, seen: View) -> list[Problem]:
     found = [
-        Problem(f"image/{each.reference}", sentence(each.text), each.advice)
+        Problem(f"image/{each.reference}", sentence(each.text), each.advice, expected=each.copying)
         for each in shortages(view, seen.all(Service))
     ]
     return capped(found, MAX_EXPLAINED, lambda more: f"Copies are missing of {many(more, 'more image')}.")

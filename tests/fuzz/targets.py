@@ -41,6 +41,7 @@ from cluster.values.htpasswd import users_of
 from cluster.values.reference import Reference
 from manager.backup.file import MAGIC, Header, Scrypt, read_header
 from manager.keys.sealing import Damaged, WrongKey, seal, unseal
+from manager.notifications.mail import read_account
 from manager.port import client_hello_protocols
 from manager.raft import wire as raft
 from netplane.kernel import announcing
@@ -498,6 +499,11 @@ TARGETS: dict[str, Target] = {
     ),
     "tsig-key": Target(
         lambda data: tsig_key(data.decode(errors="replace")), (ShoalError,), (b"hmac-sha256:shoal:c2VjcmV0",)
+    ),
+    "mail-url": Target(
+        lambda data: read_account(data.decode(errors="replace")),
+        (ShoalError,),
+        (b"smtp://ann:p%2Fw@host:587?from=a@a.example&to=b@a.example,c@a.example",),
     ),
     "ssh-address": Target(
         lambda data: str(Destination.parse(data.decode(errors="replace"))),
