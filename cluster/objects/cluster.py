@@ -10,6 +10,7 @@ from cluster.objects.floating_address import FloatingAddress
 from cluster.objects.ingress import Ingress
 from cluster.objects.notifications import Channel
 from cluster.objects.quota import Quota
+from cluster.objects.restore import Restore
 from cluster.objects.user import User
 from cluster.spec import ClusterSpec
 
@@ -92,6 +93,7 @@ class Cluster(StoreObject, frozen=True):
     acme: AcmeAccount = AcmeAccount()
     acme_state: AcmeState = AcmeState()
     heartbeat_fixed: bool = False  # a user chose the spec's period, also if it is SwarmKit's default
+    restore: Restore | None = None
     quotas: tuple[Quota, ...] = ()
     floating_addresses: tuple[FloatingAddress, ...] = ()
     ingress: Ingress = Ingress()

@@ -144,6 +144,8 @@ ROUTES = (
     Route("POST", "/shoal/notifications", ADMIN, Where.LEADER, "notifications:add_channel"),
     Route("POST", "/shoal/notifications/{name}/test", ADMIN, Where.LEADER, "notifications:try_channel"),
     Route("DELETE", "/shoal/notifications/{name}", ADMIN, Where.LEADER, "notifications:remove_channel"),
+    Route("GET", "/shoal/backup/restore/record", None, Where.LOCAL, "restore:show"),
+    Route("POST", "/shoal/backup/restore/record", None, Where.LEADER, "restore:change"),
     Route("GET", "/shoal/quotas", VIEWER, Where.LOCAL, "quotas:list_quotas"),
     Route("POST", "/shoal/quotas/{stack}", ADMIN, Where.LEADER, "quotas:set_quota"),
     Route("DELETE", "/shoal/quotas/{stack}", ADMIN, Where.LEADER, "quotas:delete_quota"),

@@ -74,6 +74,8 @@ async def ask_for_run(request: web.Request) -> web.Response:
 
     def ask(view: View, found: Backups | None) -> Backups:
         backups = _set_up(found)
+        if _restoring(view):
+            raise Conflict("a restore is not finished: see `shoal backup restore status`")
         if backups.paused:
             raise Conflict("backups are paused since the cluster was restored: `shoal backup setup` resumes")
         if (pinned := backups.settings.node_id) and not can_run(view, pinned):
@@ -106,7 +108,11 @@ async def claim_run(request: web.Request) -> web.Response:
     """Give a manager's idle shoald the run that is due, or null."""
     access, node_id, id = request.app[ACCESS], (await body(request, Claim)).node_id, _new_id(request)
     leads, now = node_id == access.node_id, access.clock.now()
-    found = await _change(request, lambda view, old: old and claimed(view, old, node_id, leads, id, now))
+
+    def claim(view: View, old: Backups | None) -> Backups | None:
+        return old if old is None or _restoring(view) else claimed(view, old, node_id, leads, id, now)
+
+    found = await _change(request, claim)
     return answer(found.running if found and found.running and found.running.node_id == node_id else None)
 
 
@@ -129,6 +135,8 @@ async def has_work(request: web.Request) -> web.Response:
     view, now = access.store.view(), access.clock.now()
     cluster = view.cluster()
     if cluster is None or (backups := cluster.backups) is None or not (backups.running or due(backups, now)):
+        return answer(False)
+    if _restoring(view):
         return answer(False)
     return answer(claimed(view, backups, access.node_id, access.leading(), "", now) is not backups)
 
@@ -177,3 +185,8 @@ def _shown(view: View, run: BackupRun | None) -> Json | None:
         "Warnings": run.warnings,
         "LeftOut": run.left_out,
     }
+
+
+def _restoring(view: View) -> bool:
+    """Return whether runs wait for a restore: a backup would lack data, and might expire the one in use."""
+    return (cluster := view.cluster()) is not None and cluster.restore is not None

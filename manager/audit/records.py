@@ -249,6 +249,9 @@ def _of_cluster(old: Cluster, new: Cluster) -> Iterator[str]:
         yield f"notification channel {name} {'set' if name in channels[1] else 'removed'}"
     yield from _of_floating(old, new)
     yield from backup_changes(old.backups, new.backups)
+    if (old.restore is None) != (new.restore is None) and (restore := new.restore or old.restore):
+        happened = "began" if new.restore else "ended"
+        yield f"the restore of {restore.subject} from backup {restore.backup} {happened}"
     for stack in sorted({quota.stack for quota in {*old.quotas} ^ {*new.quotas}}):
         had, has = quota_of(old.quotas, stack), quota_of(new.quotas, stack)
         yield f"quota of {stack}: {quota_text(had)} → {quota_text(has)}"

@@ -16,6 +16,7 @@ from manager.orchestrator.global_job import is_global_job
 from manager.orchestrator.restart import ENDED_BY_ITSELF, TIMEOUT, judge
 from manager.orchestrator.snapshot import ServiceSnapshot, age, stopped
 from manager.orchestrator.start_order import waits_for
+from manager.scheduler.volume_locality import RESTORING
 from manager.scheduler.why import Nodes, NodeVerdict, advice
 from manager.store import View
 
@@ -146,7 +147,8 @@ def _restarted(report: TaskExplanation, view: View, now: int) -> None:
 def _pending(report: TaskExplanation, nodes: Nodes) -> None:
     if away := nodes.waits_for(report.task):
         report.why.append(away)
-        report.next.append("it gets a node as soon as one that has the content is back")
+        back = "its data" if away == RESTORING else "one that has the content"
+        report.next.append(f"it gets a node as soon as {back} is back")
         return
     report.nodes = nodes.verdicts(report.task)
     refusing = [verdict for verdict in report.nodes if verdict.filter]

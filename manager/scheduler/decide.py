@@ -23,7 +23,7 @@ from manager.scheduler.fitting import Levels, fitting
 from manager.scheduler.index import NodeIndex
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
-from manager.scheduler.volume_locality import nearness, waits_for
+from manager.scheduler.volume_locality import RESTORING, nearness, waits_for
 
 
 class Placement(Struct, frozen=True):
@@ -154,6 +154,8 @@ def confirm(table: NodeTable, task: Task) -> Decision:
     info = table.get(task.node_id)
     if info is None:
         return Decision((), (task,), "no suitable node (the node was removed)")
+    if task.service_name in table.restoring:
+        return Decision((), (task,), f"no suitable node ({RESTORING})")
     try:
         needs = Requirements.of(task, table.drivers, table.encrypted, table.volumes)
     except InvalidArgument as error:

@@ -9,7 +9,17 @@ from functools import partial
 from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
-from cluster.objects import Network, Node, ReplicatedVolume, Service, StoreObject, Task, TaskStatus, Volume
+from cluster.objects import (
+    Cluster,
+    Network,
+    Node,
+    ReplicatedVolume,
+    Service,
+    StoreObject,
+    Task,
+    TaskStatus,
+    Volume,
+)
 from cluster.objects.user import team_stacks
 from cluster.rbac import STACK
 from cluster.seams import MILLISECOND, SECOND, Clock
@@ -39,7 +49,7 @@ class Scheduler(ControlLoop):
     and are tried again when a node changed or a task left one."""
 
     name = "scheduler"
-    watches = (Task, Node, Service, Network, Volume, ReplicatedVolume)
+    watches = (Task, Node, Service, Network, Volume, ReplicatedVolume, Cluster)
 
     def __init__(
         self, store: Store, clock: Clock, decided: Callable[[int, int], None] = lambda *_: None
@@ -114,6 +124,8 @@ class Scheduler(ControlLoop):
             self._table.drop_network(obj.id) if gone else self._table.put_network(obj)
         elif isinstance(obj, Volume):
             self._table.volumes.drop(obj.id) if gone else self._table.volumes.put(obj)
+            self._something_changed()
+        elif isinstance(obj, Cluster) and self._table.put_cluster(obj):
             self._something_changed()
 
     def _note_task(self, task: Task, old: StoreObject | None = None) -> None:

@@ -12,7 +12,7 @@ from cluster.extensions.affinity import affinity, group_needs
 from cluster.extensions.autoscaling import replicas
 from cluster.extensions.min_running import min_running
 from cluster.extensions.priority import priority
-from cluster.objects import Network, Node, ReplicatedVolume, Service, StoreObject, Task, Volume
+from cluster.objects import Cluster, Network, Node, ReplicatedVolume, Service, StoreObject, Task, Volume
 from cluster.rbac import STACK
 from cluster.spec import Placement, TaskSpec
 from cluster.states import TaskState
@@ -111,6 +111,8 @@ class NodeTable:
         self.encrypted: set[str] = set()
         """The networks whose nodes must be able to encrypt, by id."""
         self.volumes = Volumes()
+        self.restoring: frozenset[str] = frozenset()
+        """The services that wait for a restore, by name."""
         self.replicated = {volume.id: volume for volume in replicated}
         """The volumes whose content follows their tasks, by name."""
         for network in networks:
@@ -127,6 +129,7 @@ class NodeTable:
         """Return the table of a view; each object is read in its `reading` context."""
         table = cls(replicated=view.all(ReplicatedVolume))
         puts: dict[type[StoreObject], Callable[[Any], object]] = {
+            Cluster: table.put_cluster,
             Network: table.put_network,
             Volume: table.volumes.put,
             Node: table.put_node,
@@ -191,6 +194,11 @@ class NodeTable:
         if (claim := self._claims.get(task.service_id)) is not None:
             return claim.min_running
         return min_running(task.service_labels, sum(self.running(task.service_id).values()))
+
+    def put_cluster(self, cluster: Cluster) -> bool:
+        """Record which services wait for a restore. Return whether that changed."""
+        before, self.restoring = self.restoring, cluster.restore.held if cluster.restore else frozenset()
+        return before != self.restoring
 
     def put_service(self, service: Service) -> bool:
         """Record a new or changed service. Return whether its priority, budget or affinity group changed."""

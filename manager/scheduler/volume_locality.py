@@ -8,6 +8,7 @@ from manager.scheduler.table import NodeTable
 
 Alike = tuple[str, int, int]
 _CONTENT, _COPY = -2, -1
+RESTORING = "its service waits for a restore from a backup, which `shoal backup restore status` shows"
 
 
 def alike(task: Task) -> Alike:
@@ -36,6 +37,8 @@ def nearness(table: NodeTable, task: Task) -> dict[str, int]:
 
 def waits_for(table: NodeTable, task: Task) -> str:
     """Return why the data of a task's volumes is unavailable now, or ""."""
+    if task.service_name in table.restoring:
+        return RESTORING
     names = volumes_of(task) if table.replicated and follows_task(task) else ()
     volumes = (table.replicated.get(name) for name in names)
     reasons = (blocked(_Nodes(table), volume) for volume in volumes if volume is not None)

@@ -8,6 +8,7 @@ import click
 
 from cluster.errors import NotFound, Unavailable
 from cluster.values.records import Record
+from shoal.cli.backup_restore import restore
 from shoal.cli.backup_store import store_options, store_request
 from shoal.cli.client import EngineError, Json
 from shoal.cli.formats import Columns, format_option, show_list
@@ -33,6 +34,9 @@ _PARTS = _columns("Kind", "Name", "Stack", "Node", "Size", "Snapshot")
 @click.group(cls=Group)
 def backup() -> None:
     """Manage scheduled backups."""
+
+
+backup.add_command(restore)
 
 
 @backup.command()

@@ -7,7 +7,7 @@ from cluster.telemetry.tracing import Tracer
 from manager.guard import Guard
 from manager.routing import ignore_versions
 from shoal.daemon.agent import diagnosis
-from shoal.daemon.api import backup, builds, cluster, overview, page, trace, tunnel
+from shoal.daemon.api import backup, builds, cluster, overview, page, restore, trace, tunnel
 from shoal.daemon.api import volumes as volume_api
 from shoal.daemon.api.bodies import json_bodies
 from shoal.daemon.api.events import ClusterEvents, EventsAPI, LocalEvents, Source
@@ -90,6 +90,7 @@ def node_app(
     EventsAPI(sources, clock).routes(app)
     cluster.routes(app, node, proxy, swarm.images.loss)
     backup.routes(app, swarm)
+    restore.routes(app, swarm)
     tunnel.routes(app, proxy, web_page=web_page)
     overview.routes(app, proxy, swarm.membership, OwnOverview(engine, agents, clock))
     page.routes(app, on=web_page)

@@ -25,7 +25,7 @@ from shoal.daemon.swarm.node_state import NodeState
 from shoal.daemon.swarm.recovery import Recovery
 from shoal.daemon.swarm.renewal import Renewal
 from shoal.daemon.swarm.requests import InitRequest, JoinRequest, addresses
-from shoal.daemon.swarm.restore import RestoreRequest
+from shoal.daemon.swarm.restore import Prepare, RestoreRequest
 
 log = logging.getLogger("shoal.daemon.swarm")
 
@@ -216,9 +216,11 @@ class SwarmNode:
         self._member.has_certificate()
         log.info("joined the cluster", extra={"node": answer.node_id, "role": answer.role.value})
 
-    async def restore(self, request: RestoreRequest, file: Path) -> Membership:
+    async def restore(
+        self, request: RestoreRequest, file: Path, prepare: Prepare | None = None
+    ) -> Membership:
         """Become the only manager of the cluster in that backup."""
-        return await self._recovery.restore(request, file)
+        return await self._recovery.restore(request, file, prepare)
 
     async def unlock(self, text: str) -> None:
         """Start a manager that autolock keeps from starting. Raises InvalidUnlockKey, InvalidArgument."""

@@ -20,7 +20,7 @@ from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.addressing import moved
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.requests import InitRequest, addresses, listening
-from shoal.daemon.swarm.restore import RestoreRequest, stage, verified
+from shoal.daemon.swarm.restore import Prepare, RestoreRequest, stage, verified
 from shoal.daemon.swarm.system_addresses import own_addresses, resolve
 
 log = logging.getLogger("shoal.daemon.swarm.recovery")
@@ -100,7 +100,9 @@ class Recovery:
         if not seen.get("Error") and seen.get("Managers", 0) > 1:
             raise Conflict(NOTHING_LOST)
 
-    async def restore(self, request: RestoreRequest, file: Path) -> Membership:
+    async def restore(
+        self, request: RestoreRequest, file: Path, prepare: Prepare | None = None
+    ) -> Membership:
         """Become the only manager of the cluster in that backup. Nothing changes unless all of it is sound.
 
         Raises Conflict when the node is in a cluster and may not leave it; Unauthorized, DamagedBackup.
@@ -109,6 +111,8 @@ class Recovery:
             if self._member.membership is not None and not request.force:
                 raise Conflict(IN_A_CLUSTER)
             contents = await asyncio.to_thread(verified, file, request.passphrase)
+            if prepare is not None:
+                contents = await asyncio.to_thread(prepare, contents)
             init = InitRequest(
                 listen_addr=request.listen_addr,
                 advertise_addr=request.advertise_addr,

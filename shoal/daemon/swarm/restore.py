@@ -7,6 +7,7 @@ new membership written beside the present one, before anything is replaced.
 import asyncio
 import logging
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -26,6 +27,8 @@ from shoal.daemon.swarm.requests import Addresses
 log = logging.getLogger("shoal.daemon.swarm.restore")
 
 _MAX_OPTIONS = 1 << 16
+Prepare = Callable[[Contents], Contents]
+"""This changes a backup's state before a manager starts with it."""
 
 
 class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True, rename=engine_name):

@@ -1,0 +1,54 @@
+"""A restore's record says what is still to come back from a backup, and which services wait for it."""
+
+from enum import StrEnum
+
+from cluster.objects.base import Record
+
+
+class StepKind(StrEnum):
+    """A restore takes its steps in this order."""
+
+    NODE = "node"
+    """A machine gets the labels of the node whose place it takes."""
+    VOLUME = "volume"
+    STACK = "stack"
+    """A stack gets the backup's services, networks, secrets and configs."""
+
+
+class RestoreStep(Record, frozen=True):
+    """A step brings one part of a backup back. `host` is the hostname of the node that had it."""
+
+    kind: StepKind
+    name: str
+    host: str = ""
+    backup: str = ""
+    """The part is in this backup, which is an earlier one if it failed in the chosen; empty: none has it."""
+    target: str = ""
+    """A volume gets this name instead of its own."""
+    labels: dict[str, str] = {}
+    services: tuple[str, ...] = ()
+    """These services, by name, wait for the step."""
+    done: bool = False
+    node_id: str = ""
+    """A local volume was written on this node."""
+
+
+class Restore(Record, frozen=True):
+    """A cluster has one restore at a time. `subject` is as "the cluster", "stack shop" or "volume db"."""
+
+    subject: str
+    backup: str
+    run: str = ""
+    """This names the command that works on the restore. A later one takes over by changing it."""
+    steps: tuple[RestoreStep, ...] = ()
+    hosts: dict[str, str] = {}
+    """The user has sent these hostnames' data to other nodes; the key "" stands for all others."""
+    homes: dict[str, str] = {}
+    """This maps "SERVICE.SLOT" to the hostname of the node with its local volumes at the backup."""
+    waits: str = ""
+    """The restore has stopped for this reason; empty while a command works on it, or if that died."""
+
+    @property
+    def held(self) -> frozenset[str]:
+        """Return the names of the services whose tasks get no node."""
+        return frozenset(name for step in self.steps if not step.done for name in step.services)

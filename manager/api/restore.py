@@ -1,0 +1,85 @@
+"""/shoal/backup/restore/record keeps the record of a restore, which the shoald of a manager carries out."""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice
+
+import msgspec
+from aiohttp import web
+from msgspec.structs import replace
+
+from cluster.api.request import body
+from cluster.errors import Conflict
+from cluster.objects import Task
+from cluster.objects.backup import BACKUP
+from cluster.objects.formats import BACKUPS
+from cluster.objects.restore import Restore
+from cluster.rbac import UserRole
+from manager.api.access import ACCESS, cluster_of
+from manager.api.answer import answer
+from manager.api.caller import caller, writes
+from manager.backup import holds
+from manager.store import Transaction, View
+from manager.store.format import check_allows
+
+_AT_ONCE = 50
+
+
+class Change(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A change replaces the record of the run `expected` ("": there is none); without `restore` it ends."""
+
+    expected: str
+    restore: Restore | None = None
+
+
+async def show(request: web.Request) -> web.Response:
+    """Answer with the record, or null."""
+    caller(request).require(UserRole.ADMIN)
+    return answer(msgspec.to_builtins(cluster_of(await request.app[ACCESS].confirmed()).restore))
+
+
+async def change(request: web.Request) -> web.Response:
+    """Write the record, and answer with the held services that have yet to stop."""
+    caller(request).require(UserRole.ADMIN)
+    asked, access = await body(request, Change), request.app[ACCESS]
+    before, after = _present(await access.confirmed(), asked.expected), asked.restore
+    held = after.held if after is not None else frozenset()
+    if before is not None:
+        for name in sorted(before.held - held):
+            await _write_tasks(request, partial(holds.directed, name=name, restore=after or before))
+
+    def write(tx: Transaction) -> None:
+        check_allows(tx, BACKUPS)
+        backups = cluster_of(tx).backups
+        if before is None and backups and backups.running and backups.running.kind == BACKUP:
+            raise Conflict("a backup is running: restore when it has ended (`shoal backup status`)")
+        if _present(tx, asked.expected) != after:
+            tx.update(replace(cluster_of(tx), restore=after))
+
+    await writes(request).update_retrying(write)
+    if after is None:
+        return answer([])
+    for name in sorted(held):
+        await _write_tasks(request, partial(holds.stopped, name=name, restore=after))
+    return answer(holds.still_running(access.store.view(), after))
+
+
+def _present(view: View, run: str) -> Restore | None:
+    found = cluster_of(view).restore
+    if found is not None and not run:
+        raise Conflict(
+            f"the restore of {found.subject} is not finished: run `shoal backup restore resume` "
+            "or `shoal backup restore abort`"
+        )
+    if (found.run if found is not None else "") != run:
+        raise Conflict("another command has taken this restore over, or ended it")
+    return found
+
+
+async def _write_tasks(request: web.Request, changed: Callable[[View], Iterator[Task]]) -> None:
+    def write(tx: Transaction) -> None:
+        for task in list(islice(changed(tx), _AT_ONCE)):
+            tx.update(task)
+
+    while any(changed(request.app[ACCESS].store.view())):
+        await writes(request).update_retrying(write)

@@ -1,0 +1,117 @@
+"""Serves /shoal/backup/restore. A restore goes on if its client disconnects."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+import msgspec
+from aiohttp import web
+
+from cluster.api.documented import documented
+from cluster.api.request import body
+from cluster.api.restore import ClusterRequest, ResumeRequest, StackRequest, VolumeRequest
+from cluster.api.rules import ADMIN
+from cluster.cancellation import cancel_and_wait
+from cluster.engine_json import Json
+from cluster.errors import Conflict, ShoalError
+from shoal.daemon.swarm.parts import SwarmParts
+from worker.api.http import add_route, answer
+
+if TYPE_CHECKING:
+    from shoal.daemon.backup.restorer import Restorer
+
+_LINES = "application/x-ndjson"
+
+
+def routes(app: web.Application, swarm: SwarmParts) -> None:
+    """Register the routes of restores."""
+    handlers = _Handlers(swarm)
+    add_route(app, "GET", "/shoal/backup/restore", handlers.status, ADMIN)
+    add_route(app, "DELETE", "/shoal/backup/restore", handlers.abort, ADMIN)
+    add_route(app, "POST", "/shoal/backup/restore/volumes/{name}", handlers.volume, ADMIN)
+    add_route(app, "POST", "/shoal/backup/restore/stacks/{name}", handlers.stack, ADMIN)
+    add_route(app, "POST", "/shoal/backup/restore/cluster", handlers.cluster, ADMIN)
+    add_route(app, "POST", "/shoal/backup/restore/resume", handlers.resume, ADMIN)
+
+
+class _Handlers:
+    def __init__(self, swarm: SwarmParts) -> None:
+        self._swarm = swarm
+        self._work: asyncio.Future[Json] | None = None
+
+    @documented(returns=Json)
+    async def status(self, _: web.Request) -> web.Response:
+        """Show the unfinished restore, or null."""
+        from shoal.daemon.backup.restorer import status
+
+        return answer(await status(self._swarm))
+
+    @documented(returns=Json)
+    async def abort(self, _: web.Request) -> web.Response:
+        """Abort the restore. The `Services` that waited for it start with the data that is there."""
+        from shoal.daemon.backup.restorer import abort
+
+        if self._work is not None:
+            await cancel_and_wait(self._work)
+        return answer({"Services": await abort(self._swarm)})
+
+    @documented(body=VolumeRequest, returns=_LINES)
+    async def volume(self, request: web.Request) -> web.StreamResponse:
+        """Restore a volume from a backup.
+
+        Lines have a `Status`. The last has an `Error`, or the `Errors` and `AbsentNodes` that steps wait for.
+        """
+        asked = await body(request, VolumeRequest)
+        return await self._stream(request, lambda each: each.volume(request.match_info["name"], asked))
+
+    @documented(body=StackRequest, returns=_LINES)
+    async def stack(self, request: web.Request) -> web.StreamResponse:
+        """Restore a stack from a backup. The answer is as for a volume."""
+        asked = await body(request, StackRequest)
+        return await self._stream(request, lambda each: each.stack(request.match_info["name"], asked))
+
+    @documented(body=ClusterRequest, returns=_LINES)
+    async def cluster(self, request: web.Request) -> web.StreamResponse:
+        """Restore a whole cluster, with this node as its only manager. The answer is as for a volume."""
+        asked = await body(request, ClusterRequest)
+        return await self._stream(request, lambda each: each.cluster(asked))
+
+    @documented(body=ResumeRequest, returns=_LINES)
+    async def resume(self, request: web.Request) -> web.StreamResponse:
+        """Resume the unfinished restore. The answer is as for a volume."""
+        asked = await body(request, ResumeRequest)
+        return await self._stream(request, lambda each: each.resume(asked))
+
+    async def _stream(
+        self, request: web.Request, work: Callable[["Restorer"], Awaitable[Json]]
+    ) -> web.StreamResponse:
+        """Do the work beside the answer, so that a slow or absent client does not hold it up."""
+        from shoal.daemon.backup.restorer import Restorer
+
+        if self._work is not None and not self._work.done():
+            raise Conflict("a restore is running on this manager: see `shoal backup restore status`")
+        lines: asyncio.Queue[Json | None] = asyncio.Queue()
+        restorer = Restorer(self._swarm, lambda text: lines.put_nowait({"Status": text}))
+        self._work = running = asyncio.ensure_future(work(restorer))
+        running.add_done_callback(lambda _: lines.put_nowait(None))
+        response = web.StreamResponse(headers={"Content-Type": _LINES})
+
+        async def send(line: Json) -> None:
+            with contextlib.suppress(ConnectionError):
+                await response.prepare(request)
+                await response.write(msgspec.json.encode(line) + b"\n")
+
+        try:
+            while (line := await lines.get()) is not None:
+                await send(line)
+        except asyncio.CancelledError:
+            await cancel_and_wait(running)
+            raise
+        try:
+            await send({"Error": "the restore was aborted"} if running.cancelled() else running.result())
+        except ShoalError as error:
+            if not response.prepared:
+                raise
+            await send({"Error": str(error)})
+        return response

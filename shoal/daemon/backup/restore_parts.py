@@ -1,0 +1,56 @@
+"""A restore writes a backup's parts to the nodes, each checked against its checksum before it counts."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+
+from cluster.engine_json import Json
+from cluster.objects.restore import RestoreStep
+from cluster.volumes.backup import VolumeTarget
+from cluster.volumes.replicated import DRIVER
+from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
+from shoal.daemon.backup.manifest import Manifest, VolumePart
+from shoal.daemon.backup.restic import Repository
+from shoal.daemon.backup.restore_run import AbsentNode
+from shoal.daemon.backup.volumes import write_volume
+from shoal.daemon.swarm.parts import SwarmParts
+
+
+def volume_of(step: RestoreStep, manifest: Manifest) -> VolumePart:
+    """Return the part that a step of this backup restores."""
+    return next(part for part in manifest.volumes if (part.name, part.node) == (step.name, step.host))
+
+
+async def restore_volume(
+    swarm: SwarmParts,
+    repository: Repository,
+    part: VolumePart,
+    name: str,
+    node: Json | None,
+    say: Callable[[str], None],
+    *,
+    force: bool,
+) -> str:
+    """Write a volume under `name`, and return the id of a local one's node. Raises ShoalError."""
+    local, hostname = part.driver != DRIVER, node["Description"]["Hostname"] if node else ""
+    if local and node is None:
+        raise AbsentNode(part.node)
+    say(f"restoring volume {name}" + (f" on {hostname}" if local else ""))
+    target = VolumeTarget(
+        name=name,
+        driver=part.driver,
+        hostname=hostname,
+        options=part.options,
+        labels=part.labels,
+        force=force,
+    )
+    async with contextlib.aclosing(repository.verified(part.stored)) as chunks:
+        aside = await write_volume(swarm, target, chunks)
+    if aside and local:
+        say(f"its previous data is in the volume {aside} on {hostname}, until you remove that")
+    elif aside:
+        say(f"its previous data is set aside as {aside}: see `shoal volume inspect {name}`")
+    if node is None or not local:
+        return ""
+    await asyncio.sleep(VOLUMES_INTERVAL_SECONDS + 0.5)  # until the node has reported it, for new tasks
+    return str(node["ID"])

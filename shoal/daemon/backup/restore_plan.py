@@ -1,0 +1,94 @@
+"""These functions turn a backup into the steps that restore a volume, a stack or the cluster. Pure.
+
+`backups` begins with the chosen backup. Earlier ones follow, newest first, for the parts that failed in it.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from cluster.errors import InvalidArgument, NotFound
+from cluster.objects import Node, Service
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from manager.backup.holds import homes
+from manager.replicated_volumes.users import services_naming
+from manager.store import View
+from manager.store.tables import stack_of
+from shoal.daemon.backup.manifest import Manifest, VolumePart
+
+
+def cluster_plan(backups: Sequence[Manifest], state: View) -> Restore:
+    """Return the restore of everything. `state` is the backup's."""
+    everyone = tuple(service.spec.name for service in state.all(Service))
+    labelled = [
+        RestoreStep(kind=StepKind.NODE, name=host, host=host, labels=dict(node.spec.labels))
+        for node in state.all(Node)
+        if node.spec.labels and (host := node.description.hostname)
+    ]
+    return _plan("the cluster", backups, state, [*labelled, *_parts(backups, state, None, everyone)])
+
+
+def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Sequence[str]) -> Restore:
+    """Return the restore of a stack, whose services are now those named `present`. Raises NotFound."""
+    names = {service.spec.name for service in state.all(Service) if stack_of(service) == stack}
+    if not names:
+        raise NotFound(f"backup {backups[0].id} has no stack {stack}")
+    everyone = tuple(sorted({*names, *present}))
+    definitions = RestoreStep(kind=StepKind.STACK, name=stack, backup=backups[0].id, services=everyone)
+    return _plan(f"stack {stack}", backups, state, [*_parts(backups, state, stack, everyone), definitions])
+
+
+def volume_plan(
+    backups: Sequence[Manifest], name: str, host: str, target: str, users: Sequence[str]
+) -> Restore:
+    """Return the restore of one volume, under the name `target` if that is given.
+
+    `host` chooses among local volumes of one name; the services `users` stop. Raises NotFound,
+    InvalidArgument.
+    """
+    parts = [each for each in _volumes(backups) if each[1].name == name and host in ("", each[1].node)]
+    if not parts:
+        raise NotFound(f"backup {backups[0].id} has no volume {name}{f' of node {host}' if host else ''}")
+    if len(parts) > 1:
+        hosts = ", ".join(sorted(part.node for _, part in parts))
+        raise InvalidArgument(f"{hosts} each had a volume {name}: choose one with --from-node")
+    backup, part = parts[0]
+    step = replace(_step(backup, part, users), target=target)
+    return Restore(subject=f"volume {name}", backup=backups[0].id, steps=(step,))
+
+
+def _plan(subject: str, backups: Sequence[Manifest], state: View, steps: list[RestoreStep]) -> Restore:
+    held = {name for step in steps for name in step.services}
+    slots = {slot: host for slot, host in homes(state).items() if slot.rpartition(".")[0] in held}
+    steps.sort(key=lambda step: list(StepKind).index(step.kind))
+    return Restore(subject=subject, backup=backups[0].id, steps=tuple(steps), homes=slots)
+
+
+def _volumes(backups: Sequence[Manifest]) -> Iterator[tuple[str, VolumePart]]:
+    """Yield each volume of the chosen backup with the id of the newest backup that has it."""
+    yield from ((backups[0].id, part) for part in backups[0].volumes)
+    for missing in backups[0].failed:
+        found = [(each.id, part) for each in backups for part in each.volumes if part.key == missing.key]
+        yield from found[:1]
+
+
+def _parts(
+    backups: Sequence[Manifest], state: View, stack: str | None, everyone: tuple[str, ...]
+) -> Iterator[RestoreStep]:
+    failed, seen = {each.key for each in backups[0].failed}, set()
+    for backup_id, part in _volumes(backups):
+        seen.add(part.key)
+        if stack in (None, part.stack):
+            users = {*part.services, *(each.spec.name for each in services_naming(state, part.name))}
+            yield _step(backup_id, part, sorted(users))
+    for key in sorted(failed - seen):  # no backup has it, so its services must not start unasked
+        name = [*key.split(" "), ""][1]
+        lacking = [each.spec.name for each in services_naming(state, name) if each.spec.name in everyone]
+        if lacking:
+            yield RestoreStep(kind=StepKind.VOLUME, name=name, services=tuple(lacking))
+
+
+def _step(backup: str, part: VolumePart, users: Sequence[str]) -> RestoreStep:
+    return RestoreStep(
+        kind=StepKind.VOLUME, name=part.name, host=part.node, backup=backup, services=(*users,)
+    )

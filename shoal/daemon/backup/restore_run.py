@@ -1,0 +1,104 @@
+"""A manager's shoald takes a restore's steps, and records each, so that any manager can resume them."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.engine_json import Json
+from cluster.errors import NotFound, ShoalError, Unavailable
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from shoal.daemon.manager.proxy import ManagerProxy
+
+STOP_SECONDS = 600.0
+"""Held services have this long to stop."""
+PAUSE_SECONDS = 0.5
+RECORD = "/shoal/backup/restore/record"
+
+Take = Callable[[RestoreStep, Json | None], Awaitable[str]]
+"""This takes a step, with the node that stands for its host. It returns the id of a local volume's node."""
+
+
+class AbsentNode(ShoalError):
+    """A step needs a node that is not there."""
+
+
+async def read_restore(proxy: ManagerProxy) -> Restore | None:
+    """Return the record of the unfinished restore, if there is one."""
+    found = await proxy.call("GET", RECORD)
+    return None if found is None else msgspec.convert(found, Restore)
+
+
+async def write_restore(proxy: ManagerProxy, expected: str, restore: Restore | None) -> list[str]:
+    """Replace the record of the run `expected`, and return the held services that have yet to stop."""
+    change = {"expected": expected, "restore": msgspec.to_builtins(restore)}
+    return list(await proxy.call("POST", RECORD, change))
+
+
+async def ready_nodes(proxy: ManagerProxy) -> dict[str, Json]:
+    """Return the nodes that are up, by hostname."""
+    ready = (node for node in await proxy.call("GET", "/nodes") if node["Status"]["State"] == "ready")
+    return {node["Description"]["Hostname"]: node for node in ready}
+
+
+class Run:
+    """A run takes all steps that can be taken now. One that fails keeps only its own services waiting."""
+
+    def __init__(self, proxy: ManagerProxy, restore: Restore, take: Take, say: Callable[[str], None]) -> None:
+        self._proxy = proxy
+        self._restore = restore
+        self._take = take
+        self._say = say
+        self.absent: set[str] = set()
+        """Steps wait for the nodes with these hostnames."""
+        self.errors: list[str] = []
+
+    async def run(self, expected: str) -> None:
+        """Take over from the run `expected`, and end the restore if no step is left. Raises ShoalError."""
+        self._restore = replace(self._restore, waits="")
+        await write_restore(self._proxy, expected, self._restore)
+        await self._await_stop()
+        for index, step in enumerate(self._restore.steps):
+            if not step.done:
+                await self._step(index, step)
+        if all(step.done for step in self._restore.steps):
+            await write_restore(self._proxy, self._restore.run, None)
+            return
+        absent = [f"no node is up with the hostname {host}" for host in sorted(self.absent)]
+        self._restore = replace(self._restore, waits="; ".join([*self.errors, *absent])[:2000])
+        await self._write()
+
+    async def _step(self, index: int, step: RestoreStep) -> None:
+        nodes, hosts = await ready_nodes(self._proxy), self._restore.hosts
+        host = hosts.get(step.host) or (step.host if step.host in nodes else hosts.get("", step.host))
+        try:
+            if step.kind is not StepKind.NODE and not step.backup:
+                raise NotFound("no backup has it")
+            node_id = await self._take(step, nodes.get(host))
+        except AbsentNode:
+            self.absent.add(host)
+        except (ShoalError, OSError) as error:
+            self.errors.append(f"{step.kind} {step.name}: {error}")
+        else:
+            await self._note(index, replace(step, done=True, node_id=node_id))
+
+    async def _note(self, index: int, step: RestoreStep) -> None:
+        steps = self._restore.steps
+        self._restore = replace(self._restore, steps=(*steps[:index], step, *steps[index + 1 :]))
+        await self._write()
+
+    async def _write(self) -> list[str]:
+        return await write_restore(self._proxy, self._restore.run, self._restore)
+
+    async def _await_stop(self) -> None:
+        if not (running := await self._write()):
+            return
+        self._say(f"stopping {', '.join(running)}")
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(STOP_SECONDS):
+                while running := await self._write():  # noqa: ASYNC110 - the manager has to be asked
+                    await asyncio.sleep(PAUSE_SECONDS)
+        if running:
+            raise Unavailable(f"{', '.join(running)} did not stop within {STOP_SECONDS:.0f} s")

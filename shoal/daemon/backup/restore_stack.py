@@ -1,0 +1,59 @@
+"""A stack gets its definitions back through the API, which checks and audits them like any others."""
+
+import json
+from collections.abc import Callable
+from typing import Any
+
+from msgspec.structs import replace
+
+from cluster.api.spec_json import spec_json
+from cluster.objects import Config, Network, Secret, Service
+from manager.store import View
+from manager.store.tables import references, stack_of
+from manager.versions.payloads import OF
+from shoal.daemon.manager.proxy import ManagerProxy
+
+_PATHS: dict[Any, str] = {Network: "/networks", Secret: "/secrets", Config: "/configs"}
+
+
+async def restore_stack(proxy: ManagerProxy, state: View, stack: str, say: Callable[[str], None]) -> None:
+    """Give the stack's services the specs in `state`, and create what they lack. Raises ShoalError.
+
+    Networks, secrets and configs that exist stay as they are.
+    """
+    services = [service for service in state.all(Service) if stack_of(service) == stack]
+    used = {id for each in services for id in references(each.spec.task_template, each.spec.networks or ())}
+    ids: dict[str, str] = {}
+    for kind, path in _PATHS.items():
+        listed = await proxy.call("GET", path)
+        present = {each.get("Spec", each)["Name"]: each.get("ID") or each["Id"] for each in listed}
+        objects: list[Any] = list(state.all(kind))
+        for old in objects:
+            newest = (old.spec.labels or {}).get(OF)
+            if old.id in present.values() or (old.id not in used and (newest or stack_of(old) != stack)):
+                continue
+            if (name := old.spec.name) not in present:
+                created = await proxy.call("POST", f"{path}/create", spec_json(old.spec))
+                present[name] = created.get("ID") or created["Id"]
+                say(f"created {old.kind} {name}")
+            elif kind is not Network:
+                say(f"{old.kind} {name} was replaced since the backup, and keeps its present content")
+            ids[old.id] = present[name]
+    running = {each["Spec"]["Name"]: each for each in await proxy.call("GET", "/services")}
+    for service in services:
+        name, now = service.spec.name, running.get(service.spec.name)
+        if now is not None and now["ID"] == service.id and now["Version"]["Index"] == service.version:
+            continue
+        spec = service.last_good.spec if service.last_good else service.spec
+        text = json.dumps(spec_json(replace(spec, name=name)))
+        for old_id, new_id in ids.items():
+            text = text.replace(f'"{old_id}"', f'"{new_id}"')
+        wanted = json.loads(text)
+        if now is not None and now["Spec"] == wanted:
+            continue
+        path = (
+            f"/services/{now['ID']}/update?version={now['Version']['Index']}" if now else "/services/create"
+        )
+        headers = {"X-Registry-Auth": service.registry_auth} if service.registry_auth else {}
+        await proxy.ask("POST", path, wanted, headers=headers)
+        say(f"{'updated' if now else 'created'} service {name}")

@@ -1,0 +1,259 @@
+"""A restorer begins, resumes and aborts restores for the API of a manager's shoald."""
+
+import asyncio
+import io
+import random
+import time
+from collections.abc import Callable
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from msgspec.structs import replace
+
+from cluster.api.restore import ClusterRequest, ResumeRequest, StackRequest, VolumeRequest
+from cluster.engine_json import Json
+from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
+from cluster.ids import new_id
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.rbac import STACK
+from cluster.volumes.replicated import DRIVER, Locate, Located
+from manager.backup.file import read_backup
+from manager.backup.new_machines import on_new_machines
+from manager.store import View
+from shoal.daemon.backup import restore_plan
+from shoal.daemon.backup.manifest import Manifest, find_manifest, manifest_snapshots, read_manifest, tag_of
+from shoal.daemon.backup.restic import Repository
+from shoal.daemon.backup.restore_parts import restore_volume, volume_of
+from shoal.daemon.backup.restore_run import AbsentNode, Run, read_restore, ready_nodes, write_restore
+from shoal.daemon.backup.restore_stack import restore_stack
+from shoal.daemon.backup.settings import open_own, open_store, read_record
+from shoal.daemon.backup.volumes import list_volumes
+from shoal.daemon.swarm.parts import SwarmParts
+from shoal.daemon.swarm.recovery import IN_A_CLUSTER
+from shoal.daemon.swarm.restore import RestoreRequest
+from worker.volumes.store import check_name
+
+NO_RESTORE = "no restore is under way"
+READY_SECONDS = 60.0
+
+
+class Restorer:
+    """A restorer serves one request. Its methods raise ShoalError, and return what is left to do."""
+
+    def __init__(self, swarm: SwarmParts, say: Callable[[str], None]) -> None:
+        self._swarm, self._proxy, self._say = swarm, swarm.proxy, say
+        self._manifests: dict[str, Manifest] = {}
+        self._repository: Repository
+        self._passphrase = ""
+        self._force = False
+
+    async def volume(self, name: str, asked: VolumeRequest) -> Json:
+        """Restore one volume, in its place or beside it."""
+        target = "" if asked.target == name else asked.target
+        check_name(target or name)
+        await self._open(asked)
+        present = [each for each in await list_volumes(self._swarm) if each.name == (target or name)]
+        users = sorted({service for each in present for service in each.services})
+        if target and (present or await self._has_data(target)):
+            raise Conflict(f"a volume {target} exists: choose another name")
+        backups = await self._backups(asked)
+        plan = restore_plan.volume_plan(backups, name, asked.from_node, target, users)
+        outcome = await self._begin(plan, asked)
+        if outcome["Errors"]:  # nothing was replaced, so the services need not wait
+            await abort(self._swarm)
+            raise Unavailable(f"the restore failed, and is aborted: {outcome['Errors'][0]}")
+        return outcome
+
+    async def _has_data(self, volume: str) -> bool:
+        """Return whether any node has a volume of this name with content, used by a service or not."""
+        try:
+            await self._swarm.volumes.managers.ask("/locate", Locate(volume, "export"), Located)
+        except ShoalError as error:
+            if error.status not in (NotFound.status, Conflict.status):
+                raise
+            return error.status == Conflict.status
+        return True
+
+    async def stack(self, name: str, asked: StackRequest) -> Json:
+        """Restore a stack's volumes and definitions."""
+        await self._open(asked)
+        backups = await self._backups(asked)
+        specs = (each["Spec"] for each in await self._proxy.call("GET", "/services"))
+        present = [spec["Name"] for spec in specs if (spec.get("Labels") or {}).get(STACK) == name]
+        state = await self._state(backups[0])
+        return await self._begin(restore_plan.stack_plan(backups, state, name, present), asked)
+
+    async def cluster(self, asked: ClusterRequest) -> Json:
+        """Make this node the only manager of the backup's cluster, and bring the data back."""
+        if asked.store is None:
+            raise InvalidArgument("name the repository to restore the cluster from")
+        if self._swarm.membership() is not None and not asked.force:
+            raise Conflict(f"{IN_A_CLUSTER}. `shoal backup restore resume` continues an unfinished restore")
+        await self._open(asked)
+        backups = await self._backups(asked)
+        options = RestoreRequest(
+            listen_addr=asked.listen_addr,
+            advertise_addr=asked.advertise_addr,
+            data_path_addr=asked.data_path_addr,
+            passphrase=self._passphrase,
+            force=asked.force,
+        )
+        plan = restore_plan.cluster_plan(backups, await self._state(backups[0]))
+        plan = replace(plan, run=_new_run(), hosts=asked.nodes)
+        with TemporaryDirectory(prefix="restore.", dir=self._swarm.node.data_root) as directory:
+            file = Path(directory) / "backup"
+            await asyncio.to_thread(file.write_bytes, await self._sealed(backups[0]))
+            prepare = None if asked.state_only else lambda found: on_new_machines(found, plan, time.time_ns())
+            restored = await self._swarm.node.restore(options, file, prepare)
+        self._say(f"cluster {restored.cluster_id} is restored, with this node as its only manager")
+        if asked.state_only:
+            return _outcome(None)
+        await self._await_own_node()
+        return await self._run(plan, plan.run)
+
+    async def resume(self, asked: ResumeRequest) -> Json:
+        """Take the steps that are left."""
+        if (restore := await read_restore(self._proxy)) is None:
+            raise NotFound(NO_RESTORE)
+        await self._open(asked)
+        return await self._run(
+            replace(restore, run=_new_run(), hosts=restore.hosts | asked.nodes), restore.run
+        )
+
+    async def _begin(self, plan: Restore, asked: ResumeRequest) -> Json:
+        """Run a restore in a working cluster, unless it is certain to leave services waiting."""
+        nodes = await ready_nodes(self._proxy)
+        for host in sorted(set(asked.nodes.values()) - nodes.keys()):
+            raise NotFound(f"no node is up with the hostname {host}")
+        for step in plan.steps:
+            if not step.backup:
+                raise NotFound(
+                    f"volume {step.name} failed in backup {plan.backup}, and no earlier one has it"
+                )
+            lost = step.host not in nodes and not asked.nodes.keys() & {"", step.host}
+            if (
+                lost
+                and step.kind is StepKind.VOLUME
+                and volume_of(step, await self._manifest(step.backup)).driver != DRIVER
+            ):
+                raise Conflict(
+                    f"volume {step.name} was on {step.host}, which is not up: name a node with --node"
+                )
+        return await self._run(replace(plan, run=_new_run(), hosts=asked.nodes), "")
+
+    async def _run(self, restore: Restore, expected: str) -> Json:
+        run = Run(self._proxy, restore, self._take, self._say)
+        await run.run(expected)
+        return _outcome(run)
+
+    async def _take(self, step: RestoreStep, node: Json | None) -> str:
+        if step.kind is StepKind.NODE:
+            if node is None:
+                raise AbsentNode(step.host)
+            spec = node["Spec"] | {"Labels": step.labels | (node["Spec"].get("Labels") or {})}
+            await self._proxy.call(
+                "POST", f"/nodes/{node['ID']}/update?version={node['Version']['Index']}", spec
+            )
+            self._say(f"{node['Description']['Hostname']} has the labels of the former node {step.host}")
+            return ""
+        manifest = await self._manifest(step.backup)
+        if step.kind is StepKind.STACK:
+            await restore_stack(self._proxy, await self._state(manifest), step.name, self._say)
+            return ""
+        part, name = volume_of(step, manifest), step.target or step.name
+        return await restore_volume(
+            self._swarm, self._repository, part, name, node, self._say, force=self._force
+        )
+
+    async def _open(self, asked: ResumeRequest) -> None:
+        root, membership = self._swarm.engine.data_root, self._swarm.membership()
+        if asked.store is not None:
+            opened, self._passphrase = await open_store(asked.store.store(), root), asked.store.passphrase
+        else:
+            opened = await open_own(self._proxy, membership.node_id if membership else "", root)
+            record = await read_record(self._proxy)
+            self._passphrase = record.settings.store.passphrase if record else ""
+        self._repository, self._force = opened.repository, asked.force
+
+    async def _backups(self, asked: StackRequest) -> list[Manifest]:
+        """Return the chosen backup, then as many earlier ones as its failed parts need."""
+        snapshots, membership = await manifest_snapshots(self._repository), self._swarm.membership()
+        if not asked.backup:
+            own = [
+                each for each in snapshots if membership and tag_of(each, "cluster") == membership.cluster_id
+            ]
+            snapshots = own or snapshots
+            if len({tag_of(each, "cluster") for each in snapshots}) > 1:
+                raise InvalidArgument(
+                    "the repository has backups of several clusters: choose one with --backup"
+                )
+        found: list[Manifest] = []
+        lacking: set[str] = set()
+        for snapshot in reversed(snapshots):
+            if found and not lacking:
+                break
+            name, wanted = ("cluster", found[0].cluster_id) if found else ("backup", asked.backup)
+            if wanted in ("", tag_of(snapshot, name)) and (
+                each := await read_manifest(self._repository, snapshot.id)
+            ):
+                keys = {part.key for part in each.volumes}
+                lacking = lacking - keys if found else {part.key for part in each.failed}
+                found.append(each)
+                self._manifests[each.id] = each
+        if not found:
+            raise NotFound(f"the repository has no backup {asked.backup}".strip())
+        self._say(f"restoring from backup {found[0].id}")
+        for missing in found[0].failed:
+            instead = "no backup has it" if missing.key in lacking else "an earlier one has it"
+            self._say(f"{missing.what} failed in this backup, and {instead}")
+        for missing in found[0].left_out:
+            self._say(f"{missing.what} is not in the backup: {missing.reason}")
+        return found
+
+    async def _manifest(self, backup: str) -> Manifest:
+        if backup not in self._manifests:
+            self._manifests[backup] = await find_manifest(self._repository, backup)
+        return self._manifests[backup]
+
+    async def _sealed(self, manifest: Manifest) -> bytes:
+        return b"".join([piece async for piece in self._repository.verified(manifest.state)])
+
+    async def _state(self, manifest: Manifest) -> View:
+        source = io.BytesIO(await self._sealed(manifest))
+        return (await asyncio.to_thread(read_backup, source.read, self._passphrase)).view
+
+    async def _await_own_node(self) -> None:
+        deadline = time.monotonic() + READY_SECONDS
+        while time.monotonic() < deadline:
+            try:
+                if await ready_nodes(self._proxy):
+                    return
+            except ShoalError as error:
+                if error.status < 500:
+                    raise
+            await asyncio.sleep(0.3)
+
+
+async def abort(swarm: SwarmParts) -> list[str]:
+    """End the restore, and return the services that start without all of their data. Raises ShoalError."""
+    if (restore := await read_restore(swarm.proxy)) is None:
+        raise NotFound(NO_RESTORE)
+    await write_restore(swarm.proxy, restore.run, None)
+    return sorted(restore.held)
+
+
+async def status(swarm: SwarmParts) -> Json | None:
+    """Return the unfinished restore as the API shows it."""
+    if (restore := await read_restore(swarm.proxy)) is None:
+        return None
+    steps = [{"Kind": s.kind, "Name": s.name, "Node": s.host, "Done": s.done} for s in restore.steps]
+    shown = {"Subject": restore.subject, "Backup": restore.backup, "StoppedBecause": restore.waits}
+    return shown | {"Steps": steps, "WaitingServices": sorted(restore.held)}
+
+
+def _outcome(run: Run | None) -> Json:
+    return {"AbsentNodes": sorted(run.absent) if run else [], "Errors": run.errors if run else []}
+
+
+def _new_run() -> str:
+    return new_id(random.SystemRandom())

@@ -1,0 +1,76 @@
+"""A restore's record stops services, keeps them from nodes, and sends them to their restored data."""
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from cluster.objects import Service, Task, TaskStatus
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.spec import ContainerSpec, Mount, RestartPolicy, ServiceSpec, TaskSpec
+from cluster.states import RestartCondition, TaskState
+from manager.scheduler.decide import confirm, decide
+from manager.scheduler.table import NodeTable
+from manager.scheduler.volume_locality import RESTORING
+from tests.unit.api.manager import Api
+
+STEP = RestoreStep(kind=StepKind.VOLUME, name="data", host="old", backup="b1", services=("db",))
+RESTORE = Restore(subject="volume data", backup="b1", run="first", steps=(STEP,))
+SPEC = TaskSpec(
+    container_spec=ContainerSpec(image="db", mounts=[Mount(type="volume", source="data", target="/data")])
+)
+WAITING = Task(
+    id="t1",
+    service_id="s1",
+    service_name="db",
+    slot=1,
+    spec=SPEC,
+    desired_state=TaskState.RUNNING,
+    status=TaskStatus(state=TaskState.PENDING),
+)
+
+
+async def write(api: Api, expected: str, restore: Restore | None) -> tuple[int, object]:
+    change = {"expected": expected, "restore": msgspec.to_builtins(restore)}
+    response = await api.client.post("/shoal/backup/restore/record", json=change)
+    return response.status, await response.json()
+
+
+async def add(api: Api, task: Task) -> None:
+    await api.manager.store.update(lambda tx: tx.create(Service(id="s1", spec=ServiceSpec(name="db"))))
+    await api.manager.store.update(lambda tx: tx.create(task))
+
+
+def stored(api: Api) -> Task:
+    task = api.manager.store.view().get(Task, "t1")
+    assert task is not None
+    return task
+
+
+@pytest.mark.parametrize(
+    ("condition", "desired"),
+    [(RestartCondition.ANY, TaskState.SHUTDOWN), (RestartCondition.NONE, TaskState.REMOVE)],
+)
+async def test_a_held_service_stops(api: Api, condition: RestartCondition, desired: TaskState) -> None:
+    spec = replace(SPEC, restart_policy=RestartPolicy(condition=condition))
+    await add(api, replace(WAITING, spec=spec, node_id="founder", status=TaskStatus(state=TaskState.RUNNING)))
+    assert await write(api, "", RESTORE) == (200, ["db"])
+    assert stored(api).desired_state is desired
+
+
+async def test_a_held_service_gets_no_node_and_then_that_of_its_data(api: Api) -> None:
+    await add(api, WAITING)
+    await write(api, "", RESTORE)
+    table = NodeTable.of(api.manager.store.view())
+    assert RESTORING in decide(table, [WAITING], 0).explanation
+    assert RESTORING in confirm(table, replace(WAITING, node_id="founder")).explanation
+    await write(api, "first", replace(RESTORE, steps=(replace(STEP, done=True, node_id="founder"),)))
+    assert stored(api).data_node == "founder"
+    assert not NodeTable.of(api.manager.store.view()).restoring
+
+
+async def test_only_the_latest_command_writes_the_record(api: Api) -> None:
+    await write(api, "", RESTORE)
+    assert (await write(api, "", RESTORE))[0] == 409
+    assert (await write(api, "first", replace(RESTORE, run="second")))[0] == 200
+    assert (await write(api, "first", None))[0] == 409
+    assert await write(api, "second", None) == (200, [])

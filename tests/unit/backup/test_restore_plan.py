@@ -1,0 +1,34 @@
+"""A restore's steps follow from the backup, and each service waits for exactly its own data."""
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.errors import InvalidArgument, NotFound
+from cluster.objects.restore import StepKind
+from shoal.daemon.backup.manifest import Manifest, Missing, VolumePart
+from shoal.daemon.backup.restic import Stored
+from shoal.daemon.backup.restore_plan import volume_plan
+
+STORED = Stored("snapshot", 1, "digest")
+DATA = VolumePart(name="data", kind="local", node="host1", time=1, stored=STORED, services=("db",))
+BACKUP = Manifest(id="new", cluster_id="c", time=2, state=STORED, volumes=(DATA,))
+
+
+def test_a_part_that_failed_comes_from_the_newest_backup_that_has_it() -> None:
+    failed = replace(BACKUP, volumes=(), failed=(Missing(DATA.key, "volume data", "its node is down"),))
+    backups = [failed, replace(BACKUP, id="older"), replace(BACKUP, id="oldest")]
+    plan = volume_plan(backups, "data", "", "", ["db"])
+    assert [(step.kind, step.backup) for step in plan.steps] == [(StepKind.VOLUME, "older")]
+    assert plan.held == {"db"}
+
+
+def test_a_volume_that_was_removed_before_the_backup_is_not_found() -> None:
+    with pytest.raises(NotFound, match="backup new has no volume data"):
+        volume_plan([replace(BACKUP, volumes=()), replace(BACKUP, id="older")], "data", "", "", [])
+
+
+def test_local_volumes_of_one_name_need_a_choice() -> None:
+    both = replace(BACKUP, volumes=(DATA, replace(DATA, node="host2")))
+    with pytest.raises(InvalidArgument, match="host1, host2 each had"):
+        volume_plan([both], "data", "", "", [])
+    assert [step.host for step in volume_plan([both], "data", "host2", "", []).steps] == ["host2"]
