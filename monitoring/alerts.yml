@@ -220,3 +220,21 @@ groups:
           description: >-
             Type `shoal service explain {{ $labels.service }}` for the time and the cause.
             `docker service update --force {{ $labels.service }}` runs it now.
+
+      - alert: ShoalBackupFails
+        expr: shoal_backup_failures > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last scheduled {{ $labels.kind }} failed, in whole or in part
+          description: >-
+            Type `shoal backup status` for the cause. When it is removed, type `shoal backup now` or `shoal backup check`.
+
+      # Eight days suit a weekly schedule. Lower the limit if you back up more often.
+      - alert: ShoalBackupOld
+        expr: time() - (shoal_backup_last_success_timestamp_seconds != 0) > 8 * 86400
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: The newest backup without a failed part is more than eight days old
+          description: Type `shoal backup status` to see whether backups fail or are paused.

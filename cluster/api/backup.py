@@ -58,7 +58,7 @@ class Claim(_Body, frozen=True):
 
 
 class RunResult(_Body, frozen=True):
-    """A run has ended so. `volumes` are those that it stored; `failed` names those that it could not."""
+    """A run has ended so. `volumes` are those that it stored; `failed` has the keys of failed parts."""
 
     error: str = ""
     warnings: tuple[str, ...] = ()

@@ -78,6 +78,11 @@ class VolumeBackup(Record, frozen=True):
     node: str = ""
     time: int = 0
 
+    @property
+    def key(self) -> str:
+        """Return the key of the volume's part in a manifest."""
+        return f"local {self.name} {self.node}" if self.node else f"replicated {self.name}"
+
 
 class Backups(Record, frozen=True):
     """A cluster has this record from `shoal backup setup` on.

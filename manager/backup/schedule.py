@@ -79,8 +79,8 @@ def ended(backups: Backups, result: RunResult, now: int) -> Backups:
     backups = replace(backups, running=None, last_backup=run)
     if result.error:
         return backups
-    volumes = {(each.name, each.node): each for each in backups.volumes if each.name in result.failed}
-    volumes |= {(each.name, each.node): each for each in result.volumes}
+    volumes = {each.key: each for each in backups.volumes if each.key in result.failed}
+    volumes |= {each.key: each for each in result.volumes}
     return replace(
         backups,
         stored_at=run.started_at,

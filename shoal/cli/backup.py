@@ -19,6 +19,7 @@ from shoal.cli.session import Session, pass_session
 _POLL_SECONDS = 0.5
 _ELECTION_SECONDS = 60
 """A command that waits for a run outlasts this long a time without a leader."""
+_LACKS = (("failed", "Failed"), ("left out", "LeftOut"))
 _COUNT = click.IntRange(0)
 _DETACH = flag("-d --detach", "Don't wait for the end")
 
@@ -127,7 +128,7 @@ def list_backups(
     parts = one_backup["Parts"]
     rows = [Record(part | {"Size": size(part["Size"]), "Snapshot": part["Snapshot"][:8]}) for part in parts]
     show_list(form, _PARTS, rows, one_backup)
-    for word, key in (("failed", "Failed"), ("left out", "LeftOut")):
+    for word, key in _LACKS:
         for line in one_backup[key]:
             say(f"{word}: {line}")
 
@@ -173,9 +174,14 @@ def _row(found: Json) -> Record:
         str(sum(kind not in ("state", "image") for kind in kinds)),
         str(kinds.count("image")),
         size(sum(part["Size"] for part in found["Parts"])),
-        f"{len(found['Failed'])} failed" if found["Failed"] else "complete",
+        backup_status(found),
     )
     return Record(dict(zip(_BACKUPS.headings, cells, strict=True)))
+
+
+def backup_status(found: Json) -> str:
+    """Return what a listed backup lacks, or "complete"."""
+    return ", ".join(f"{len(found[key])} {word}" for word, key in _LACKS if found[key]) or "complete"
 
 
 def _time(text: str) -> str:

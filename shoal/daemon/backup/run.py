@@ -92,9 +92,10 @@ class Run:
             left_out=tuple(f"{each.what}: {each.reason}" for each in manifest.left_out),
             complete=not manifest.failed,
             volumes=tuple(
-                VolumeBackup(name=each.name, node=each.node, time=each.time) for each in manifest.volumes
+                VolumeBackup(name=each.name, node=each.node if each.kind == "local" else "", time=each.time)
+                for each in manifest.volumes
             ),
-            failed=tuple(each.what for each in manifest.failed),
+            failed=tuple(each.key for each in manifest.failed),
         )
 
     async def check(self) -> RunResult:

@@ -3,6 +3,7 @@
 import itertools
 import shutil
 from datetime import UTC
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from cluster.seams import SECOND
 from cluster.validation.backup import check_store
 from manager.audit.backups import backup_changes
 from manager.backup.schedule import BROKEN_OFF, after_restore, claimed, due, ended, next_time
+from shoal.cli.backup import backup_status
 from shoal.daemon.backup.catalog import Entry, Part, list_backups
 from shoal.daemon.backup.manifest import Missing, VolumePart, tag_of
 from shoal.daemon.backup.restic import Repository, Stored
@@ -81,8 +83,8 @@ def test_a_bad_store_is_refused(change):
 class Contents:
     """A cluster with one volume. The stream named by `breaks` ends with an error."""
 
-    def __init__(self, breaks=""):
-        self.breaks = breaks
+    def __init__(self, breaks="", kind="local", node="n"):
+        self.breaks, self.kind, self.node = breaks, kind, node
 
     async def stream(self, name):
         yield name.encode()
@@ -93,8 +95,41 @@ class Contents:
         return self.stream("state")
 
     async def inventory(self):
-        part = VolumePart(name="db", kind="local", node="n", time=0, stored=Stored("", 0, ""))
+        part = VolumePart(name="db", kind=self.kind, node=self.node, time=0, stored=Stored("", 0, ""))
         return Inventory([Source(part, "db", "db.tar", lambda: self.stream("db"))], [], [])
+
+
+class Sink:
+    """This repository takes every stream, and keeps nothing."""
+
+    async def store(self, name, chunks, tags):
+        return Stored("s", sum([len(chunk) async for chunk in chunks]), "", name)
+
+    async def snapshots(self, tags):
+        raise ResticError("it keeps nothing")
+
+
+@pytest.mark.parametrize(("kind", "shown", "then"), [("local", "n", "n"), ("replicated", "", "moved")])
+async def test_a_failed_volume_keeps_the_time_of_its_last_backup(kind, shown, then):
+    async def confirm():
+        pass
+
+    async def after(backups, contents, now):
+        run = Run("b", "c", BackupSettings(), SimpleNamespace(repository=Sink()), lambda: now, confirm)
+        return ended(replace(backups, running=BackupRun()), await run.back_up(contents), now)
+
+    good = await after(Backups(), Contents(kind=kind), DAY)
+    assert [(each.name, each.node, each.time) for each in good.volumes] == [("db", shown, DAY)]
+    assert (await after(good, Contents("db", kind, then), 2 * DAY)).volumes == good.volumes
+    assert [each.time for each in (await after(good, Contents("", kind, then), 3 * DAY)).volumes] == [3 * DAY]
+
+
+@pytest.mark.parametrize(
+    ("failed", "left_out", "status"),
+    [(0, 0, "complete"), (0, 2, "2 left out"), (1, 0, "1 failed"), (1, 2, "1 failed, 2 left out")],
+)
+def test_only_a_backup_that_lacks_nothing_is_listed_as_complete(failed, left_out, status):
+    assert backup_status({"Failed": ["db"] * failed, "LeftOut": ["cache"] * left_out}) == status
 
 
 @pytest.mark.long

@@ -181,3 +181,19 @@ tests:
       - expr: count by (secret) (ALERTS{alertname="ShoalHttpCertificateExpires", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{secret="old"}', value: 1}]
+
+  - name: backups fail, and grow old; time begins at 0
+    interval: 1m
+    input_series:
+      - {series: 'shoal_backup_failures{kind="backup"}', values: '1x30'}
+      - {series: 'shoal_backup_failures{kind="check"}', values: '1x5 0x25'}
+      - {series: 'shoal_backup_last_success_timestamp_seconds{instance="old"}', values: '-700000x30'}
+      - {series: 'shoal_backup_last_success_timestamp_seconds{instance="fresh"}', values: '-90000x30'}
+      - {series: 'shoal_backup_last_success_timestamp_seconds{instance="new"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (kind) (ALERTS{alertname="ShoalBackupFails", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{kind="backup"}', value: 1}]
+      - expr: count by (instance) (ALERTS{alertname="ShoalBackupOld", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="old"}', value: 1}]
