@@ -89,7 +89,7 @@ class Backups(Record, frozen=True):
 
     `since` is the time of the last setup; `stored_at` and `complete_at` are those of the newest backup, and
     of the newest without a failed part. A restored cluster is `paused`: it may be a trial beside the
-    original, and must not expire that one's backups.
+    original, and must not expire that one's backups. `broken_off_at` is when a run was last given up.
     """
 
     settings: BackupSettings = BackupSettings()
@@ -101,6 +101,7 @@ class Backups(Record, frozen=True):
     last_check: BackupRun | None = None
     stored_at: int = 0
     complete_at: int = 0
+    broken_off_at: int = 0
     volumes: tuple[VolumeBackup, ...] = ()
 
     def last(self, kind: str) -> BackupRun | None:

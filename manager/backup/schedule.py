@@ -55,7 +55,7 @@ def claimed(view: View, backups: Backups, node_id: str, leads: bool, new_id: str
     """
     running, pinned = backups.running, backups.settings.node_id
     if running is not None and (running.node_id == node_id or (leads and not can_run(view, running.node_id))):
-        backups = ended(backups, RunResult(error=BROKEN_OFF), now)
+        backups = replace(ended(backups, RunResult(error=BROKEN_OFF), now), broken_off_at=now)
     if not (node_id == pinned if pinned else leads) or (run := due(backups, now)) is None:
         return backups
     begun = replace(run, id=run.id or new_id, node_id=node_id, started_at=now)

@@ -23,6 +23,8 @@ STALL_SECONDS = 600.0
 """A transfer is given up after this long without progress."""
 UPKEEP_SECONDS = 12 * 3600.0
 """A check or a prune may take this long."""
+STALE_LOCK_SECONDS = 1800
+"""restic takes another machine's lock for that of a running process this long."""
 _IDS_AT_ONCE = 500
 T = TypeVar("T")
 
@@ -134,9 +136,9 @@ class Repository:
         """Remove the locks of restic processes that are gone; those of running ones stay."""
         await self._run(STALL_SECONDS, "unlock")
 
-    async def check(self) -> None:
+    async def check(self, lock: bool = True) -> None:
         """Read all of the repository back from the store, and verify it."""
-        await self._run(UPKEEP_SECONDS, "check", "--quiet", "--read-data")
+        await self._run(UPKEEP_SECONDS, "check", "--quiet", "--read-data", *(() if lock else ("--no-lock",)))
 
     async def _run(self, seconds: float, *arguments: str) -> bytes:
         async with restic(self._store, self._cache, arguments) as running:

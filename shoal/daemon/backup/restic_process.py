@@ -56,6 +56,10 @@ class NoRepository(ResticError):
     status = 400
 
 
+class Locked(ResticError):
+    """Another restic has locked the repository, or has died with its lock."""
+
+
 class Restic:
     """This is a running restic. What it writes to standard error is kept, as far as a message needs it."""
 
@@ -94,7 +98,8 @@ class Restic:
         for secret in (self._store.passphrase, self._store.environment.get("AWS_SECRET_ACCESS_KEY")):
             said = said.replace(secret, "***") if secret else said
         lines = [line.strip() for line in said.splitlines() if not _NOISE.match(line) and line != place]
-        return ResticError(": ".join(filter(None, (what, "; ".join(lines[-3:])[-600:]))))
+        kind = Locked if "repository is already locked" in said else ResticError
+        return kind(": ".join(filter(None, (what, "; ".join(lines[-3:])[-600:]))))
 
     async def end(self) -> None:
         """End restic before its input is closed, which it would take for the end of the data."""

@@ -28,7 +28,7 @@ from shoal.daemon.backup.manifest import (
     write_manifest,
 )
 from shoal.daemon.backup.restic import Stored
-from shoal.daemon.backup.restic_process import ResticError
+from shoal.daemon.backup.restic_process import Locked, ResticError
 from shoal.daemon.backup.retention import expired, kept
 from shoal.daemon.backup.settings import Opened
 
@@ -65,7 +65,11 @@ class Contents(Protocol):
 
 @dataclass(frozen=True)
 class Run:
-    """This is one backup or check. `confirm` raises unless the cluster still has this run as its only one."""
+    """This is one backup or check. `confirm` raises unless the cluster still has this run as its only one.
+
+    `after_break` says that a lost manager may have left its lock. That is not removed, as the manager may be
+    only cut off: old backups are then left to a later run, and a check reads without a lock.
+    """
 
     id: str
     cluster_id: str
@@ -73,6 +77,7 @@ class Run:
     opened: Opened
     now: Callable[[], int]
     confirm: Callable[[], Awaitable[None]]
+    after_break: bool = False
 
     async def back_up(self, contents: Contents) -> RunResult:
         """Store a backup, then apply the retention. Raises ShoalError if there is no new backup."""
@@ -86,7 +91,8 @@ class Run:
         try:
             await self._expire()
         except ShoalError as error:
-            warnings.append(f"removing old backups: {error}")
+            if not (self.after_break and isinstance(error, Locked)):
+                warnings.append(f"removing old backups: {error}")
         return RunResult(
             warnings=tuple(warnings),
             left_out=tuple(f"{each.what}: {each.reason}" for each in manifest.left_out),
@@ -101,7 +107,7 @@ class Run:
     async def check(self) -> RunResult:
         """Verify the repository, and the newest backup against its checksums. Raises ShoalError."""
         repository = self.opened.repository
-        await repository.check()
+        await repository.check(lock=not self.after_break)
         snapshots = await repository.snapshots([TAG])
         backups = await list_backups(repository, snapshots, self.opened.catalog)
         own = [each for each in backups if each.cluster_id == self.cluster_id]

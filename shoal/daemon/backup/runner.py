@@ -14,6 +14,7 @@ from cluster.errors import Conflict, ShoalError
 from cluster.objects.backup import BACKUP, BackupRun, Backups
 from cluster.seams import SECOND, Clock
 from shoal.daemon.backup.contents import ClusterContents
+from shoal.daemon.backup.restic import STALE_LOCK_SECONDS
 from shoal.daemon.backup.run import Run
 from shoal.daemon.backup.settings import open_store, read_record
 from shoal.daemon.manager.proxy import ManagerProxy
@@ -66,10 +67,12 @@ async def _result(swarm: SwarmParts, cluster_id: str, claimed: BackupRun, clock:
         await own_record()
 
     try:
-        settings = (await own_record()).settings
+        record = await own_record()
+        settings = record.settings
+        after_break = clock.now() - record.broken_off_at < STALE_LOCK_SECONDS * SECOND
         opened = await open_store(settings.store, swarm.engine.data_root, settings.repository_id)
         await opened.repository.unlock()
-        run = Run(claimed.id, cluster_id, settings, opened, clock.now, confirm)
+        run = Run(claimed.id, cluster_id, settings, opened, clock.now, confirm, after_break)
         return await (run.back_up(ClusterContents(swarm)) if claimed.kind == BACKUP else run.check())
     except ShoalError as error:
         return RunResult(error=str(error) or type(error).__name__)

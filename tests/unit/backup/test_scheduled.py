@@ -19,7 +19,7 @@ from shoal.cli.backup import backup_status
 from shoal.daemon.backup.catalog import Entry, Part, list_backups
 from shoal.daemon.backup.manifest import Missing, VolumePart, tag_of
 from shoal.daemon.backup.restic import Repository, Stored
-from shoal.daemon.backup.restic_process import NoRepository, ResticError, WrongPassphrase
+from shoal.daemon.backup.restic_process import Locked, NoRepository, ResticError, WrongPassphrase
 from shoal.daemon.backup.retention import kept
 from shoal.daemon.backup.run import Inventory, Run, Source
 from shoal.daemon.backup.settings import open_store
@@ -37,7 +37,7 @@ def test_missed_backups_are_made_once_and_a_failed_one_is_tried_again():
 
 def test_a_run_of_a_restarted_daemon_counts_as_failed():
     found = claimed(None, Backups(running=BackupRun(id="b", node_id="n")), "n", True, "c", MINUTE)
-    assert (found.running, found.last_backup.error) == (None, BROKEN_OFF)
+    assert (found.running, found.last_backup.error, found.broken_off_at) == (None, BROKEN_OFF, MINUTE)
 
 
 def test_only_the_manager_with_the_folder_runs_and_a_restored_cluster_runs_nothing():
@@ -99,21 +99,22 @@ class Contents:
         return Inventory([Source(part, "db", "db.tar", lambda: self.stream("db"))], [], [])
 
 
+async def confirm():
+    pass
+
+
 class Sink:
-    """This repository takes every stream, and keeps nothing."""
+    """This repository takes every stream, and is locked for all else."""
 
     async def store(self, name, chunks, tags):
         return Stored("s", sum([len(chunk) async for chunk in chunks]), "", name)
 
     async def snapshots(self, tags):
-        raise ResticError("it keeps nothing")
+        raise Locked("it is locked")
 
 
 @pytest.mark.parametrize(("kind", "shown", "then"), [("local", "n", "n"), ("replicated", "", "moved")])
 async def test_a_failed_volume_keeps_the_time_of_its_last_backup(kind, shown, then):
-    async def confirm():
-        pass
-
     async def after(backups, contents, now):
         run = Run("b", "c", BackupSettings(), SimpleNamespace(repository=Sink()), lambda: now, confirm)
         return ended(replace(backups, running=BackupRun()), await run.back_up(contents), now)
@@ -122,6 +123,12 @@ async def test_a_failed_volume_keeps_the_time_of_its_last_backup(kind, shown, th
     assert [(each.name, each.node, each.time) for each in good.volumes] == [("db", shown, DAY)]
     assert (await after(good, Contents("db", kind, then), 2 * DAY)).volumes == good.volumes
     assert [each.time for each in (await after(good, Contents("", kind, then), 3 * DAY)).volumes] == [3 * DAY]
+
+
+@pytest.mark.parametrize(("after_break", "told"), [(False, 1), (True, 0)])
+async def test_a_lock_that_delays_the_retention_is_told_unless_a_lost_manager_left_it(after_break, told):
+    run = Run("b", "c", BackupSettings(), SimpleNamespace(repository=Sink()), int, confirm, after_break)
+    assert len((await run.back_up(Contents())).warnings) == told
 
 
 @pytest.mark.parametrize(
@@ -143,9 +150,6 @@ async def test_older_backups_outlive_broken_ones_in_a_real_repository(tmp_path):
         await open_store(replace(store, passphrase="another one"), tmp_path)
     opened, times = await open_store(store, tmp_path), itertools.count(DAY)
     settings = BackupSettings(store=store, keep=Retention(last=1, daily=0, weekly=0, monthly=0))
-
-    async def confirm():
-        pass
 
     def run(id):
         return Run(id, "c", settings, opened, lambda: next(times), confirm)
