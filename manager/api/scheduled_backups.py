@@ -26,6 +26,7 @@ from manager.store import Transaction, View
 from manager.store.format import check_allows
 
 _ID_LENGTH = 12
+_RESTORING = "a restore is not finished: see `shoal backup restore status`"
 
 
 @documented(returns=Json)
@@ -60,8 +61,10 @@ async def inspect_backups(request: web.Request) -> web.Response:
 async def remove_settings(request: web.Request) -> web.Response:
     """Stop making backups, and forget the passphrase and credentials. The repository stays as it is."""
 
-    def remove(_: View, backups: Backups | None) -> None:
+    def remove(view: View, backups: Backups | None) -> None:
         _set_up(backups)
+        if _restoring(view):  # it may need the passphrase to resume
+            raise Conflict(_RESTORING)
 
     await _change(request, remove)
     return web.Response(status=204)
@@ -75,7 +78,7 @@ async def ask_for_run(request: web.Request) -> web.Response:
     def ask(view: View, found: Backups | None) -> Backups:
         backups = _set_up(found)
         if _restoring(view):
-            raise Conflict("a restore is not finished: see `shoal backup restore status`")
+            raise Conflict(_RESTORING)
         if backups.paused:
             raise Conflict("backups are paused since the cluster was restored: `shoal backup setup` resumes")
         if (pinned := backups.settings.node_id) and not can_run(view, pinned):

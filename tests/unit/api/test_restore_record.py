@@ -5,6 +5,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Service, Task, TaskStatus
+from cluster.objects.backup import BackupRun, Backups, BackupSettings
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.spec import ContainerSpec, Mount, RestartPolicy, ServiceSpec, TaskSpec
 from cluster.states import RestartCondition, TaskState
@@ -74,3 +75,19 @@ async def test_only_the_latest_command_writes_the_record(api: Api) -> None:
     assert (await write(api, "first", replace(RESTORE, run="second")))[0] == 200
     assert (await write(api, "first", None))[0] == 409
     assert await write(api, "second", None) == (200, [])
+
+
+async def test_backups_wait_for_a_restore_and_stay_set_up(api: Api) -> None:
+    backups = Backups(settings=BackupSettings(node_id="founder"), asked=(BackupRun(id="b2"),))
+    await api.manager.store.update(lambda tx: tx.update(replace(tx.cluster(), backups=backups)))
+
+    async def claim() -> object:
+        return await (await api.client.post("/shoal/backup/claim", json={"NodeID": "founder"})).json()
+
+    await write(api, "", RESTORE)
+    assert await claim() is None
+    assert (await api.client.post("/shoal/backup/runs", json={})).status == 409
+    assert (await api.client.delete("/shoal/backup")).status == 409
+    await write(api, "first", None)
+    assert (await claim())["id"] == "b2"
+    assert (await api.client.delete("/shoal/backup")).status == 204
