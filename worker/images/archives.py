@@ -10,6 +10,7 @@ from worker.images.index import ImageIndex
 from worker.images.load import Loader
 from worker.images.manifest import Platform
 from worker.images.model import Image
+from worker.images.private import PrivateTo
 from worker.images.progress import Progress, ignore
 from worker.images.save import write_images
 
@@ -27,6 +28,7 @@ class Archives:
         progress: Progress | None = None,
         platforms: Sequence[Platform] = (),
         event: str = "load",
+        private_to: PrivateTo = None,
     ) -> Sequence[Image]:
         """Read an archive made by `docker save`, or an OCI layout's tar; plain, gzip or zstd. Of a
         multi-platform image, load the host's platform or `platforms`. Each image publishes `event`.
@@ -46,7 +48,9 @@ class Archives:
                 ):
                     for item in archived:
                         await self._loader.layers(archive, item, tell)
-                        await self._index.add(item.config, item.document, item.references)
+                        await self._index.add(
+                            item.config, item.document, item.references, private_to=private_to
+                        )
                         loaded.append(self._index.get(digest_of(item.config)))
                         self._index.notice(
                             event, loaded[-1].id, {**loaded[-1].config.labels, "name": loaded[-1].id}

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 
+from cluster.values.cluster_images import short
 from shoal.daemon.backup.manifest import MANIFEST_TAG, Manifest, Missing, read_manifest
 from shoal.daemon.backup.restic import Repository, Snapshot
 
@@ -81,7 +82,7 @@ def _summary(manifest: Manifest) -> Entry:
             )
         )
     for image in manifest.images:
-        name = image.names[0] if image.names else image.id
+        name = short(image.id)
         parts.append(
             Part(image.key, "image", name, image.stored.snapshot, image.stored.size, stack=image.stack)
         )

@@ -3,13 +3,12 @@
 from collections.abc import AsyncIterator
 from functools import partial
 
-from shoal.daemon.backup.manifest import Missing, VolumePart
+from shoal.daemon.backup.images import list_images
+from shoal.daemon.backup.manifest import ImagePart, Missing, VolumePart
 from shoal.daemon.backup.restic import Stored
 from shoal.daemon.backup.run import Inventory, Source
 from shoal.daemon.backup.volumes import VolumeSource, list_volumes, read_volume
 from shoal.daemon.swarm.parts import SwarmParts
-
-_NO_IMAGES = Missing("images", "images", "a scheduled backup has none")
 
 
 class ClusterContents:
@@ -24,7 +23,7 @@ class ClusterContents:
 
     async def inventory(self) -> Inventory:
         """Return what a backup has beside the state, and what it lacks."""
-        found = Inventory(sources=[], failed=[], left_out=[_NO_IMAGES])
+        found = await list_images(self._swarm)
         for volume in await list_volumes(self._swarm):
             part = _part(volume)
             what = f"volume {volume.name}" + (f" on {volume.hostname}" if volume.hostname else "")
@@ -35,6 +34,7 @@ class ClusterContents:
             else:
                 read = partial(read_volume, self._swarm, volume)
                 found.sources.append(Source(part, what, f"{volume.name}.tar", read))
+        found.sources.sort(key=lambda each: isinstance(each.part, ImagePart))  # images don't age
         return found
 
 

@@ -44,11 +44,10 @@ class VolumePart(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ImagePart(msgspec.Struct, frozen=True, kw_only=True):
-    """An image that no registry has is stored as a tar archive. `id` is its digest."""
+    """A cluster image is stored as `docker save` writes it. `id` is its pinned reference."""
 
     id: str
     stored: Stored
-    names: tuple[str, ...] = ()
     stack: str = ""
 
     @property

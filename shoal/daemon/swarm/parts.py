@@ -52,7 +52,7 @@ class SwarmParts:
         self._moves = LiveMigrations(engine.runtime, engine.network, managers, clock)
         self.proxy = ManagerProxy()
         port, ask = self.ports[config.volume_port], Managers(store, self.membership)
-        exchange = Exchange(engine.images.copies, ask, store, port, clock)
+        self.exchange = exchange = Exchange(engine.images.copies, ask, store, port, clock)
         self.images = ImageReconciler(
             engine.images, lambda: image_users(engine), exchange, ask, port, self._cluster_id, clock
         )

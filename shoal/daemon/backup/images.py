@@ -1,0 +1,97 @@
+"""A manager reads cluster images as `docker save` writes them, and hands them to the cluster again."""
+
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from functools import partial
+
+from cluster.engine_json import Json
+from cluster.errors import ShoalError
+from cluster.objects import ClusterImage
+from cluster.values.cluster_images import is_cluster_image, pinned, reference_of, short
+from shoal.daemon.backup.manifest import ImagePart, Missing
+from shoal.daemon.backup.restic import Stored
+from shoal.daemon.backup.run import Inventory, Source
+from shoal.daemon.swarm.parts import SwarmParts
+from worker.api.caller import ASKS
+
+_LOST = "it is on no node that is up: bring its node back, or run `shoal deploy`, which builds it anew"
+_LOST_PREVIOUS = "it is on no node that is up, and only a rollback needs it"
+_UNPINNED = (
+    "it has no registry digest: if only your nodes have it, push it to a registry "
+    "or build it with `shoal deploy`"
+)
+
+
+async def list_images(node: SwarmParts) -> Inventory:
+    """Return the cluster images that services or their previous specs name. Raises ShoalError."""
+    services = await node.proxy.call("GET", "/services")
+    images = await node.proxy.call("GET", "/shoal/images")
+    pulled = {tag for image in node.engine.images.list() if image.origin for tag in image.repo_tags}
+    return inventory_of(services, images, pulled.__contains__, partial(read_image, node))
+
+
+def inventory_of(
+    services: Sequence[Json],
+    images: Sequence[Json],
+    is_pulled: Callable[[str], bool],
+    read: Callable[[str], AsyncIterator[bytes]],
+) -> Inventory:
+    """Return what a backup does with each image, given the API's lists of services and cluster images.
+
+    `is_pulled` says whether a registry is known to have a tag.
+    """
+    names = {name for service in services for name in _names(service["Spec"])}
+    served = {*map(pinned, names), *(image["Reference"] for image in images if image["Services"])}
+    previous = {pinned(name) for service in services for name in _names(service.get("PreviousSpec") or {})}
+    stacks = {image["Reference"]: image["Stack"] for image in images if image["Copies"]}
+    found = Inventory(sources=[], failed=[], left_out=[])
+    for reference in sorted((served | previous) - {""}):
+        part = ImagePart(id=reference, stored=Stored("", 0, ""), stack=stacks.get(reference, ""))
+        what = f"image {short(reference)}"
+        if reference in stacks:
+            file = "-".join(short(reference).replace("@sha256:", "/").split("/")[1:])
+            found.sources.append(Source(part, what, f"{file}.image.tar", partial(read, reference)))
+        elif reference in served:
+            found.failed.append(Missing(part.key, what, _LOST))
+        else:
+            found.left_out.append(Missing(part.key, what, _LOST_PREVIOUS))
+    for name in sorted(names):
+        if "@" not in name and not is_cluster_image(name) and not is_pulled(name):
+            found.left_out.append(Missing(f"image {name}", f"image {name}", _UNPINNED))
+    return found
+
+
+def _names(spec: Json) -> Iterator[str]:
+    """Yield the names of the images that a service's tasks run or mount."""
+    container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
+    mounted = (mount.get("Source") for mount in container.get("Mounts") or () if mount.get("Type") == "image")
+    return filter(None, (container.get("Image"), *mounted))
+
+
+async def read_image(node: SwarmParts, reference: str) -> AsyncGenerator[bytes, None]:
+    """Yield an image's archive, whose bytes are always the same, so that restic stores them once.
+
+    This node first fetches an image that it lacks. Raises ShoalError, OSError.
+    """
+    store = node.engine.images
+    if reference not in store.copies.references():
+        await node.exchange.fetch(reference)
+        node.images.wake.set()
+    async with contextlib.aclosing(store.save([reference])) as pieces:
+        async for piece in pieces:
+            yield piece
+
+
+async def has_image(node: SwarmParts, reference: str) -> bool:
+    """Return whether a node that is up has a cluster image. Raises ShoalError."""
+    images = await node.proxy.call("GET", "/shoal/images")
+    return any(image["Reference"] == reference and image["Copies"] for image in images)
+
+
+async def write_image(node: SwarmParts, record: ClusterImage, chunks: AsyncIterator[bytes]) -> None:
+    """Make an archive the cluster image that `record` describes. Raises ShoalError, OSError."""
+    store, stack, service = node.engine.images, record.stack, record.service
+    loaded = await store.load(chunks, private_to=(stack,))
+    if [reference_of(stack, service, store.copies.manifest(each).digest) for each in loaded] != [record.id]:
+        raise ShoalError("its archive holds another image")
+    await node.publisher.publish(ASKS.get(), stack, service, loaded[0].id, inputs=record.inputs)
