@@ -10,6 +10,8 @@ class StepKind(StrEnum):
 
     NODE = "node"
     """A machine gets the labels of the node whose place it takes."""
+    IMAGE = "image"
+    """A cluster image comes back. No service is held for it, as tasks wait for a lost image anyway."""
     VOLUME = "volume"
     STACK = "stack"
     """A stack gets the backup's services, networks, secrets and configs."""

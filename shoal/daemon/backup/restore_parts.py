@@ -5,10 +5,15 @@ import contextlib
 from collections.abc import Callable
 
 from cluster.engine_json import Json
+from cluster.errors import NotFound
+from cluster.objects import ClusterImage
 from cluster.objects.restore import RestoreStep
+from cluster.values.cluster_images import short
 from cluster.volumes.backup import VolumeTarget
 from cluster.volumes.replicated import DRIVER
+from manager.store import View
 from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
+from shoal.daemon.backup.images import has_image, write_image
 from shoal.daemon.backup.manifest import Manifest, VolumePart
 from shoal.daemon.backup.restic import Repository
 from shoal.daemon.backup.restore_run import AbsentNode
@@ -19,6 +24,25 @@ from shoal.daemon.swarm.parts import SwarmParts
 def volume_of(step: RestoreStep, manifest: Manifest) -> VolumePart:
     """Return the part that a step of this backup restores."""
     return next(part for part in manifest.volumes if (part.name, part.node) == (step.name, step.host))
+
+
+async def restore_image(
+    swarm: SwarmParts,
+    repository: Repository,
+    reference: str,
+    manifest: Manifest,
+    state: View,
+    say: Callable[[str], None],
+) -> None:
+    """Hand a backup's image to the cluster, unless a node has it. Raises ShoalError, OSError."""
+    if await has_image(swarm, reference):
+        return
+    if (record := state.get(ClusterImage, reference)) is None:
+        raise NotFound(f"it was built while backup {manifest.id} was made: run `shoal deploy`")
+    say(f"restoring image {short(reference)}")
+    part = next(each for each in manifest.images if each.id == reference)
+    async with contextlib.aclosing(repository.verified(part.stored)) as chunks:
+        await write_image(swarm, record, chunks)
 
 
 async def restore_volume(

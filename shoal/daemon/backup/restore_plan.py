@@ -8,7 +8,8 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import Node, Service
+from cluster.objects import ClusterImage, Node, Service
+from cluster.objects.cluster_image import images_of
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from manager.backup.holds import homes
 from manager.replicated_volumes.users import services_naming
@@ -25,7 +26,8 @@ def cluster_plan(backups: Sequence[Manifest], state: View) -> Restore:
         for node in state.all(Node)
         if node.spec.labels and (host := node.description.hostname)
     ]
-    return _plan("the cluster", backups, state, [*labelled, *_parts(backups, state, None, everyone)])
+    images = _images(backups, state, None)
+    return _plan("the cluster", backups, state, [*labelled, *images, *_parts(backups, state, None, everyone)])
 
 
 def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Sequence[str]) -> Restore:
@@ -35,7 +37,8 @@ def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Se
         raise NotFound(f"backup {backups[0].id} has no stack {stack}")
     everyone = tuple(sorted({*names, *present}))
     definitions = RestoreStep(kind=StepKind.STACK, name=stack, backup=backups[0].id, services=everyone)
-    return _plan(f"stack {stack}", backups, state, [*_parts(backups, state, stack, everyone), definitions])
+    steps = [*_images(backups, state, stack), *_parts(backups, state, stack, everyone), definitions]
+    return _plan(f"stack {stack}", backups, state, steps)
 
 
 def volume_plan(
@@ -70,6 +73,17 @@ def _volumes(backups: Sequence[Manifest]) -> Iterator[tuple[str, VolumePart]]:
     for missing in backups[0].failed:
         found = [(each.id, part) for each in backups for part in each.volumes if part.key == missing.key]
         yield from found[:1]
+
+
+def _images(backups: Sequence[Manifest], state: View, stack: str | None) -> Iterator[RestoreStep]:
+    """Yield the steps for the services' images, oldest first, as a build goes by the newest one's bases."""
+    services = [each for each in state.all(Service) if stack in (None, stack_of(each))]
+    specs = [spec for each in services for spec in (*each.served_specs, each.previous_spec) if spec]
+    named = {reference for spec in specs for reference in images_of(spec.task_template)}
+    for image in sorted(state.all(ClusterImage), key=lambda each: each.published_at):
+        having = [each.id for each in backups if any(part.id == image.id for part in each.images)]
+        if image.id in named and having:
+            yield RestoreStep(kind=StepKind.IMAGE, name=image.id, backup=having[0])
 
 
 def _parts(

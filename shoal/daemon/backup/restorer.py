@@ -23,7 +23,7 @@ from manager.store import View
 from shoal.daemon.backup import restore_plan
 from shoal.daemon.backup.manifest import Manifest, find_manifest, manifest_snapshots, read_manifest, tag_of
 from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restore_parts import restore_volume, volume_of
+from shoal.daemon.backup.restore_parts import restore_image, restore_volume, volume_of
 from shoal.daemon.backup.restore_run import AbsentNode, Run, read_restore, ready_nodes, write_restore
 from shoal.daemon.backup.restore_stack import restore_stack
 from shoal.daemon.backup.settings import open_own, open_store, read_record
@@ -43,6 +43,7 @@ class Restorer:
     def __init__(self, swarm: SwarmParts, say: Callable[[str], None]) -> None:
         self._swarm, self._proxy, self._say = swarm, swarm.proxy, say
         self._manifests: dict[str, Manifest] = {}
+        self._states: dict[str, View] = {}
         self._repository: Repository
         self._passphrase = ""
         self._force = False
@@ -160,6 +161,10 @@ class Restorer:
         if step.kind is StepKind.STACK:
             await restore_stack(self._proxy, await self._state(manifest), step.name, self._say)
             return ""
+        if step.kind is StepKind.IMAGE:
+            state = await self._state(manifest)
+            await restore_image(self._swarm, self._repository, step.name, manifest, state, self._say)
+            return ""
         part, name = volume_of(step, manifest), step.target or step.name
         return await restore_volume(
             self._swarm, self._repository, part, name, node, self._say, force=self._force
@@ -196,7 +201,7 @@ class Restorer:
             if wanted in ("", tag_of(snapshot, name)) and (
                 each := await read_manifest(self._repository, snapshot.id)
             ):
-                keys = {part.key for part in each.volumes}
+                keys = {part.key for part in each.volumes} | {part.key for part in each.images}
                 lacking = lacking - keys if found else {part.key for part in each.failed}
                 found.append(each)
                 self._manifests[each.id] = each
@@ -219,8 +224,11 @@ class Restorer:
         return b"".join([piece async for piece in self._repository.verified(manifest.state)])
 
     async def _state(self, manifest: Manifest) -> View:
-        source = io.BytesIO(await self._sealed(manifest))
-        return (await asyncio.to_thread(read_backup, source.read, self._passphrase)).view
+        if manifest.id not in self._states:
+            source = io.BytesIO(await self._sealed(manifest))
+            contents = await asyncio.to_thread(read_backup, source.read, self._passphrase)
+            self._states[manifest.id] = contents.view
+        return self._states[manifest.id]
 
     async def _await_own_node(self) -> None:
         deadline = time.monotonic() + READY_SECONDS

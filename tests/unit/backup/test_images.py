@@ -2,9 +2,20 @@
 
 from collections.abc import AsyncIterator
 
+from msgspec.structs import replace
+
 from cluster.engine_json import Json
+from cluster.objects import ClusterImage, Service
+from cluster.objects.restore import StepKind
+from cluster.rbac import STACK
+from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
+from manager.store.transaction import Transaction
 from shoal.daemon.backup.images import inventory_of
+from shoal.daemon.backup.manifest import ImagePart, Manifest, Missing
+from shoal.daemon.backup.restic import Stored
+from shoal.daemon.backup.restore_plan import cluster_plan, stack_plan
 from shoal.daemon.backup.run import Inventory
+from tests.unit.backup.samples import state
 
 NEW, OLD, MOUNTED, UNUSED = (f"shoal.internal/shop/web@sha256:{digit * 64}" for digit in "1234")
 
@@ -46,3 +57,23 @@ def test_an_image_that_no_registry_is_known_to_have_is_named() -> None:
     found = inventory([{"Spec": spec(name)} for name in names], [])
     assert [each.what for each in found.left_out] == ["image mine:1"]
     assert "shoal deploy" in found.left_out[0].reason
+
+
+def test_a_restore_takes_its_services_images_oldest_first_and_a_failed_one_from_an_earlier_backup() -> None:
+    def running(name: str, image: str) -> ServiceSpec:
+        task = TaskSpec(container_spec=ContainerSpec(image=image))
+        return ServiceSpec(name=f"{name}_web", labels={STACK: name}, task_template=task)
+
+    tx, stored = Transaction(state()), Stored("snapshot", 1, "digest")
+    tx.create(Service(id="shop", spec=running("shop", NEW), previous_spec=running("shop", OLD)))
+    tx.create(Service(id="blog", spec=running("blog", MOUNTED)))
+    for time, reference in enumerate((OLD, NEW, MOUNTED, UNUSED)):
+        tx.create(ClusterImage(id=reference, published_at=time))
+    view = tx.commit(8, 2)[0]
+    parts = tuple(ImagePart(id=each, stored=stored) for each in (NEW, OLD, MOUNTED, UNUSED))
+    earlier = Manifest(id="earlier", cluster_id="c", time=1, state=stored, images=parts)
+    chosen = replace(earlier, id="chosen", images=parts[1:], failed=(Missing(parts[0].key, "", ""),))
+    steps = stack_plan([chosen, earlier], view, "shop", []).steps
+    assert [(step.name, step.backup) for step in steps[:-1]] == [(OLD, "chosen"), (NEW, "earlier")]
+    assert steps[-1].kind is StepKind.STACK
+    assert [step.name for step in cluster_plan([chosen, earlier], view).steps] == [OLD, NEW, MOUNTED]
