@@ -45,6 +45,14 @@ class ListRequest(_Body, frozen=True):
     store: StoreRequest | None = None
 
 
+class DumpRequest(_Body, frozen=True):
+    """A request asks for a service's dump in a backup. Without a `store`, the cluster's own is read."""
+
+    backup: str
+    service: str
+    store: StoreRequest | None = None
+
+
 class RunRequest(_Body, frozen=True):
     """A request asks for a backup, or for a check."""
 

@@ -1,5 +1,6 @@
-"""A service may leave volumes out of scheduled backups, such as a cache."""
+"""A service may add a dump to scheduled backups, and leave volumes out of them, such as a cache."""
 
+import shlex
 from collections.abc import Iterator
 from posixpath import normpath
 
@@ -17,6 +18,18 @@ def _paths(text: str) -> tuple[str, ...]:
     return tuple(map(normpath, paths))
 
 
+def _command(text: str) -> tuple[str, ...]:
+    try:
+        words = tuple(shlex.split(text))
+    except ValueError as error:
+        raise InvalidArgument(f"the command can't be read: {error}") from error
+    if not words or not words[0] or words[0].startswith(("[", "{")) or "\0" in text:
+        raise InvalidArgument("write one command as text, such as: pg_dumpall -U postgres")
+    if operator := next((each for each in words if each in ("|", "||", "&&", ">", "<")), ""):
+        raise InvalidArgument(f"no shell reads the {operator} in this command: write sh -c 'COMMAND'")
+    return words
+
+
 def excludes(spec: ServiceSpec, mount: Mount) -> bool:
     """Tell whether a service leaves the volume of one of its mounts out of backups."""
     return normpath(mount.target) in (EXCLUDE.get(spec.labels) or ())
@@ -28,9 +41,20 @@ def _doubts(spec: ServiceSpec) -> Iterator[str]:
     for path in EXCLUDE.get(spec.labels) or ():
         if path not in targets:
             yield f"label {EXCLUDE.label}: no volume is mounted at {path!r}, so nothing is left out for it"
+        elif DUMP.get(spec.labels):
+            yield f"label {EXCLUDE.label}: a restore neither fills {path!r} nor loads the dump"
 
 
 EXCLUDE = Option(
     "shoal.backup.exclude", _paths, "Mount path of a volume that backups leave out", "/cache", form=Form.LIST
 )
-BACKUP = Extension("Backups", "how-to/backup.md#what-is-backed-up", [EXCLUDE], who=Who.TEAM, doubts=_doubts)
+DUMP = Option(
+    "shoal.backup.dump",
+    _command,
+    "Command whose output is stored in each backup",
+    "pg_dumpall -U postgres",
+    sensitive=True,
+)
+BACKUP = Extension(
+    "Backups", "how-to/backup.md#what-is-backed-up", [EXCLUDE, DUMP], who=Who.TEAM, doubts=_doubts
+)

@@ -44,6 +44,8 @@ class TunnelRequest(
     follow_link: bool = False
     keep_owners: bool = False
     port: int = 0
+    dump: bool = False
+    """The command is the service's `shoal.backup.dump`, which someone with fewer rights may have set."""
 
 
 class Opened(msgspec.Struct, frozen=True):

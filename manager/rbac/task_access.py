@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.errors import BadRequest, FailedPrecondition, Forbidden, NotFound, Unavailable
+from cluster.extensions.backup import DUMP
 from cluster.objects import Node, Service, Task
 from cluster.protocol.tunnels import TUNNELS, TunnelRequest
 from cluster.rbac import Caller, UserRole
@@ -86,13 +87,24 @@ def check_entry(view: View, caller: Caller, task: Task, request: TunnelRequest) 
     """
     if request.purpose == "attach" and (task.one_off is None or task.one_off.user != caller.name):
         raise Forbidden(f"task {task.name} is no one-off of yours: `shoal run` starts one")
-    if caller.may(UserRole.ADMIN):
+    if caller.may(UserRole.ADMIN) and not request.dump:
         return
     service = view.get(Service, task.service_id)
     spec = replace(
         service.spec if service else ServiceSpec(), task_template=task.spec, labels=task.service_labels
     )
+    if request.dump:
+        _check_dump(view, service, spec, request)
     if power := [need.what for need in needs_of(view, spec) if need.power and not need.met_by(caller)]:
         raise Forbidden(
             f"{caller.name} may not enter task {task.name}: it has {', '.join(power)}, which takes an admin"
         )
+
+
+def _check_dump(view: View, service: Service | None, of_task: ServiceSpec, request: TunnelRequest) -> None:
+    """A deployer may replace a service's privileges by a dump command, which must not reach its old tasks."""
+    if service is None or DUMP.get(service.spec.labels) != request.command:
+        raise Forbidden("the service or its dump command has changed meanwhile")
+    allowed = needs_of(view, service.spec)
+    if power := [need.what for need in needs_of(view, of_task) if need.power and need not in allowed]:
+        raise Forbidden(f"its task still has {', '.join(power)}, unlike the service: finish the update")

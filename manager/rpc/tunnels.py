@@ -189,7 +189,7 @@ class Tunnels:
             tunnel=asked.tunnel,
             address=addresses[manager_id],
             task_id=opened.task_id,
-            request=replace(request, target=opened.task_name),
+            request=replace(request, target=opened.task_name, dump=False),
             confined=not who.may(UserRole.ADMIN),
         )
         if not self._port.sessions().tell(opened.node_id, wanted):

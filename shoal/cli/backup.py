@@ -8,6 +8,7 @@ import click
 
 from cluster.errors import NotFound, Unavailable
 from cluster.values.records import Record
+from shoal.cli.archive_files import archive_target, download
 from shoal.cli.backup_restore import restore
 from shoal.cli.backup_store import store_options, store_request
 from shoal.cli.client import EngineError, Json
@@ -133,6 +134,28 @@ def list_backups(
             say(f"{word}: {line}")
 
 
+@backup.command()
+@click.argument("id", metavar="BACKUP")
+@click.argument("service")
+@click.argument("file", default="-", type=click.Path())
+@one("--repository", "Read this repository, also on a node outside a cluster")
+@store_options
+@pass_session
+def dump(session: Session, /, id: str, service: str, file: str, repository: str | None, **files: Any) -> None:
+    """Write the dump of SERVICE in BACKUP to FILE (default: standard output).
+
+    FILE (mode 0600) is written whole or not at all. Load it with `shoal exec`.
+    """
+    if not id:
+        raise NotFound("name a backup: `shoal backup ls` lists them")
+    asked = {"Backup": id, "Service": service, "Store": store_request(repository, **files)}
+    with (
+        archive_target(file) as target,
+        session.engine.stream("POST", "/shoal/backup/dump", body=asked) as response,
+    ):
+        download(response, target)
+
+
 @backup.command(name="rm")
 @pass_session
 def remove(session: Session) -> None:
@@ -171,7 +194,7 @@ def _row(found: Json) -> Record:
         found["ID"],
         _time(found["Time"]),
         found["ClusterID"][:12],
-        str(sum(kind not in ("state", "image") for kind in kinds)),
+        str(sum(kind not in ("state", "image", "dump") for kind in kinds)),
         str(kinds.count("image")),
         size(sum(part["Size"] for part in found["Parts"])),
         backup_status(found),

@@ -1,20 +1,25 @@
 """Serves the routes of backups that need the repository, which only a manager's shoald opens."""
 
+import logging
+from contextlib import aclosing
 from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from cluster.api.backup import ListRequest, SetupRequest
+from cluster.api.backup import DumpRequest, ListRequest, SetupRequest
 from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.api.rules import ADMIN
 from cluster.engine_json import Json
+from cluster.errors import NotFound, ShoalError
 from cluster.values.timestamps import rfc3339
 from shoal.daemon.swarm.parts import SwarmParts
 from worker.api.http import add_route, answer
 
 if TYPE_CHECKING:
     from shoal.daemon.backup.catalog import Entry
+
+log = logging.getLogger("shoal.daemon.api.backup")
 
 
 def routes(app: web.Application, swarm: SwarmParts) -> None:
@@ -48,6 +53,37 @@ def routes(app: web.Application, swarm: SwarmParts) -> None:
         entries = await list_backups(opened.repository, snapshots, opened.catalog)
         return answer([_shown(entry.without(entry.lost(snapshots))) for entry in reversed(entries)])
 
+    @documented(body=DumpRequest, returns="application/octet-stream")
+    async def dump(request: web.Request) -> web.StreamResponse:
+        """Read a service's dump from a backup. The answer breaks off if the dump is not as it was stored."""
+        from shoal.daemon.backup.manifest import find_manifest
+        from shoal.daemon.backup.settings import open_own, open_store
+
+        asked, root = await body(request, DumpRequest), swarm.engine.data_root
+        store = asked.store
+        opened = await (open_store(store.store(), root) if store else open_own(swarm.proxy, node_id(), root))
+        manifest = await find_manifest(opened.repository, asked.backup)
+        part = next((each for each in manifest.dumps if each.service == asked.service), None)
+        if part is None:
+            raise NotFound(
+                f"backup {manifest.id} has no dump of {asked.service}: `shoal backup ls` lists the backups"
+            )
+        response = web.StreamResponse(headers={"Content-Type": "application/octet-stream"})
+        try:
+            async with aclosing(opened.repository.verified(part.stored)) as pieces:
+                async for piece in pieces:
+                    if not response.prepared:
+                        await response.prepare(request)
+                    await response.write(piece)
+        except (ShoalError, ConnectionError) as error:
+            if not response.prepared:
+                raise
+            log.warning("a dump broke off", extra={"service": asked.service, "error": str(error)})
+            if request.transport is not None:
+                request.transport.abort()  # only so does the client see that the dump is not whole
+        return response
+
+    add_route(app, "POST", "/shoal/backup/dump", dump, ADMIN)
     add_route(app, "POST", "/shoal/backup/setup", setup, ADMIN)
     add_route(app, "POST", "/shoal/backup/list", index, ADMIN)
 

@@ -5,22 +5,21 @@ Programs use POST /shoal/tunnel. A browser can't take over a connection, so it h
 
 import asyncio
 import socket
-from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from urllib.parse import quote
 
 import aiohttp
-import msgspec
 from aiohttp import web
 
 from cluster.api.documented import Query, documented
 from cluster.api.request import body
 from cluster.api.rules import VIEWER
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import InvalidArgument, NotFound, ShoalError, Unavailable
-from cluster.protocol.tunnels import NODE_HEADER, TASK_HEADER, Opened, TunnelRequest
+from cluster.errors import InvalidArgument, NotFound, ShoalError
+from cluster.protocol.tunnels import NODE_HEADER, TASK_HEADER, TunnelRequest
 from cluster.validation.tunnel import check_tunnel
-from shoal.daemon.manager.proxy import ManagerProxy, RemoteError
+from shoal.daemon.manager.proxy import ManagerProxy
+from shoal.daemon.manager.tunnel import opened_tunnel
 from worker.api.http import add_route
 from worker.api.shielded import while_client_waits
 from worker.http.hijack import Done, Hijacked
@@ -45,7 +44,7 @@ def routes(app: web.Application, proxy: ManagerProxy, *, web_page: bool) -> None
         check_tunnel(wanted)
         if request.headers.get("Upgrade", "").lower() != "tcp":
             raise InvalidArgument("a tunnel needs the headers `Connection: Upgrade` and `Upgrade: tcp`")
-        async with _opened(proxy, wanted) as (manager, opened):
+        async with opened_tunnel(proxy, wanted) as (manager, opened):
             _notice_loss(request)
             headers = {TASK_HEADER: quote(opened.task_name), NODE_HEADER: quote(opened.node_name)}
             with suppress(ConnectionError, asyncio.CancelledError):  # the client has gone
@@ -78,7 +77,7 @@ def routes(app: web.Application, proxy: ManagerProxy, *, web_page: bool) -> None
         _notice_loss(request)
         with suppress(ConnectionError, asyncio.CancelledError):  # the client has gone
             try:
-                async with _opened(proxy, wanted) as (manager, opened):
+                async with opened_tunnel(proxy, wanted) as (manager, opened):
                     await client.send_json({"Task": opened.task_name, "Node": opened.node_name})
                     await _carry(_Browser(client), manager)
             except ShoalError as error:
@@ -100,22 +99,6 @@ class _Browser:
 
     async def write(self, data: bytes) -> None:
         await self._client.send_bytes(data)
-
-
-@asynccontextmanager
-async def _opened(
-    proxy: ManagerProxy, wanted: TunnelRequest
-) -> AsyncGenerator[tuple[aiohttp.ClientWebSocketResponse, Opened]]:
-    """Ask this node's manager for a tunnel. Raises RemoteError, Unavailable."""
-    async with proxy.websocket("/internal/tunnel") as manager:
-        await manager.send_bytes(msgspec.json.encode(wanted))
-        answer = await manager.receive()
-        if answer.type is not aiohttp.WSMsgType.BINARY:
-            raise Unavailable("the manager of this node has stopped: try again shortly")
-        opened = msgspec.json.decode(answer.data, type=Opened)
-        if opened.error:
-            raise RemoteError(opened.status, opened.error)
-        yield manager, opened
 
 
 def _notice_loss(request: web.Request) -> None:

@@ -86,6 +86,10 @@ def _summary(manifest: Manifest) -> Entry:
         parts.append(
             Part(image.key, "image", name, image.stored.snapshot, image.stored.size, stack=image.stack)
         )
+    for dump in manifest.dumps:
+        parts.append(
+            Part(dump.key, "dump", dump.service, dump.stored.snapshot, dump.stored.size, stack=dump.stack)
+        )
     return Entry(
         manifest.id, manifest.cluster_id, manifest.time, tuple(parts), manifest.failed, manifest.left_out
     )

@@ -3,10 +3,13 @@
 from collections.abc import AsyncIterator
 from functools import partial
 
+from cluster.rbac import STACK
+from shoal.daemon.backup.dumps import read_dump
 from shoal.daemon.backup.images import list_images
-from shoal.daemon.backup.manifest import ImagePart, Missing, VolumePart
+from shoal.daemon.backup.manifest import DumpPart, ImagePart, Missing, VolumePart
 from shoal.daemon.backup.restic import Stored
 from shoal.daemon.backup.run import Inventory, Source
+from shoal.daemon.backup.services import dump_command, mounts_left_out
 from shoal.daemon.backup.volumes import VolumeSource, list_volumes, read_volume
 from shoal.daemon.swarm.parts import SwarmParts
 
@@ -34,8 +37,19 @@ class ClusterContents:
             else:
                 read = partial(read_volume, self._swarm, volume)
                 found.sources.append(Source(part, what, f"{volume.name}.tar", read))
+        await self._add_services(found)
         found.sources.sort(key=lambda each: isinstance(each.part, ImagePart))  # images don't age
         return found
+
+    async def _add_services(self, found: Inventory) -> None:
+        proxy = self._swarm.proxy
+        for service in sorted(await proxy.call("GET", "/services"), key=lambda each: each["Spec"]["Name"]):
+            found.left_out.extend(mounts_left_out(service))
+            if command := dump_command(service):
+                name, stack = service["Spec"]["Name"], service["Spec"]["Labels"].get(STACK, "")
+                part = DumpPart(service=name, stack=stack, stored=Stored("", 0, ""))
+                read = partial(read_dump, proxy, service["ID"], command)
+                found.sources.append(Source(part, f"dump of {name}", f"{name}.dump", read))
 
 
 def _part(volume: VolumeSource) -> VolumePart:

@@ -21,7 +21,7 @@ STATE_FILE = "cluster.backup"
 
 
 class VolumePart(msgspec.Struct, frozen=True, kw_only=True):
-    """A volume is stored as a tar archive, or as the output of a dump command; `kind` says which.
+    """A volume is stored as a tar archive. `kind` is `local` or `replicated`.
 
     `node` is a host name. `time` is when the data was read.
     """
@@ -56,6 +56,19 @@ class ImagePart(msgspec.Struct, frozen=True, kw_only=True):
         return f"image {self.id}"
 
 
+class DumpPart(msgspec.Struct, frozen=True, kw_only=True):
+    """A dump is the output of a service's dump command. No restore loads it; the user does."""
+
+    service: str
+    stored: Stored
+    stack: str = ""
+
+    @property
+    def key(self) -> str:
+        """Return what identifies the part from one backup to the next."""
+        return f"dump:{self.service}"
+
+
 class Missing(msgspec.Struct, frozen=True):
     """A backup lacks a part. `key` is the one that the part would have, and `what` names it for users."""
 
@@ -77,13 +90,17 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     state: Stored
     volumes: tuple[VolumePart, ...] = ()
     images: tuple[ImagePart, ...] = ()
+    dumps: tuple[DumpPart, ...] = ()
     failed: tuple[Missing, ...] = ()
     left_out: tuple[Missing, ...] = ()
 
     @property
     def parts(self) -> list[Stored]:
         """Return all that the backup has stored."""
-        return [self.state, *(each.stored for each in self.volumes), *(each.stored for each in self.images)]
+        return [
+            self.state,
+            *(each.stored for parts in (self.volumes, self.images, self.dumps) for each in parts),
+        ]
 
 
 def volume_key(kind: str, name: str, node: str) -> str:

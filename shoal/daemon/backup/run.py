@@ -19,6 +19,7 @@ from shoal.daemon.backup.catalog import list_backups
 from shoal.daemon.backup.manifest import (
     STATE_FILE,
     TAG,
+    DumpPart,
     ImagePart,
     Manifest,
     Missing,
@@ -39,7 +40,7 @@ SILENCE_SECONDS = 3600.0
 class Source(NamedTuple):
     """A source is read by `read`, stored as `file`, and listed as `part` with what was stored."""
 
-    part: VolumePart | ImagePart
+    part: VolumePart | ImagePart | DumpPart
     what: str
     file: str
     read: Callable[[], AsyncIterator[bytes]]
@@ -123,7 +124,7 @@ class Run:
         time = self.now()
         state = await self._store(STATE_FILE, contents.state(self.settings.store.passphrase))
         inventory = await contents.inventory()
-        volumes, images, failed = [], [], list(inventory.failed)
+        volumes, images, dumps, failed = [], [], [], list(inventory.failed)
         for source in inventory.sources:
             begun = self.now()
             try:
@@ -135,6 +136,8 @@ class Run:
                 continue
             if isinstance(source.part, VolumePart):
                 volumes.append(replace(source.part, stored=stored, time=begun))
+            elif isinstance(source.part, DumpPart):
+                dumps.append(replace(source.part, stored=stored))
             else:
                 images.append(replace(source.part, stored=stored))
         manifest = Manifest(
@@ -144,6 +147,7 @@ class Run:
             state=state,
             volumes=tuple(volumes),
             images=tuple(images),
+            dumps=tuple(dumps),
             failed=tuple(failed),
             left_out=tuple(inventory.left_out),
         )
