@@ -139,8 +139,10 @@ async def test_a_cluster_of_the_second_release_keeps_what_it_had(api: Api) -> No
         2,
         [
             "disk images for replicated volumes",
+            "scheduled backups",
             "cluster images",
             "the rights exec, cp, forward and run",
+            "notifications",
             "affinity groups",
         ],
     )

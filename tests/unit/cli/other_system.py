@@ -119,7 +119,7 @@ def main(platform: str, host: str) -> None:
     ended = {}
     for words in [*_lines(cli.shoal), ["doctor", "--cluster"], ["cluster", "backup", "--verify", "name"]]:
         said = io.StringIO()
-        with contextlib.redirect_stderr(said), contextlib.redirect_stdout(io.StringIO()):
+        with contextlib.redirect_stderr(said), contextlib.redirect_stdout(io.TextIOWrapper(io.BytesIO())):
             try:
                 cli.main(["--host", host, *words])
             except SystemExit:
