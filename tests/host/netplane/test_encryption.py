@@ -109,12 +109,14 @@ class Cluster:
             for host in self.hosts:
                 host.apply(changes)
 
-    def ping(
-        self, source: int, target: int, network: str = SECRET, options: str = "-c 3 -i 0.05 -W 2"
-    ) -> str:
-        return self.hosts[source - 1].run(
-            f"ping {options} {NETS[network]}.1{target} || true", self.netns[source - 1]
-        )
+    def ping(self, source: int, target: int, network: str = SECRET, options: str = "") -> str:
+        """Return the output of the first of three pings that fails, or of the last.
+
+        Each is a run of its own: once it has a reply, ping ignores -W and hardly waits for the last.
+        """
+        once = f"ping -c 1 -W 2 {options} {NETS[network]}.1{target}"
+        script = f'for _ in 1 2 3; do said=$({once}) || break; done; echo "$said"'
+        return self.hosts[source - 1].run(script, self.netns[source - 1])
 
     def send(self, source: int, target: int, network: str) -> None:
         script = (
@@ -160,7 +162,7 @@ def test_a_network_works_across_nodes(cluster: Cluster) -> None:
     # As large as the network says it takes, unfragmented: 1500 less 80 of WireGuard, and 70 of VXLAN in it.
     link = json.loads(cluster.hosts[0].run("ip -j link show eth0", cluster.netns[0]))[0]
     assert link["mtu"] == 1350
-    assert " 0% packet loss" in cluster.ping(1, 2, options="-c 2 -i 0.05 -W 2 -M do -s 1322")
+    assert " 0% packet loss" in cluster.ping(1, 2, options="-M do -s 1322")
     for host in cluster.hosts:
         assert list(cluster.said(host).keys) == [1]
         assert cluster.said(host).behind == ()
