@@ -66,7 +66,10 @@ class Claim(_Body, frozen=True):
 
 
 class RunResult(_Body, frozen=True):
-    """A run has ended so. `volumes` are those that it stored; `failed` has the keys of failed parts."""
+    """A run has ended so. `volumes` are those that it stored; `failed` has the keys of failed parts.
+
+    `damaged` says that a check's `error` is about the repository's data, not about reaching it.
+    """
 
     error: str = ""
     warnings: tuple[str, ...] = ()
@@ -74,3 +77,4 @@ class RunResult(_Body, frozen=True):
     complete: bool = False
     volumes: tuple[VolumeBackup, ...] = ()
     failed: tuple[str, ...] = ()
+    damaged: bool = False

@@ -4,6 +4,7 @@ from cluster.objects.base import Record
 
 BACKUP, CHECK = "backup", "check"
 NOT_SET_UP = "backups are not set up: run `shoal backup setup REPOSITORY`"
+MAY_BE_DAMAGED = "the repository is damaged, so this backup may be too, and none expires: see `shoal top`"
 
 
 class BackupStore(Record, frozen=True):
@@ -90,6 +91,7 @@ class Backups(Record, frozen=True):
     `since` is the time of the last setup; `stored_at` and `complete_at` are those of the newest backup, and
     of the newest without a failed part. A restored cluster is `paused`: it may be a trial beside the
     original, and must not expire that one's backups. `broken_off_at` is when a run was last given up.
+    `damage` is what a check has found wrong with the repository's data; it stays until a check passes.
     """
 
     settings: BackupSettings = BackupSettings()
@@ -102,6 +104,7 @@ class Backups(Record, frozen=True):
     stored_at: int = 0
     complete_at: int = 0
     broken_off_at: int = 0
+    damage: str = ""
     volumes: tuple[VolumeBackup, ...] = ()
 
     def last(self, kind: str) -> BackupRun | None:

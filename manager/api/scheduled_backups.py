@@ -44,6 +44,7 @@ async def inspect_backups(request: web.Request) -> web.Response:
             "Timezone": settings.timezone,
             "Keep": {"Last": keep.last, "Daily": keep.daily, "Weekly": keep.weekly, "Monthly": keep.monthly},
             "Paused": backups.paused,
+            "Damage": backups.damage,
             "NextBackupAt": None if backups.paused else rfc3339(next_time(backups, BACKUP)),
             "NextCheckAt": None if backups.paused else rfc3339(next_time(backups, CHECK)),
             "Waiting": [_shown(view, run) for run in backups.asked],

@@ -26,7 +26,8 @@ def next_time(backups: Backups, kind: str) -> int:
     regular = schedule_of(backups.settings, kind).following(
         max(backups.since, last.started_at if last else 0)
     )
-    if last is None or not last.failures or (not last.error and last.failures > PARTIAL_RETRIES):
+    partial_retries = 0 if backups.damage else PARTIAL_RETRIES
+    if last is None or not last.failures or (not last.error and last.failures > partial_retries):
         return regular
     return min(regular, last.ended_at + RETRY_DELAYS[min(last.failures, len(RETRY_DELAYS)) - 1])
 
@@ -75,7 +76,8 @@ def ended(backups: Backups, result: RunResult, now: int) -> Backups:
         failures=(before.failures if before else 0) + 1 if result.error or result.warnings else 0,
     )
     if run.kind == CHECK:
-        return replace(backups, running=None, last_check=run)
+        damage = run.error if result.damaged or not run.error else backups.damage
+        return replace(backups, running=None, last_check=run, damage=damage)
     backups = replace(backups, running=None, last_backup=run)
     if result.error:
         return backups

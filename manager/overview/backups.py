@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from cluster.objects.backup import BACKUP, Backups
+from cluster.objects.backup import BACKUP, MAY_BE_DAMAGED, Backups
 from cluster.seams import SECOND
 from manager.backup.schedule import can_run, next_time
 from manager.explain.words import host, sentence, span
@@ -41,14 +41,25 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
         )
         text = f"The last backup failed: {last.error.rstrip('.')}. {newest}"
         yield Problem("backup/failed", text, "Remove the cause, then run `shoal backup now`.")
-    elif last and last.warnings:
-        text = sentence(f"the last backup had errors: {'; '.join(last.warnings[:_NAMED])}")
+    elif last and (warnings := [each for each in last.warnings if each != MAY_BE_DAMAGED]):
+        text = sentence(f"the last backup had errors: {'; '.join(warnings[:_NAMED])}")
         yield Problem("backup/failed", text, "See `shoal backup status`, then run `shoal backup now`.")
-    if (check := backups.last_check) and check.error:
+    elif last and last.warnings and not backups.damage:
+        text = "The last backup was made while the repository was damaged."
+        yield Problem("backup/failed", text, "Run `shoal backup now`.")
+    if backups.damage:
+        yield Problem(
+            "backup/damaged",
+            f"The backups' repository is damaged: {backups.damage.rstrip('.')}. "
+            "New backups may be damaged too, and none expires.",
+            "Run `restic check --read-data`, take the repair steps that it names, and run "
+            "`shoal backup check`. Or run `shoal backup setup` with a new repository, and keep this one.",
+        )
+    elif (check := backups.last_check) and check.error:
         yield Problem(
             "backup/check",
             sentence(f"the check of the backups failed: {check.error}"),
-            "Run `shoal backup check` again. If data is damaged, set up a new repository and keep this one.",
+            "Remove the cause, then run `shoal backup check`.",
         )
 
 

@@ -106,7 +106,7 @@ def check(session: Session, detach: bool) -> None:
     if detach:
         return
     if error := _wait(session, id, "LastCheck")["Error"]:
-        raise Unavailable(f"the check failed: {error}")
+        raise Unavailable(f"the check failed: {error}. `shoal top` says what to do")
     print_line("The repository was read back without errors.")
 
 
@@ -221,6 +221,8 @@ def _show(found: Json) -> None:
         ("Checks", schedule(found["CheckSchedule"], found["NextCheckAt"])),
         ("Keep", ", ".join(f"{name.lower()} {count}" for name, count in found["Keep"].items())),
     ]
+    if damage := found.get("Damage"):
+        lines.append(("Damaged", f"{damage}. New backups may be damaged too, and none expires."))
     if run := found["Running"]:
         lines.append(
             ("Running", f"{run['Kind']} on {run['Node']}, begun {ago(parse_time(run['StartedAt']))}")

@@ -15,7 +15,7 @@ import msgspec
 
 from cluster.objects.backup import BackupStore
 from cluster.validation.backup import check_store
-from shoal.daemon.backup.restic_process import PIECE, Restic, ResticError, restic
+from shoal.daemon.backup.restic_process import PIECE, Damaged, Restic, ResticError, restic
 
 OPEN_SECONDS = 45.0
 """The store has this long to show that it is there."""
@@ -116,12 +116,20 @@ class Repository:
                 size += len(piece)
                 yield piece
         if (size, digest.hexdigest()) != (stored.size, stored.sha256):
-            raise ResticError(f"{stored.name} in snapshot {stored.snapshot[:8]} is not what was stored")
+            raise Damaged(f"{stored.name} in snapshot {stored.snapshot[:8]} is not what was stored")
 
     async def snapshots(self, tags: Sequence[str] = ()) -> list[Snapshot]:
         """Return the snapshots that have all these tags, oldest first."""
         output = await self._run(STALL_SECONDS, "snapshots", "--json", "--no-lock", *_tags(tags))
         return [] if output.strip() == b"null" else sorted(self._decode(output, list[Snapshot]), key=_time)
+
+    async def every_snapshot(self) -> list[Snapshot]:
+        """Return all snapshots, oldest first. Raises Damaged for one that `snapshots` would pass over."""
+        files = (await self._run(STALL_SECONDS, "list", "snapshots", "--no-lock", "--quiet")).decode().split()
+        found = await self.snapshots()
+        if unread := set(files) - {each.id for each in found}:
+            raise Damaged(f"the file of snapshot {min(unread)[:8]} can't be read")
+        return found
 
     async def forget(self, ids: Sequence[str]) -> None:
         """Remove snapshots. Their data stays until `prune`."""

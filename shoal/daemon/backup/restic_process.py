@@ -34,6 +34,10 @@ _INHERITED = (
 _MISSING = re.compile(r"does not exist|no such file or directory", re.IGNORECASE)
 _NO_BUCKET = re.compile(rb"Stat\(<config/\w*>\) returned error.*bucket does not exist")
 """restic 0.18 would try again for a quarter of an hour."""
+_DAMAGE = re.compile(
+    "repository contains errors|LoadIndex returned errors|"
+    "invalid data returned|ciphertext verification failed"
+)
 _IN_JSON = re.compile(r'^\{"message_type":"exit_error".*?"message":"(.*)"\}$', re.MULTILINE)
 _NOISE = re.compile(r"Is there a repository|the `unlock` command|github\.com/|runtime\.|main\.|\s|$")
 
@@ -58,6 +62,10 @@ class NoRepository(ResticError):
 
 class Locked(ResticError):
     """Another restic has locked the repository, or has died with its lock."""
+
+
+class Damaged(ResticError):
+    """The repository lacks data, or gives back other data than was stored."""
 
 
 class Restic:
@@ -98,7 +106,9 @@ class Restic:
         for secret in (self._store.passphrase, self._store.environment.get("AWS_SECRET_ACCESS_KEY")):
             said = said.replace(secret, "***") if secret else said
         lines = [line.strip() for line in said.splitlines() if not _NOISE.match(line) and line != place]
-        kind = Locked if "repository is already locked" in said else ResticError
+        kind = Damaged if _DAMAGE.search(said) else ResticError
+        if "repository is already locked" in said:
+            kind = Locked
         return kind(": ".join(filter(None, (what, "; ".join(lines[-3:])[-600:]))))
 
     async def end(self) -> None:

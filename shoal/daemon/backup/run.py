@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from cluster.api.backup import RunResult
 from cluster.errors import ShoalError, Unavailable
-from cluster.objects.backup import BACKUP, BackupSettings, VolumeBackup
+from cluster.objects.backup import BACKUP, MAY_BE_DAMAGED, BackupSettings, VolumeBackup
 from cluster.validation.backup import schedule_of
 from shoal.daemon.backup.catalog import list_backups
 from shoal.daemon.backup.manifest import (
@@ -28,8 +28,8 @@ from shoal.daemon.backup.manifest import (
     tags,
     write_manifest,
 )
-from shoal.daemon.backup.restic import Stored
-from shoal.daemon.backup.restic_process import Locked, ResticError
+from shoal.daemon.backup.restic import Snapshot, Stored
+from shoal.daemon.backup.restic_process import Damaged, Locked, ResticError
 from shoal.daemon.backup.retention import expired, kept
 from shoal.daemon.backup.settings import Opened
 
@@ -70,6 +70,9 @@ class Run:
 
     `after_break` says that a lost manager may have left its lock. That is not removed, as the manager may be
     only cut off: old backups are then left to a later run, and a check reads without a lock.
+
+    `damaged` says that a check has found damage. restic does not store again what it believes it has, so a
+    new backup may share the damage, and must not displace an older one.
     """
 
     id: str
@@ -79,6 +82,7 @@ class Run:
     now: Callable[[], int]
     confirm: Callable[[], Awaitable[None]]
     after_break: bool = False
+    damaged: bool = False
 
     async def back_up(self, contents: Contents) -> RunResult:
         """Store a backup, then apply the retention. Raises ShoalError if there is no new backup."""
@@ -89,6 +93,8 @@ class Run:
                 await self._expire()
             raise
         warnings = [f"{each.what}: {each.reason}" for each in manifest.failed]
+        if self.damaged:
+            warnings.insert(0, MAY_BE_DAMAGED)
         try:
             await self._expire()
         except ShoalError as error:
@@ -97,7 +103,7 @@ class Run:
         return RunResult(
             warnings=tuple(warnings),
             left_out=tuple(f"{each.what}: {each.reason}" for each in manifest.left_out),
-            complete=not manifest.failed,
+            complete=not (manifest.failed or self.damaged),
             volumes=tuple(
                 VolumeBackup(name=each.name, node=each.node if each.kind == "local" else "", time=each.time)
                 for each in manifest.volumes
@@ -106,19 +112,36 @@ class Run:
         )
 
     async def check(self) -> RunResult:
-        """Verify the repository, and the newest backup against its checksums. Raises ShoalError."""
+        """Verify the repository, and the newest backup against its checksums.
+
+        Damage is a result. Raises ShoalError if the check can't tell.
+        """
+        try:
+            await self._verify()
+        except Damaged as error:
+            await self.opened.repository.open()  # restic reports a store that went away as damaged, too
+            return RunResult(error=str(error), damaged=True)
+        return RunResult()
+
+    async def _verify(self) -> None:
         repository = self.opened.repository
         await repository.check(lock=not self.after_break)
-        snapshots = await repository.snapshots([TAG])
+        snapshots = await self._snapshots()
         backups = await list_backups(repository, snapshots, self.opened.catalog)
         own = [each for each in backups if each.cluster_id == self.cluster_id]
         for backup in own:
             if lost := backup.lost(snapshots):
-                raise ResticError(f"backup {backup.id} has lost the snapshot of {lost[0].name}")
+                raise Damaged(
+                    f"backup {backup.id} has lost the snapshot of {lost[0].name}; "
+                    f"to give it up, `restic forget` the snapshots with the tag backup={backup.id}"
+                )
         for part in (await find_manifest(repository, own[-1].id)).parts if own else ():
             async for _ in repository.verified(part):
                 pass
-        return RunResult()
+
+    async def _snapshots(self) -> list[Snapshot]:
+        """Return Shoal's snapshots. An unreadable one raises, as its backup would seem broken off."""
+        return [each for each in await self.opened.repository.every_snapshot() if TAG in (each.tags or ())]
 
     async def _store_all(self, contents: Contents) -> Manifest:
         time = self.now()
@@ -159,8 +182,10 @@ class Run:
         return await self.opened.repository.store(file, _flowing(chunks), tags(self.cluster_id, self.id))
 
     async def _expire(self) -> None:
+        if self.damaged:
+            return
         repository = self.opened.repository
-        snapshots = await repository.snapshots([TAG])
+        snapshots = await self._snapshots()
         backups = await list_backups(repository, snapshots, self.opened.catalog)
         own = [each.without(each.lost(snapshots)) for each in backups if each.cluster_id == self.cluster_id]
         keep = kept(own, self.settings.keep, schedule_of(self.settings, BACKUP).zone)

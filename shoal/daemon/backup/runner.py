@@ -72,7 +72,9 @@ async def _result(swarm: SwarmParts, cluster_id: str, claimed: BackupRun, clock:
         after_break = clock.now() - record.broken_off_at < STALE_LOCK_SECONDS * SECOND
         opened = await open_store(settings.store, swarm.engine.data_root, settings.repository_id)
         await opened.repository.unlock()
-        run = Run(claimed.id, cluster_id, settings, opened, clock.now, confirm, after_break)
+        run = Run(
+            claimed.id, cluster_id, settings, opened, clock.now, confirm, after_break, bool(record.damage)
+        )
         return await (run.back_up(ClusterContents(swarm)) if claimed.kind == BACKUP else run.check())
     except ShoalError as error:
         return RunResult(error=str(error) or type(error).__name__)

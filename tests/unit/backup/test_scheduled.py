@@ -19,7 +19,7 @@ from shoal.cli.backup import backup_status
 from shoal.daemon.backup.catalog import Entry, Part, list_backups
 from shoal.daemon.backup.manifest import Missing, VolumePart, tag_of
 from shoal.daemon.backup.restic import Repository, Stored
-from shoal.daemon.backup.restic_process import Locked, NoRepository, ResticError, WrongPassphrase
+from shoal.daemon.backup.restic_process import Locked, NoRepository, WrongPassphrase
 from shoal.daemon.backup.retention import kept
 from shoal.daemon.backup.run import Inventory, Run, Source
 from shoal.daemon.backup.settings import open_store
@@ -109,7 +109,7 @@ class Sink:
     async def store(self, name, chunks, tags):
         return Stored("s", sum([len(chunk) async for chunk in chunks]), "", name)
 
-    async def snapshots(self, tags):
+    async def every_snapshot(self):
         raise Locked("it is locked")
 
 
@@ -162,12 +162,11 @@ async def test_older_backups_outlive_broken_ones_in_a_real_repository(tmp_path):
     snapshots = await opened.repository.snapshots()
     assert {tag_of(each, "backup") for each in snapshots} == {"good", "partial"}
     assert (await list_backups(opened.repository, snapshots, opened.catalog))[0].has("local db n")
-    await run("check").check()
+    assert await run("check").check() == RunResult()
     pack = next(path for path in (tmp_path / "repository/data").rglob("*") if path.is_file())
     pack.chmod(0o600)
     pack.write_bytes(bytes(pack.stat().st_size))
-    with pytest.raises(ResticError):
-        await run("check").check()
+    assert (await run("check").check()).damaged
 
 
 async def test_a_missing_bucket_is_told_without_waiting_for_restics_retries(tmp_path, monkeypatch):

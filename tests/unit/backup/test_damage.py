@@ -1,0 +1,76 @@
+"""A damaged repository loses no backup to the retention, and the user is told until a check passes."""
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.api.backup import RunResult
+from cluster.errors import Unavailable
+from cluster.objects.backup import BACKUP, CHECK, MAY_BE_DAMAGED, BackupRun, Backups, BackupSettings
+from manager.backup.schedule import ended, next_time
+from manager.overview.backups import backup_problems
+from shoal.daemon.backup.restic import Repository
+from shoal.daemon.backup.restic_process import ResticError
+from shoal.daemon.backup.run import Run
+from tests.unit.backup.test_scheduled import HOUR, STORE, Contents, Sink, confirm
+
+
+def after(backups, kind, **result):
+    return ended(replace(backups, running=BackupRun(kind=kind)), RunResult(**result), 0)
+
+
+def problems(backups):
+    view = SimpleNamespace(cluster=lambda: SimpleNamespace(restore=None, backups=backups))
+    return {each.key: each for each in backup_problems(view, 0)}
+
+
+def run_on(repository, **given):
+    return Run("b", "c", BackupSettings(), SimpleNamespace(repository=repository), int, confirm, **given)
+
+
+@pytest.fixture
+def restic(tmp_path, monkeypatch):
+    """Return a function that makes a repository whose restic is a shell's `case` over its command."""
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    def scripted(cases):
+        (tmp_path / "restic").write_text(f'#!/bin/sh\ncase "$2" in {cases};; esac\n')
+        (tmp_path / "restic").chmod(0o700)
+        return Repository(STORE)
+
+    return scripted
+
+
+def test_damage_is_told_through_backups_and_outages_until_a_check_passes():
+    assert problems(after(Backups(), CHECK, error="no answer")).keys() == {"backup/check"}
+    backups = after(Backups(), CHECK, error="bad pack", damaged=True)
+    backups = after(after(backups, CHECK, error="no answer"), BACKUP, warnings=(MAY_BE_DAMAGED,))
+    assert backups.damage == "bad pack"
+    assert problems(backups).keys() == {"backup/damaged"}
+    assert next_time(backups, BACKUP) == 3 * HOUR
+    mended = after(backups, CHECK)
+    assert problems(mended).keys() == {"backup/failed"}
+    assert not problems(after(mended, BACKUP))
+
+
+async def test_a_backup_into_a_damaged_repository_warns_and_expires_nothing():
+    repository = SimpleNamespace(store=Sink().store)  # it can neither list nor forget
+    result = await run_on(repository, damaged=True).back_up(Contents())
+    assert (result.warnings, result.complete) == ((MAY_BE_DAMAGED,), False)
+    with pytest.raises(Unavailable):
+        await run_on(repository, damaged=True).back_up(Contents("state"))
+
+
+async def test_nothing_expires_while_a_snapshots_file_is_unreadable(restic):
+    repository = restic("list) echo 0123456789;; snapshots) echo []")
+    repository.store = Sink().store
+    result = await run_on(repository).back_up(Contents())
+    assert result.warnings == ("removing old backups: the file of snapshot 01234567 can't be read",)
+
+
+async def test_errors_of_a_check_are_damage_only_if_the_store_still_answers(restic):
+    errors = "check) echo 'Fatal: repository contains errors' >&2; exit 1"
+    assert (await run_on(restic(errors + """;; cat) echo '{"id": "r"}'""")).check()).damaged
+    with pytest.raises(ResticError, match="connection refused"):
+        await run_on(restic(errors + ";; cat) echo 'connection refused' >&2; exit 1")).check()
