@@ -4,12 +4,14 @@ from cluster.objects.base import Record
 
 
 class Told(Record, frozen=True):
-    """A channel was told of this problem. `ended_at` is Unix time in ns, and 0 while the problem lasts."""
+    """A channel was told of this problem. `ended_at` is Unix time in ns, and 0 while the problem lasts.
+    `severity` is the worst that the problem has lately been told with."""
 
     key: str
     text: str
     flaps: bool = False
     ended_at: int = 0
+    severity: int = 0
 
 
 class Channel(Record, frozen=True):

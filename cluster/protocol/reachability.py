@@ -69,13 +69,13 @@ def sentences(
 
     Args: name, public_address: of a node, by its id; the latter is "" without NAT. port: VXLAN's.
     """
-    return (text for _, text in keyed_sentences(lost, name, public_address, port))
+    return (f"{text} {cure}" for _, text, cure in keyed_sentences(lost, name, public_address, port))
 
 
 def keyed_sentences(
     lost: Losses, name: Callable[[str], str], public_address: Callable[[str], str], port: int
-) -> Iterator[tuple[str, str]]:
-    """Yield what `sentences` does, each after its key: "vxlan/ID" or "wireguard/ID"."""
+) -> Iterator[tuple[str, str, str]]:
+    """Yield the key ("vxlan/ID" or "wireguard/ID"), the text and the cure of each of the `sentences`."""
     for worst, others in _by_node(lost.plain):
         behind = [worst] if public_address(worst) and len(others) > 1 else [worst, *sorted(others)]
         translated = {name(id): public_address(id) for id in behind if public_address(id)}
@@ -83,7 +83,10 @@ def keyed_sentences(
             f"vxlan/{worst}",
             (
                 f"Node {name(worst)} loses packets from or to {_names(map(name, others))}: containers there "
-                f"don't reach each other. See that firewalls, switches and cables let {port}/udp through."
+                "don't reach each other."
+            ),
+            (
+                f"See that firewalls, switches and cables let {port}/udp through."
                 + (f" {plain_cure(translated, port)}." if translated else "")
             ),
         )
@@ -92,8 +95,9 @@ def keyed_sentences(
             f"wireguard/{worst}",
             (
                 f"Node {name(worst)} has no WireGuard tunnel to {_names(map(name, others))}: containers in "
-                f"encrypted networks don't reach each other there. {tunnel_cure(port)}."
+                "encrypted networks don't reach each other there."
             ),
+            f"{tunnel_cure(port)}.",
         )
 
 

@@ -12,6 +12,7 @@ from cluster.pki.identity import Identity, check_issued, node_names
 from cluster.pki.root_ca import authority_request, check_cross_signed
 from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.connection_errors import reason
+from cluster.protocol.urls import as_typed
 from cluster.spec import ExternalCA
 from cluster.states import Role
 from manager.keys.tls import load_chain
@@ -122,7 +123,7 @@ def https(identity: Callable[[], Identity | None]) -> Post:
                 aiohttp.ClientSession(
                     connector=aiohttp.TCPConnector(ssl=context), timeout=TIMEOUT, headers=headers
                 ) as http,
-                http.post(url, data=content, allow_redirects=False) as answer,
+                http.post(as_typed(url), data=content, allow_redirects=False) as answer,
             ):
                 received = await answer.content.read(MAX_ANSWER)
                 while not answer.content.at_eof() and len(received) < MAX_ANSWER:

@@ -19,20 +19,21 @@ def certificate_problems(
     One that is missing is told by `manager.explain.http`, as requests don't reach the service then.
     """
     bad = bad_certificates(view, services, now, board)
-    why = [text for _, text, _ in bad[:MAX_TOLD]]
+    why = [text for _, text, _, _ in bad[:MAX_TOLD]]
     if len(bad) > MAX_TOLD:
         why.append(more_certificates(len(bad) - MAX_TOLD))
-    return why, list(dict.fromkeys(advice for _, _, advice in bad[:MAX_TOLD]))
+    return why, list(dict.fromkeys(advice for _, _, advice, _ in bad[:MAX_TOLD]))
 
 
 def bad_certificates(
     view: View, services: Iterable[Service], now: int, board: Board
-) -> list[tuple[str, str, str]]:
-    """Return the host name, the problem and the advice of each bad certificate, the most urgent first."""
+) -> list[tuple[str, str, str, bool]]:
+    """Return each bad certificate's host name, problem, advice and whether it has expired, the most urgent
+    first."""
     found = statuses(view, services, board.reasons[CERTIFICATES])
     ends = {each.secret: (each.validity.end, each) for each in reversed(found) if each.validity}
     bad = sorted((pair for pair in ends.values() if pair[1].state(now) != "valid"), key=lambda pair: pair[0])
-    return [(each.host, _problem(each, end, now), _advice(each)) for end, each in bad]
+    return [(each.host, _problem(each, end, now), _advice(each), end <= now) for end, each in bad]
 
 
 def more_certificates(count: int) -> str:

@@ -24,6 +24,8 @@ class Shortage(NamedTuple):
     reference: str = ""
     """`shortages` names the image here."""
     copying: bool = False
+    lost: bool = False
+    """No node that is up has the image."""
 
 
 def hostname(nodes: NodesById, node_id: str) -> str:
@@ -41,7 +43,9 @@ def shortage(image: ClusterImage, nodes: NodesById) -> Shortage | None:
     name = f"image {short(image.id)}"
     if not there:
         back = f", or bring back {down}" if down else ""
-        return Shortage(f"{name} is on no node that is up, so no task of it can start", f"{REDEPLOY}{back}.")
+        return Shortage(
+            f"{name} is on no node that is up, so no task of it can start", f"{REDEPLOY}{back}.", lost=True
+        )
     text = f"{name} is only on {hostname(nodes, there[0])}"
     if coming := pending(image):
         return Shortage(text, f"Wait: {hostname(nodes, coming[0])} is fetching a second copy.", copying=True)
@@ -61,7 +65,9 @@ def shortages(view: View, services: Iterable[Service]) -> Iterator[Shortage]:
     nodes = view.by_id(Node)
     for reference in sorted({each for service in services for each in served_by(service)}):
         if (image := view.get(ClusterImage, reference)) is None:
-            yield Shortage(f"image {short(reference)} is not in the cluster", f"{REDEPLOY}.", reference)
+            yield Shortage(
+                f"image {short(reference)} is not in the cluster", f"{REDEPLOY}.", reference, lost=True
+            )
         elif (found := shortage(image, nodes)) and (view.count(Node) > 1 or not up(image.copies, nodes)):
             yield found._replace(reference=reference)
 

@@ -13,7 +13,7 @@ from cluster.states import NodeState
 from manager.controller.board import NOTIFICATIONS, Board
 from manager.dispatcher import Dispatcher
 from manager.floating.standing import standings
-from manager.notifications.decide import NO_CHANGE, Change, decide
+from manager.notifications.decide import NO_CHANGE, Change, decide, levels
 from manager.notifications.send import RETRY, send
 from manager.overview import Overviews
 from manager.overview.channels import channel_key
@@ -54,11 +54,12 @@ class Notifier:
         problems = single(self._overviews.problems)
         present = {each.key: each for each in problems if not each.expected}
         sent = self._sent = {_id(e): self._sent.get(_id(e), e.told) for e in cluster.channels}
-        keys = {*present, *(each.key for told in sent.values() for each in told)}
-        same = keys - (self._present ^ present.keys())
+        reached = levels(present.values())
+        keys = reached | levels(each for told in sent.values() for each in told)
+        same = keys - (self._present ^ reached)
         since = {key: self._since.get(key, at) if key in same else at for key in keys}
-        self._since, self._present = since, set(present)
-        steady = {key: at - (t if key in present else max(t, self._warm)) for key, t in since.items()}
+        self._since, self._present = since, reached
+        steady = {key: at - (t if key in reached else max(t, self._warm)) for key, t in since.items()}
         unsure = {node.id for node in view.all(Node) if node.status.state is not NodeState.READY}
         unsure |= {each.key.partition("/")[2] for each in problems if each.expected}
         self._due = {key: due for key, due in self._due.items() if due > at}
@@ -80,7 +81,7 @@ class Notifier:
     async def _tell(self, channel: Channel, cluster_id: str, change: Change) -> Channel:
         """Send what is due, and return the channel as it is to be stored."""
         beats, errors = channel.type == "heartbeat", self.board.reasons[NOTIFICATIONS]
-        if not (beats or change.began or change.ended):
+        if not (beats or change.has_news):
             return replace(channel, told=change.told)
         before = self._failures.get(channel.name, 0) if errors.get(channel.name) else 0
         error = errors[channel.name] = await send(channel, cluster_id, change)

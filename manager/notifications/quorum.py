@@ -50,7 +50,7 @@ class QuorumNotifier:
             return
         told = self._told.get(channel.name, ())
         change = decide(told, self._present, {_KEY: at - self._since}, (), self._clock.now())
-        if (change.began or change.ended) and await send(channel, cluster_id, change):
+        if change.has_news and await send(channel, cluster_id, change):
             self._due[channel.name] = self._clock.monotonic() + RETRY
         else:
             self._told[channel.name] = change.told

@@ -7,6 +7,7 @@ import aiohttp
 
 from cluster.objects.notifications import Channel
 from cluster.protocol.connection_errors import reason
+from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND
 from manager.notifications.decide import Change
 
@@ -16,7 +17,11 @@ _MAIL_SECONDS = 10
 
 
 def _lines(change: Change) -> list[str]:
-    lines = [*(f"Problem: {each}" for each in change.began), *(f"Resolved: {e.text}" for e in change.ended)]
+    lines = [
+        *(f"Worse: {each}" for each in change.worse),
+        *(f"Problem: {each}" for each in change.began),
+        *(f"Resolved: {each.text}" for each in change.ended),
+    ]
     return lines or ["This channel works."]
 
 
@@ -33,6 +38,7 @@ def payload(channel: Channel, cluster: str, change: Change) -> dict[str, object]
         "cluster": cluster,
         "text": text,
         "began": [{"key": each.key, "text": each.text, "advice": each.advice} for each in change.began],
+        "worse": [{"key": each.key, "text": each.text, "advice": each.advice} for each in change.worse],
         "ended": [{"key": each.key, "text": each.text} for each in change.ended],
     }
 
@@ -44,7 +50,9 @@ async def send(channel: Channel, cluster: str, change: Change) -> str:
     try:
         async with (
             aiohttp.ClientSession(timeout=_TIMEOUT) as http,
-            http.post(channel.url, json=payload(channel, cluster, change), allow_redirects=False) as answer,
+            http.post(
+                as_typed(channel.url), json=payload(channel, cluster, change), allow_redirects=False
+            ) as answer,
         ):
             return "" if 200 <= answer.status < 300 else f"HTTP status {answer.status}"
     except (aiohttp.ClientConnectorError, TimeoutError) as error:

@@ -16,6 +16,7 @@ def controller_problems(board: Board, seen: View, *, restricted: bool) -> list[P
         Problem(
             f"controller/{failure.controller}/{failure.subject}",
             sentence(failure.about(name or failure.subject)),
+            "Report it, with what `journalctl -u shoald` shows there.",
         )
         for failure, name in named
         if name or not restricted or failure.subject == WHOLE

@@ -22,37 +22,41 @@ NO_WRITES = "no-writes"
 _ANSWERS = ("", os.strerror(errno.ECONNREFUSED))
 """What a node says that tried to connect to a lost one, if there is a machine."""
 _LOOK = "`journalctl -u shoald` there says why"
+_REFUSED = "remove that cause; `journalctl -u shoald` there shows the node's attempts"
 
 
 def why_down(view: View, node: Node, observed: Observed) -> str:
-    """Return why a node is down, as far as the managers and the other nodes can tell."""
+    """Return why a node is down, as far as the managers and the other nodes can tell, and what to do."""
+    cause, cure = _cause_and_cure(view, node, observed)
+    return f"{cause.rstrip('.')}: {cure}"
+
+
+def _cause_and_cure(view: View, node: Node, observed: Observed) -> tuple[str, str]:
     if node.id in observed.refused:
-        return observed.refused[node.id]
+        return observed.refused[node.id], _REFUSED
     if node.id in observed.left or _joined_anew(view, node):
-        return f"it left the cluster: `docker node rm {node.id}` takes it off the list"
+        return "it left the cluster", f"`docker node rm {node.id}` takes it off the list"
+    look = "see to its power and its line, then to `systemctl status shoald` there"
     if node.nat is not None and not node.nat.followed:
-        return (
-            f"nothing is heard of it, and behind its NAT ({node.nat.public}) others can't look: see to its "
-            "power and its line, then to `systemctl status shoald` there"
-        )
+        return f"nothing is heard of it, and behind its NAT ({node.nat.public}) others can't look", look
     tried = observed.reached.get(node.id)
     if not tried:
-        return "nothing is heard of it"
+        return "nothing is heard of it", look
     near = _names(view, (id for id, reason in tried.items() if reason in _ANSWERS))
     far = _names(view, (id for id, reason in tried.items() if reason not in _ANSWERS))
     if not far:
         return (
-            "the machine answers, but its shoald does not connect: `systemctl status shoald` and "
-            "`journalctl -u shoald` there say why"
+            "the machine answers, but its shoald does not connect",
+            "`systemctl status shoald` and `journalctl -u shoald` there say why",
         )
     if not near:
         return (
-            f"no answer from there to {far}: the machine is off, or cut off from the network. See to its "
-            "power, then to cable, switch and firewall"
+            f"no answer from there to {far}: the machine is off, or cut off from the network",
+            "see to its power, then to cable, switch and firewall",
         )
     return (
-        f"the machine answers {near} and not {far}: the network between them is broken. See to cables, "
-        "switches and firewalls"
+        f"the machine answers {near} and not {far}: the network between them is broken",
+        "see to cables, switches and firewalls",
     )
 
 
@@ -84,7 +88,8 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
     caller sees it."""
     nodes = list(view.all(Node))
     if observed.trouble:
-        yield Problem(NO_WRITES, sentence(f"nothing can be changed at present: {observed.trouble}"))
+        text = sentence(f"nothing can be changed at present: {observed.trouble}")
+        yield Problem(NO_WRITES, text, "Mend that on the leader, which `docker node ls` names.")
     yield from _lost(view, nodes, observed)
     yield from _majority(nodes)
     yield from _parted(view, observed)
@@ -100,19 +105,20 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
 
 def _lost(view: View, nodes: Iterable[Node], observed: Observed) -> Iterator[Problem]:
     """Those that have the same cause in one sentence."""
-    found: dict[tuple[str, str], dict[str, str]] = {}
+    found: dict[tuple[str, str, str], dict[str, str]] = {}
     for node in nodes:
         if node.status.state is not NodeState.READY:
             manager = ", a manager" if acting_role(node) is Role.MANAGER else ""
             where = f" ({node.status.address}{manager})" if node.status.address else ""
-            cause = node.status.state.value, why_down(view, node, observed)
+            cause = node.status.state.value, *_cause_and_cure(view, node, observed)
             found.setdefault(cause, {})[node.id] = f"{host(view, node.id)}{where}"
-    for (state, why), names in found.items():
+    for (state, why, cure), names in found.items():
         parts = tuple(
-            Problem(f"node/{id}", sentence(f"node {name} is {state}: {why}")) for id, name in names.items()
+            Problem(f"node/{id}", sentence(f"node {name} is {state}: {why}"), sentence(cure))
+            for id, name in names.items()
         )
         together = sentence(f"nodes {', '.join(names.values())} are {state}: {why}")
-        yield Problem("nodes", together, parts=parts) if len(parts) > 1 else parts[0]
+        yield Problem("nodes", together, sentence(cure), parts) if len(parts) > 1 else parts[0]
 
 
 def _joined_anew(view: View, node: Node) -> bool:
@@ -132,7 +138,11 @@ def _majority(nodes: Iterable[Node]) -> Iterator[Problem]:
     up = sum(node.status.state is not NodeState.DOWN for node in managers)
     if up < len(managers) and up <= len(managers) // 2 + 1:
         left = f"{up} of {len(managers)} managers are left"
-        yield Problem("managers", f"{left}: if one more fails, nothing can be changed any more.")
+        yield Problem(
+            "managers",
+            f"{left}: if one more fails, nothing can be changed any more.",
+            "Bring back those that `docker node ls` shows as down, or demote them and promote others.",
+        )
 
 
 def _parted(view: View, observed: Observed) -> Iterator[Problem]:
@@ -144,7 +154,7 @@ def _parted(view: View, observed: Observed) -> Iterator[Problem]:
         lambda id: node.public_address if (node := view.get(Node, id)) is not None else "",
         cluster.data_path_port if cluster is not None else DATA_PATH_PORT,
     )
-    return (Problem(key, text) for key, text in found)
+    return (Problem(key, text, cure) for key, text, cure in found)
 
 
 def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterator[Problem]:
@@ -152,12 +162,15 @@ def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterat
     key, certificate = f"node-certificate/{node.id}", observed.certificates.get(node.id)
     if certificate is None:
         if refused:
-            yield Problem(key, sentence(f"node {name} can't connect: {refused}"))
+            yield Problem(
+                key, sentence(f"node {name} can't connect: {refused}"), sentence(_REFUSED), severity=1
+            )
     elif refused or now >= certificate.overdue:
         left = certificate.expires - now
         when = f"expires in {span(left)}" if left > 0 else f"expired {span(-left)} ago"
         text = f"node {name} could not renew its certificate, which {when}; without one it is lost"
-        yield Problem(key, sentence(f"{text}: {refused or _LOOK}"))
+        text, cure = (f"{text}: {refused}", _REFUSED) if refused else (text, _LOOK)
+        yield Problem(key, sentence(text), sentence(cure), severity=int(left <= 0))
 
 
 def _disk_full(view: View, node: Node) -> Iterator[Problem]:
@@ -166,6 +179,7 @@ def _disk_full(view: View, node: Node) -> Iterator[Problem]:
             f"disk/{node.id}",
             f"Node {host(view, node.id)} takes no new tasks, as its disk is too full ({contents}).",
             "`docker system df --verbose` there shows what you could remove.",
+            severity=1,
         )
 
 
@@ -183,6 +197,7 @@ def _room(seen: View, node: Node, used: Used) -> Iterator[Problem]:
             f"memory/{node.id}",
             f"Node {name}: {usage.memory / usage.memory_total:.0%} of its memory is in use, "
             f"{amount(usage.memory_total - usage.memory)} are free{_most(seen, usage)}.",
+            "Set `--limit-memory` and `--reserve-memory` on its services, or add a node.",
         )
 
 

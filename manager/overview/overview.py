@@ -1,6 +1,6 @@
 """The overview lists nodes and services, with the reason wherever something is not as it should be."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from cluster.extensions.http import routed_names
 from cluster.objects import Network, Node, Service, Task
@@ -31,9 +31,10 @@ from manager.overview.failures import controller_problems
 from manager.overview.last_lines import LastLines, Logs
 from manager.overview.log_hint import log_hints
 from manager.overview.nodes import acting_role, node_problems, why_down
-from manager.overview.problem import Problem, capped
+from manager.overview.problem import Problem, capped, summary
 from manager.overview.reasons import Reasons, service_reasons, with_job_reasons
 from manager.overview.rows import NodeRow, Overview, ServiceRow, TaskRow
+from manager.overview.services import service_problems, severity
 from manager.rbac.quotas import quota_problems
 from manager.replicated_volumes.problems import problems as volume_problems
 from manager.replicated_volumes.visible import visible_volumes
@@ -85,13 +86,15 @@ class Overviews:
             self._of, taken = (view.index, who), taken_ports(view)
             self._standings = list(_standings(view, seen, taken, board))
             self._over_quota = tuple(
-                Problem(f"quota/{stack}", text) for stack, text in quota_problems(view, who)
+                Problem(f"quota/{stack}", text, "Use less, or have an admin raise it.")
+                for stack, text in quota_problems(view, who)
             )
             self._of_images = _image_problems(view, seen)
         if now - self._explained_at > _EXPLAIN_AGAIN:
             self._explained_at, self._explained = now, {}
         standings = self._standings
-        degraded = [standing.service for standing in standings if standing.degraded(view, now)]
+        troubled = [standing for standing in standings if standing.degraded(view, now)]
+        degraded = [each.service for each in troubled]
         reasons = await self._reasons(view, standings, self._explain(view, degraded, now, board), now, logs)
         rates = {id: rate for node in observed.used.values() for id, rate in node.tasks.items()}
         nodes = tuple(_node(view, node, observed, leader) for node in view.all(Node))
@@ -106,8 +109,8 @@ class Overviews:
             *controller_problems(board, seen, restricted=bool(who)),
             *_problems(view, seen, observed, now),
             *self._of_images,
-            *(Problem(f"floating/{address}", text) for address, text in floating.problems(addresses)),
-            *_service_problems(services, reasons, {each.id for each in degraded}, starting),
+            *_floating_problems(addresses),
+            *service_problems(services, reasons, {e.service.id: e.severity for e in troubled}, starting),
             *_certificate_problems(view, (each.service for each in standings), now, board),
             *_unavailable(nodes),
             *self._over_quota,
@@ -184,6 +187,7 @@ class _Standing:
         waits = self.running + done < self.desired and not never_ran(service)
         closed = bool(closed_ports(service, taken) or unreached(view, service)[0])
         faulty = "paused" in self.update or closed or any(left_data(view, service))
+        self.severity = 0 if is_job(service) else severity(self.running, self.desired, closed=closed)
         self._degraded = waits or faulty
         starting = [task.created_at for task in wanted if _starts(view, task)] if waits and not faulty else []
         self._starts_since = (
@@ -319,7 +323,15 @@ def _node(view: View, node: Node, observed: Observed, leader: str) -> NodeRow:
 def _problems(view: View, seen: View, observed: Observed, now: int) -> Iterable[Problem]:
     yield from node_problems(view, seen, observed, now)
     of_volumes = [
-        Problem(f"volume/{each.volume}/{each.kind}/{each.which}".rstrip("/"), sentence(str(each)))
+        Problem(
+            f"volume/{each.volume}/{each.kind}/{each.which}".rstrip("/"),
+            sentence(each.text),
+            sentence(
+                each.advice
+                or f"`shoal volume inspect {each.volume}` shows where its data and copies are: "
+                "see to those nodes, their disks and their links"
+            ),
+        )
         for each in volume_problems(view, visible_volumes(view, seen), now)
     ]
     yield from capped(
@@ -331,45 +343,31 @@ def _problems(view: View, seen: View, observed: Observed, now: int) -> Iterable[
 
 def _image_problems(view: View, seen: View) -> list[Problem]:
     found = [
-        Problem(f"image/{each.reference}", sentence(each.text), each.advice, expected=each.copying)
+        Problem(
+            f"image/{each.reference}",
+            sentence(each.text),
+            each.advice,
+            expected=each.copying,
+            severity=int(each.lost),
+        )
         for each in shortages(view, seen.all(Service))
     ]
     return capped(found, MAX_EXPLAINED, lambda more: f"Copies are missing of {many(more, 'more image')}.")
 
 
+def _floating_problems(addresses: Sequence[floating.Standing]) -> Iterator[Problem]:
+    advice = "Mend that, or add an ingress node that can hold the address."
+    unserved = {each.address for each in addresses if not each.holder}
+    for address, text in floating.problems(addresses):
+        yield Problem(f"floating/{address}", text, advice, severity=int(address in unserved))
+
+
 def _certificate_problems(view: View, services: Iterable[Service], now: int, board: Board) -> list[Problem]:
     found = [
-        Problem(f"certificate/{name}", sentence(text), advice)
-        for name, text, advice in bad_certificates(view, services, now, board)
+        Problem(f"certificate/{name}", sentence(text), advice, severity=int(expired))
+        for name, text, advice, expired in bad_certificates(view, services, now, board)
     ]
     return capped(found, MAX_TOLD, lambda more: sentence(more_certificates(more)))
-
-
-def _service_problems(
-    services: Iterable[ServiceRow],
-    reasons: Mapping[str, Reasons],
-    degraded: Collection[str],
-    starting: Collection[str],
-) -> list[Problem]:
-    found, unexplained = [], []
-    for service in services:
-        key, state = (
-            f"service/{service.id}",
-            f"Service {service.name}: {service.running} of {service.desired} run.",
-        )
-        advice = " ".join(service.advice[:1])
-        if of_job := reasons.get(service.id, Reasons()).of_job:
-            found.append(Problem(key, f"Job {service.name}: {' '.join(service.why[:of_job])}", advice))
-        elif service.why:
-            found.append(Problem(key, f"{state} {service.why[0]}", advice, expected=service.id in starting))
-        elif service.id in degraded and service.id not in reasons:
-            advice = f"`shoal service explain {service.name}` says why."
-            unexplained.append(Problem(key, state, advice, expected=service.id in starting))
-    return found + capped(
-        unexplained,
-        0,
-        lambda more: f"The same may hold for {many(more, 'more service')}: `shoal service ls`.",
-    )
 
 
 def _unavailable(nodes: Iterable[NodeRow]) -> Iterator[Problem]:
@@ -383,4 +381,4 @@ def _unavailable(nodes: Iterable[NodeRow]) -> Iterator[Problem]:
             for node in away
         )
         names = ", ".join(node.hostname for node in away[:5])
-        yield Problem("availability", f"{many(len(away), 'node')} takes no new tasks: {names}.", parts=parts)
+        yield summary("availability", f"{many(len(away), 'node')} takes no new tasks: {names}.", parts)

@@ -61,8 +61,7 @@ def quota_problems(view: View, stacks: tuple[str, ...]) -> Iterator[tuple[str, s
     named."""
     for quota in quotas(view):
         if (not stacks or quota.stack in stacks) and (over := exceeded(quota, stack_use(view, quota))):
-            cure = "Use less, or have an admin raise it"
-            yield quota.stack, f"Stack {quota.stack} is over its quota: {over}. {cure}."
+            yield quota.stack, f"Stack {quota.stack} is over its quota: {over}."
 
 
 _Write = tuple[StoreObject | None, StoreObject | None]

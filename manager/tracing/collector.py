@@ -8,6 +8,7 @@ from typing import Self
 
 import aiohttp
 
+from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND, Clock
 from cluster.telemetry.otlp import encode
 from cluster.telemetry.tracing import Span
@@ -56,7 +57,9 @@ class Collector:
         spans = [self._waiting.popleft() for _ in range(min(MAX_AT_ONCE, len(self._waiting)))]
         headers = {"Content-Type": "application/json"}
         try:
-            async with http.post(self._url, data=encode(spans, self._resource), headers=headers) as answer:
+            async with http.post(
+                as_typed(self._url), data=encode(spans, self._resource), headers=headers
+            ) as answer:
                 reason = "" if answer.ok else f"{answer.status} {answer.reason}"
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
             reason = str(error) or type(error).__name__

@@ -13,6 +13,7 @@ from urllib.parse import unquote, urlsplit
 import aiohttp
 
 from cluster.errors import InvalidArgument
+from cluster.protocol.urls import as_typed
 from worker.build import git
 from worker.build.git import NotFetched
 from worker.build.redaction import redacted
@@ -63,7 +64,7 @@ async def _download(url: str, path: Path) -> str:
     try:
         async with (
             aiohttp.ClientSession(timeout=timeout, trust_env=True) as session,
-            session.get(url) as answer,
+            session.get(as_typed(url)) as answer,
         ):
             if answer.status >= 400:
                 raise NotFetched(f"invalid response status {answer.status} for {redacted(url)}")

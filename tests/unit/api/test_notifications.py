@@ -1,10 +1,11 @@
 """A webhook hears once of a problem's beginning and once of its end, whoever leads."""
 
+from base64 import b64encode
 from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
-from aiohttp.test_utils import TestServer
+from aiohttp.test_utils import RawTestServer, TestServer
 from msgspec.structs import replace
 
 from cluster.errors import Unavailable
@@ -65,13 +66,16 @@ async def told(api):
     store, time = api.manager.store, [api.manager.clock.now()]
     clock = SimpleNamespace(now=lambda: time[0], monotonic=lambda: time[0])
     notifier = Notifier(store, clock, SimpleNamespace(observed=Observed, logs=None), Board())
-    heard, broken = {"a": [], "b": []}, set()
+    heard, broken, texts = {"a": [], "b": []}, set(), []
 
     async def hook(request):
         name, said = request.match_info["name"], await request.json()
         if name in broken:
             return web.Response(status=500)
-        heard[name] += [f"{kind} {each['key']}" for kind in ("began", "ended") for each in said[kind]]
+        heard[name] += [f"{kind} {e['key']}" for kind in ("began", "worse", "ended") for e in said[kind]]
+        texts.append(said["text"])
+        if not all(each["advice"] for each in said["began"] + said["worse"]):
+            heard[name].append("no advice")
         return web.Response()
 
     async def after(seconds, look=notifier.look):
@@ -89,7 +93,9 @@ async def told(api):
         for name in heard:
             await api.ok("POST", PATH, {"Name": name, "URL": str(server.make_url(f"/{name}"))})
         await after(60)
-        yield SimpleNamespace(after=after, broken=broken, notifier=notifier, clock=clock, store=store)
+        yield SimpleNamespace(
+            after=after, broken=broken, notifier=notifier, clock=clock, store=store, texts=texts
+        )
 
 
 async def test_a_leader_with_a_full_disk_says_so_once_and_records_that_later(told, monkeypatch):
@@ -142,6 +148,66 @@ async def test_a_task_has_minutes_to_start_unless_it_fails(api, told, status, re
     began = [f"began service/{id}"]
     assert (await told.after(200))[0] == (began if at_once else [])
     assert (await told.after(200))[0] == ([] if at_once else began)
+
+
+async def test_an_outage_is_told_after_a_small_fault_but_not_each_time_it_flaps(api, told):
+    spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web"}}}
+    id = (await api.ok("POST", "/services/create", spec | {"Mode": {"Replicated": {"Replicas": 3}}}))["ID"]
+
+    def create(tx):
+        tx.create(Node(id="n", status=NodeStatus(state=NodeState.READY)))
+        for slot in (1, 2, 3):
+            tx.create(
+                Task(id=f"t{slot}", service_id=id, slot=slot, node_id="n", desired_state=TaskState.RUNNING)
+            )
+
+    async def running(count, seconds, look=told.notifier.look):
+        def write(tx):
+            for slot in (1, 2, 3):
+                status = TaskStatus(state=TaskState.RUNNING, healthy=slot <= count)
+                tx.update(replace(tx.get(Task, f"t{slot}"), status=status))
+
+        await told.store.update_retrying(write)
+        return [each.removesuffix(f" service/{id}") for each in (await told.after(seconds, look))[0]]
+
+    await told.store.update_retrying(create)
+    assert await running(2, 30) == ["began"]
+    assert await running(0, 10) + await running(2, 30) == []
+    assert await running(0, 30) == ["worse"]
+    assert "\nWorse: Service web: 0 of 3 run." in told.texts[-1]
+    for count in (2, 0, 1, 0):
+        assert await running(count, 60) == []
+    successor = Notifier(told.store, told.clock, SimpleNamespace(observed=Observed, logs=None), Board())
+    assert await running(0, 60, successor.look) == []
+    assert await running(2, 660, successor.look) == []
+    assert await running(0, 30, successor.look) == ["worse"]
+    assert await running(3, 30, successor.look) == ["ended"]
+
+
+@pytest.mark.parametrize(
+    ("typed", "sent"),
+    [
+        ("/a%2fb/%7E/../c?sp=%2Ftriggers%2Frun&sig=a%2Bb%3d+%3A&x=[1]", None),
+        ("/a b/ü?q=é#part", "/a%20b/%C3%BC?q=%C3%A9"),
+        ("?sig=%2F", "/?sig=%2F"),
+    ],
+)
+async def test_a_url_is_sent_as_typed(api, typed, sent):
+    heard = []
+
+    async def hook(request):
+        heard.append((request.raw_path, request.headers["Authorization"]))
+        return web.Response()
+
+    await api.manager.store.update_retrying(
+        lambda tx: tx.update(replace(tx.cluster(), format=int(NEWEST_FORMAT)))
+    )
+    async with RawTestServer(hook) as server:
+        await api.ok(
+            "POST", PATH, {"Name": "ops", "URL": f"http://ann:p%40ss@127.0.0.1:{server.port}{typed}"}
+        )
+        await api.ok("POST", f"{PATH}/ops/test")
+    assert heard == [(sent or typed, f"Basic {b64encode(b'ann:p@ss').decode()}")]
 
 
 async def test_one_of_two_surviving_managers_tells_of_a_lost_quorum_and_its_return(told):

@@ -24,6 +24,7 @@ from tests.unit.api.running_tasks import running
 
 HOUR = 3600 * SECOND
 STACK = "com.docker.stack.namespace"
+SEE_TO_IT = "See to its power and its line, then to `systemctl status shoald` there."
 
 
 class Seconds:
@@ -125,12 +126,15 @@ async def test_a_lost_node_and_a_full_disk(api: Api) -> None:
     usages.answered("n1", NodeUsage(at=1, disk=95 * mib, disk_total=100 * mib, **memory))
     api.manager.known = Observed(used=dict(usages.look({})))
     problems = (await api.ok("GET", "/shoal/overview"))["Problems"]
-    assert "Node host2 is down: nothing is heard of it." in problems
+    assert f"Node host2 is down: nothing is heard of it. {SEE_TO_IT}" in problems
     assert (
         "Node host1: 95% of its disk is in use, 5 MiB are free. `docker system prune` there removes what is "
         "unused." in problems
     )
-    assert "Node host1: 94% of its memory is in use, 6 MiB are free; web.1 has most, 80 MiB." in problems
+    assert (
+        "Node host1: 94% of its memory is in use, 6 MiB are free; web.1 has most, 80 MiB. "
+        "Set `--limit-memory` and `--reserve-memory` on its services, or add a node." in problems
+    )
     clock.now_ = 60
     assert usages.look({}) == {}  # what was counted a minute ago says nothing of now
 
@@ -142,7 +146,7 @@ async def test_a_lost_node_and_a_full_disk(api: Api) -> None:
             {"n1": "no answer within 3 s", "n3": "No route to host"},
             "no answer from there to host1 and host3:",
         ),
-        ({"n1": "Connection refused", "n3": ""}, "the machine answers, but its shoald does not connect:"),
+        ({"n1": "Connection refused", "n3": ""}, "the machine answers, but its shoald does not connect"),
         (
             {"n1": "No route to host", "n3": ""},
             "the machine answers host3 and not host1: the network between",
@@ -171,7 +175,7 @@ async def test_a_node_that_left_is_no_riddle(api: Api) -> None:
     api.manager.known = Observed(left={"n1"}, reached={"n1": {"n3": ""}, "n2": {"n3": ""}})
     problems = (await api.ok("GET", "/shoal/overview"))["Problems"]
     for number in (1, 2):  # the machine of the second has joined again
-        gone = f"Node host{number} (10.0.0.2) is down: it left the cluster: `docker node rm n{number}`"
+        gone = f"Node host{number} (10.0.0.2) is down: it left the cluster. `docker node rm n{number}`"
         assert any(each.startswith(gone) for each in problems)
 
 
@@ -179,7 +183,8 @@ async def test_a_leader_without_room_says_that_nothing_can_be_changed(api: Api) 
     api.manager.error = lambda: "the disk of /var/lib/shoal is full: free 64 MiB there"  # type: ignore[method-assign]
     first = (await api.ok("GET", "/shoal/overview"))["Problems"][0]
     assert first == (
-        "Nothing can be changed at present: the disk of /var/lib/shoal is full: free 64 MiB there."
+        "Nothing can be changed at present: the disk of /var/lib/shoal is full: free 64 MiB there. "
+        "Mend that on the leader, which `docker node ls` names."
     )
 
 
@@ -188,7 +193,7 @@ async def test_nodes_that_are_lost_for_one_reason_share_a_sentence(api: Api) -> 
         status = NodeStatus(state=NodeState.DOWN, address=f"10.0.0.{number}")
         await api.node(f"n{number}", f"host{number}", status=status)
     problems = (await api.ok("GET", "/shoal/overview"))["Problems"]
-    both = "Nodes host1 (10.0.0.1), host2 (10.0.0.2) are down: nothing is heard of it."
+    both = f"Nodes host1 (10.0.0.1), host2 (10.0.0.2) are down: nothing is heard of it. {SEE_TO_IT}"
     assert both in problems
 
 
@@ -207,7 +212,8 @@ async def test_the_last_managers_that_are_needed_are_told(api: Api) -> None:
         assert last not in str((await api.ok("GET", "/shoal/overview"))["Problems"])
         await api.node(f"m{number}", f"host{number}", role=Role.MANAGER, status=NodeStatus(state=state))
     # with the founder of this cluster
-    assert f"2 of 3 managers are left: {last}" in (await api.ok("GET", "/shoal/overview"))["Problems"]
+    cure = "Bring back those that `docker node ls` shows as down, or demote them and promote others."
+    assert f"2 of 3 managers are left: {last} {cure}" in (await api.ok("GET", "/shoal/overview"))["Problems"]
 
 
 @pytest.mark.parametrize("nat", [None, NodeNAT(advertised="192.168.1.2", public="192.0.2.13")])
@@ -239,7 +245,7 @@ async def test_a_certificate_that_is_not_renewed_is_told_before_it_ends(api: Api
     (late,) = [words for words in problems if "host2" in words]
     assert late.startswith("Node host2 could not renew its certificate, which expires in 2 days")
     (refused,) = [words for words in problems if "host3" in words]
-    assert refused.endswith("without one it is lost: no external CA answers.")
+    assert "without one it is lost: no external CA answers. Remove that cause;" in refused
 
 
 async def test_a_crash_loop_is_told_between_two_crashes_too(api: Api) -> None:

@@ -59,7 +59,7 @@ def deliver(tmp_path, monkeypatch):
             channel = Channel(
                 name="m", type="mail", url=f"{start}:{server.sockets[0].getsockname()[1]}{QUERY}"
             )
-            return await send(channel, "c", Change([Problem("k", TEXT)], (), ())), got
+            return await send(channel, "c", Change([Problem("k", TEXT, "")], (), ())), got
 
     return deliver
 

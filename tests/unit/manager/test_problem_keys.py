@@ -22,7 +22,9 @@ def test_lost_nodes_keep_their_keys_when_their_causes_change() -> None:
         view.create(Node(id=id, description=NodeDescription(hostname=id), status=down))
     together = list(node_problems(view, view, Observed(), 0))
     apart = list(node_problems(view, view, Observed(left={"b"}), 0))
-    assert list(map(str, together)) == ["Nodes a, b are down: nothing is heard of it."]
+    assert list(map(str, together)) == [
+        f"Nodes a, b are down: nothing is heard of it. {together[0].parts[0].advice}"
+    ]
     assert len(apart) == 2
     for found in (together, apart):
         assert [each.key for each in single(found)] == ["node/a", "node/b"]
