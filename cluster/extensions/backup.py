@@ -41,8 +41,10 @@ def _doubts(spec: ServiceSpec) -> Iterator[str]:
     for path in EXCLUDE.get(spec.labels) or ():
         if path not in targets:
             yield f"label {EXCLUDE.label}: no volume is mounted at {path!r}, so nothing is left out for it"
-        elif DUMP.get(spec.labels):
-            yield f"label {EXCLUDE.label}: a restore neither fills {path!r} nor loads the dump"
+        elif DUMP.get(spec.labels) and not LOAD.get(spec.labels):
+            yield f"label {EXCLUDE.label}: without {LOAD.label}, a restore leaves {path!r} empty"
+    if LOAD.get(spec.labels) and not EXCLUDE.get(spec.labels):
+        yield f"label {LOAD.label}: a restore runs it only if the service's volume is in {EXCLUDE.label}"
 
 
 EXCLUDE = Option(
@@ -55,6 +57,14 @@ DUMP = Option(
     "pg_dumpall -U postgres",
     sensitive=True,
 )
+LOAD = Option(
+    "shoal.backup.load",
+    _command,
+    "Command that reads the dump when a restore finds the excluded volumes empty",
+    "psql -U postgres",
+    needs=DUMP.label,
+    sensitive=True,
+)
 BACKUP = Extension(
-    "Backups", "how-to/backup.md#what-is-backed-up", [EXCLUDE, DUMP], who=Who.TEAM, doubts=_doubts
+    "Backups", "how-to/backup.md#what-is-backed-up", [EXCLUDE, DUMP, LOAD], who=Who.TEAM, doubts=_doubts
 )

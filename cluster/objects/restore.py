@@ -15,6 +15,10 @@ class StepKind(StrEnum):
     VOLUME = "volume"
     STACK = "stack"
     """A stack gets the backup's services, networks, secrets and configs."""
+    EMPTY = "empty"
+    """A service's excluded volumes are found to be empty, or not, before it starts."""
+    DUMP = "dump"
+    """A service loads its dump if they were empty. Otherwise the user is told that it has not."""
 
 
 class RestoreStep(Record, frozen=True):

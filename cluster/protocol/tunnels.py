@@ -45,7 +45,7 @@ class TunnelRequest(
     keep_owners: bool = False
     port: int = 0
     dump: bool = False
-    """The command is the service's `shoal.backup.dump`, which someone with fewer rights may have set."""
+    """The command is the service's dump or load command, which someone with fewer rights may have set."""
 
 
 class Opened(msgspec.Struct, frozen=True):

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.errors import BadRequest, FailedPrecondition, Forbidden, NotFound, Unavailable
-from cluster.extensions.backup import DUMP
+from cluster.extensions.backup import DUMP, LOAD
 from cluster.objects import Node, Service, Task
 from cluster.protocol.tunnels import TUNNELS, TunnelRequest
 from cluster.rbac import Caller, UserRole
@@ -103,8 +103,8 @@ def check_entry(view: View, caller: Caller, task: Task, request: TunnelRequest) 
 
 def _check_dump(view: View, service: Service | None, of_task: ServiceSpec, request: TunnelRequest) -> None:
     """A deployer may replace a service's privileges by a dump command, which must not reach its old tasks."""
-    if service is None or DUMP.get(service.spec.labels) != request.command:
-        raise Forbidden("the service or its dump command has changed meanwhile")
+    if service is None or request.command not in (each.get(service.spec.labels) for each in (DUMP, LOAD)):
+        raise Forbidden("the service or its command has changed meanwhile")
     allowed = needs_of(view, service.spec)
     if power := [need.what for need in needs_of(view, of_task) if need.power and need not in allowed]:
         raise Forbidden(f"its task still has {', '.join(power)}, unlike the service: finish the update")

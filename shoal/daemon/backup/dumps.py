@@ -1,4 +1,4 @@
-"""A manager runs a service's dump command in one of its tasks, as `shoal exec` does, and reads the output."""
+"""A manager runs a service's dump or load command in one of its tasks, as `shoal exec` does."""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, suppress
@@ -6,7 +6,7 @@ from contextlib import aclosing, suppress
 import aiohttp
 
 from cluster.errors import Unavailable
-from cluster.protocol.frames import WINDOW, Frame, FrameParser, Kind
+from cluster.protocol.frames import MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kind
 from cluster.protocol.tunnels import TunnelRequest
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.manager.tunnel import opened_tunnel
@@ -14,11 +14,20 @@ from shoal.daemon.manager.tunnel import opened_tunnel
 _ERROR_BYTES = 200
 
 
+async def write_dump(
+    proxy: ManagerProxy, task: str, command: tuple[str, ...], dump: AsyncIterator[bytes]
+) -> None:
+    """Give a command a dump as its input. Raises ShoalError unless it takes it and exits with 0."""
+    async with aclosing(read_dump(proxy, task, command, dump)) as output:
+        async for _ in output:
+            pass
+
+
 async def read_dump(
-    proxy: ManagerProxy, service: str, command: tuple[str, ...]
+    proxy: ManagerProxy, target: str, command: tuple[str, ...], stdin: AsyncIterator[bytes] | None = None
 ) -> AsyncGenerator[bytes, None]:
     """Yield a command's output. Raises ShoalError unless all of it has come and the exit code is 0."""
-    request = TunnelRequest("exec", service, wait=True, command=command, dump=True)
+    request = TunnelRequest("exec", target, wait=True, command=command, dump=True)
     async with opened_tunnel(proxy, request) as (link, _):
 
         async def send(data: bytes) -> None:
@@ -26,16 +35,44 @@ async def read_dump(
                 await link.send_bytes(data)
 
         received = (each.data async for each in link if each.type is aiohttp.WSMsgType.BINARY)
-        async with aclosing(command_output(received, send)) as pieces:
+        async with aclosing(command_output(received, send, stdin)) as pieces:
             async for piece in pieces:
                 yield piece
 
 
+class _Input:
+    """This sends a command's input, as far as the node has given credit."""
+
+    def __init__(self, chunks: AsyncIterator[bytes] | None, send: Callable[[bytes], Awaitable[None]]) -> None:
+        self._chunks, self._send = chunks, send
+        self._rest, self._credit = b"", 0
+        self.ended = False
+
+    async def credited(self, size: int) -> None:
+        """Send what this further credit allows, and the end if it is reached."""
+        self._credit += size
+        while not self.ended:
+            if self._rest and not self._credit:
+                return
+            if self._rest:
+                piece = self._rest[: min(self._credit, MAX_PAYLOAD)]
+                self._rest, self._credit = self._rest[len(piece) :], self._credit - len(piece)
+                await self._send(Frame(Kind.DATA, 0, piece).encoded())
+            elif self._chunks is not None and (chunk := await anext(self._chunks, None)) is not None:
+                self._rest = chunk
+            else:
+                self.ended = True
+                await self._send(Frame(Kind.END).encoded())
+
+
 async def command_output(
-    received: AsyncIterator[bytes], send: Callable[[bytes], Awaitable[None]]
+    received: AsyncIterator[bytes],
+    send: Callable[[bytes], Awaitable[None]],
+    stdin: AsyncIterator[bytes] | None = None,
 ) -> AsyncGenerator[bytes, None]:
-    """Start a tunnel's command without input, and yield its standard output. Raises ShoalError."""
-    await send(Frame(Kind.OPEN).encoded() + Frame(Kind.END).encoded())
+    """Start a tunnel's command, and yield its standard output. Raises ShoalError."""
+    await send(Frame(Kind.OPEN).encoded())
+    await (sending := _Input(stdin, send)).credited(WINDOW)
     parser, errors, consumed = FrameParser(), b"", 0
     async for data in received:
         for kind, _, payload in parser.feed(data):
@@ -45,12 +82,16 @@ async def command_output(
                 if code := int.from_bytes(payload):
                     said = " ".join(errors.decode(errors="replace").split())
                     raise Unavailable(f"its command exited with code {code}" + (f": {said}" if said else ""))
+                if not sending.ended:
+                    raise Unavailable("its command ended before it had read the dump")
                 return
             if kind == Kind.DATA:
                 yield payload
             elif kind == Kind.STDERR:
                 errors = (errors + payload)[-_ERROR_BYTES:]
             else:
+                if kind == Kind.CREDIT:
+                    await sending.credited(int.from_bytes(payload))
                 continue
             consumed += len(payload)
             if consumed >= WINDOW // 4:

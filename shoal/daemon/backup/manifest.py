@@ -57,7 +57,7 @@ class ImagePart(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DumpPart(msgspec.Struct, frozen=True, kw_only=True):
-    """A dump is the output of a service's dump command. No restore loads it; the user does."""
+    """A dump is the output of a service's dump command."""
 
     service: str
     stored: Stored

@@ -15,6 +15,7 @@ from manager.backup.holds import homes
 from manager.replicated_volumes.users import services_naming
 from manager.store import View
 from manager.store.tables import stack_of
+from shoal.daemon.backup.dump_plan import dump_steps
 from shoal.daemon.backup.manifest import Manifest, VolumePart
 
 
@@ -26,8 +27,10 @@ def cluster_plan(backups: Sequence[Manifest], state: View) -> Restore:
         for node in state.all(Node)
         if node.spec.labels and (host := node.description.hostname)
     ]
-    images = _images(backups, state, None)
-    return _plan("the cluster", backups, state, [*labelled, *images, *_parts(backups, state, None, everyone)])
+    images, dumps = _images(backups, state, None), dump_steps(backups, state, None)
+    return _plan(
+        "the cluster", backups, state, [*labelled, *images, *_parts(backups, state, None, everyone), *dumps]
+    )
 
 
 def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Sequence[str]) -> Restore:
@@ -38,6 +41,7 @@ def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Se
     everyone = tuple(sorted({*names, *present}))
     definitions = RestoreStep(kind=StepKind.STACK, name=stack, backup=backups[0].id, services=everyone)
     steps = [*_images(backups, state, stack), *_parts(backups, state, stack, everyone), definitions]
+    steps += dump_steps(backups, state, stack)
     return _plan(f"stack {stack}", backups, state, steps)
 
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from cluster.engine_json import Json
 from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.objects.restore import Restore, RestoreStep, StepKind
+from shoal.daemon.backup.dump_plan import too_early
 from shoal.daemon.manager.proxy import ManagerProxy
 
 STOP_SECONDS = 600.0
@@ -61,7 +62,7 @@ class Run:
         await write_restore(self._proxy, expected, self._restore)
         await self._await_stop()
         for index, step in enumerate(self._restore.steps):
-            if not step.done:
+            if not step.done and not too_early(step, self._restore.steps):
                 await self._step(index, step)
         if all(step.done for step in self._restore.steps):
             await write_restore(self._proxy, self._restore.run, None)

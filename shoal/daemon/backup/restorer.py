@@ -21,6 +21,7 @@ from manager.backup.file import read_backup
 from manager.backup.new_machines import on_new_machines
 from manager.store import View
 from shoal.daemon.backup import restore_plan
+from shoal.daemon.backup.dump_loader import DumpLoader
 from shoal.daemon.backup.manifest import Manifest, find_manifest, manifest_snapshots, read_manifest, tag_of
 from shoal.daemon.backup.restic import Repository
 from shoal.daemon.backup.restore_parts import restore_image, restore_volume, volume_of
@@ -47,6 +48,7 @@ class Restorer:
         self._repository: Repository
         self._passphrase = ""
         self._force = False
+        self._dumps = DumpLoader(swarm, self._has_data, say)
 
     async def volume(self, name: str, asked: VolumeRequest) -> Json:
         """Restore one volume, in its place or beside it."""
@@ -161,6 +163,9 @@ class Restorer:
         if step.kind is StepKind.STACK:
             await restore_stack(self._proxy, await self._state(manifest), step.name, self._say)
             return ""
+        if step.kind in (StepKind.EMPTY, StepKind.DUMP):
+            await self._dumps.take(step, manifest, self._repository)
+            return ""
         if step.kind is StepKind.IMAGE:
             state = await self._state(manifest)
             await restore_image(self._swarm, self._repository, step.name, manifest, state, self._say)
@@ -202,6 +207,7 @@ class Restorer:
                 each := await read_manifest(self._repository, snapshot.id)
             ):
                 keys = {part.key for part in each.volumes} | {part.key for part in each.images}
+                keys |= {part.key for part in each.dumps}
                 lacking = lacking - keys if found else {part.key for part in each.failed}
                 found.append(each)
                 self._manifests[each.id] = each

@@ -14,7 +14,7 @@ from worker.api.caller import ASKS
 from worker.replicated_volumes.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.pipes import PIECE
 
-__all__ = ["VolumeSource", "VolumeTarget", "list_volumes", "read_volume", "write_volume"]
+__all__ = ["VolumeSource", "VolumeTarget", "held_volumes", "list_volumes", "read_volume", "write_volume"]
 
 _NODES_AT_ONCE = 8
 _HELLO_SECONDS = 30.0
@@ -50,6 +50,19 @@ async def list_volumes(node: SwarmParts) -> list[VolumeSource]:
     local = [each for found in await asyncio.gather(*map(of, survey.hosts)) for each in found]
     others = [each for each in survey.volumes if each.driver == DRIVER or not each.node_id]
     return sorted([*local, *others], key=lambda each: (each.name, each.hostname))
+
+
+async def held_volumes(node: SwarmParts) -> dict[str, Held]:
+    """Return all named local volumes of the nodes that answer, by node id. Raises ShoalError."""
+    found = {}
+    for host in (await _survey(node)).hosts:
+        if not host.problem:
+            with suppress(ShoalError):
+                async with _ordered(
+                    node, Located(host.node_id, host.hostname), "", Order("list-local")
+                ) as link:
+                    found[host.node_id] = await link.hear(Held)
+    return found
 
 
 async def read_volume(node: SwarmParts, source: VolumeSource) -> AsyncGenerator[bytes, None]:

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Forbidden, InvalidArgument, Unavailable
-from cluster.extensions.backup import DUMP
+from cluster.extensions.backup import DUMP, LOAD
 from cluster.objects import Service, Task
 from cluster.protocol.frames import MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kind
 from cluster.protocol.tunnels import TunnelRequest
@@ -19,7 +19,7 @@ from shoal.daemon.backup.services import mounts_left_out
 from worker.api.caller import ASKS
 
 
-def dumped(*frames):
+def dumped(*frames, stdin=None):
     """Return the output of a command that sends these frames, and the frames that its node got."""
     sent = []
 
@@ -32,7 +32,7 @@ def dumped(*frames):
         sent.extend(FrameParser().feed(data))
 
     async def read():
-        return b"".join([piece async for piece in command_output(received(), send)])
+        return b"".join([piece async for piece in command_output(received(), send, stdin)])
 
     return asyncio.run(read()), sent
 
@@ -58,6 +58,24 @@ def test_a_dump_that_does_not_end_well_fails(ending, reason):
         dumped(Frame(Kind.DATA, 0, b"half"), *ending)
 
 
+async def long_input():
+    for _ in range(3):
+        yield b"i" * (WINDOW // 2 + 1)
+
+
+def test_a_load_command_gets_all_of_its_input_and_then_the_end():
+    _, sent = dumped(
+        Frame(Kind.CREDIT, 0, WINDOW.to_bytes(4)), Frame(Kind.EXIT, 0, bytes(4)), stdin=long_input()
+    )
+    assert b"".join(each.payload for each in sent) == b"i" * 3 * (WINDOW // 2 + 1)
+    assert sent[-1].kind == Kind.END
+
+
+def test_a_load_command_that_ends_without_giving_credit_has_failed():
+    with pytest.raises(Unavailable, match="before it had read"):
+        dumped(Frame(Kind.EXIT, 0, bytes(4)), stdin=long_input())
+
+
 @pytest.mark.parametrize("text", ["", "''", "sh -c 'open", "pg_dump | gzip", '["pg_dump"]'])
 def test_a_command_that_would_not_run_as_meant_is_refused(text):
     with pytest.raises(InvalidArgument, match=DUMP.label):
@@ -80,9 +98,10 @@ def test_mounts_with_data_that_no_backup_has_are_named():
     ]
 
 
-def test_only_an_admins_dump_command_runs_in_a_task_with_power_over_its_node():
+@pytest.mark.parametrize("label", [DUMP.label, LOAD.label])
+def test_only_an_admins_dump_command_runs_in_a_task_with_power_over_its_node(label):
     bound = TaskSpec(container_spec=ContainerSpec(mounts=[Mount(type="bind", source="/srv", target="/a")]))
-    spec = ServiceSpec(name="db", labels={DUMP.label: "dump"}, task_template=bound)
+    spec = ServiceSpec(name="db", labels={label: "dump"}, task_template=bound)
 
     def enter(spec):
         view = Transaction(View.empty())
@@ -91,7 +110,7 @@ def test_only_an_admins_dump_command_runs_in_a_task_with_power_over_its_node():
         check_entry(view, ASKS.get(), Task(id="old", service_id="db", spec=bound), request)
 
     enter(spec)
-    other = replace(spec, labels={DUMP.label: "other"})
+    other = replace(spec, labels={label: "other"})
     assert not only_scales_or_restarts(spec, other)
     with pytest.raises(Forbidden, match="has changed"):
         enter(other)

@@ -1,0 +1,132 @@
+"""A restore loads a service's dump where that replaces no data, and otherwise says how to load it."""
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+from urllib.parse import urlencode
+
+from cluster.engine_json import Json
+from cluster.errors import Conflict, ShoalError, Unavailable
+from cluster.extensions.backup import LOAD
+from cluster.objects.restore import RestoreStep, StepKind
+from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
+from shoal.daemon.backup.dump_plan import NotLoaded, volumes_to_fill
+from shoal.daemon.backup.dumps import write_dump
+from shoal.daemon.backup.manifest import Manifest
+from shoal.daemon.backup.restic import Repository, Stored
+from shoal.daemon.backup.restore_run import PAUSE_SECONDS, read_restore
+from shoal.daemon.backup.volumes import held_volumes
+from shoal.daemon.swarm.parts import SwarmParts
+
+START_SECONDS = 300.0
+"""A service has this long to run its task."""
+LOAD_SECONDS = 12 * 3600.0
+
+
+class _Empty(NamedTuple):
+    """The run `run` has found no data of this service on these nodes."""
+
+    service: Json
+    node_ids: frozenset[str]
+    run: str
+
+
+class DumpLoader:
+    """A loader takes the steps EMPTY and DUMP for one command.
+
+    What it finds is not recorded: once that command has ended, a service may have data, and gets no dump.
+    """
+
+    def __init__(
+        self, swarm: SwarmParts, has_data: Callable[[str], Awaitable[bool]], say: Callable[[str], None]
+    ) -> None:
+        self._swarm, self._proxy, self._has_data, self._say = swarm, swarm.proxy, has_data, say
+        self._found: dict[str, _Empty | NotLoaded] = {}
+
+    async def take(self, step: RestoreStep, manifest: Manifest, repository: Repository) -> None:
+        """Take a step. Raises ShoalError, also if a dump should be loaded and is not."""
+        name = step.name
+        if step.kind is StepKind.EMPTY:
+            try:
+                self._found[name] = await self._inspect(name)
+            except NotLoaded as reason:
+                self._found[name] = reason
+            return
+        by_hand = (
+            f"To load it, run `shoal backup dump {manifest.id} {name} FILE`, "
+            f"then `shoal exec {name} COMMAND < FILE`"
+        )
+        found = self._found.get(name) or await self._why_not(name)
+        if isinstance(found, NotLoaded):
+            self._say(f"the dump of {name} was not loaded: {found}. {by_hand}")
+            return
+        stored = next(part.stored for part in manifest.dumps if part.service == name)
+        try:
+            await self._load(name, found, repository, stored)
+        except (ShoalError, OSError) as error:
+            raise Unavailable(f"it was not loaded, or only in part: {error}. {by_hand}") from error
+
+    async def _service(self, name: str) -> Json:
+        services: list[Json] = await self._proxy.call("GET", "/services")
+        if (found := next((each for each in services if each["Spec"]["Name"] == name), None)) is None:
+            raise NotLoaded("the service is gone")
+        return found
+
+    async def _why_not(self, name: str) -> NotLoaded:
+        try:
+            volumes_to_fill((await self._service(name))["Spec"])
+        except NotLoaded as reason:
+            return reason
+        return NotLoaded("the service was free to start before, and may have data")
+
+    async def _inspect(self, name: str) -> _Empty:
+        service = await self._service(name)
+        volumes = volumes_to_fill(service["Spec"])
+        held = await held_volumes(self._swarm)
+        foreign = {each.name for node in held.values() for each in node.volumes if each.left_out}
+        await asyncio.sleep(VOLUMES_INTERVAL_SECONDS + 0.5)  # until the nodes have reported what has content
+        for volume in volumes:
+            if volume in foreign:
+                raise NotLoaded(f"Shoal can't tell whether volume {volume} is empty")
+            if await self._has_data(volume):
+                raise NotLoaded(f"volume {volume} has data")
+        return _Empty(service, frozenset(held), await self._run())
+
+    async def _load(self, name: str, empty: _Empty, repository: Repository, stored: Stored) -> None:
+        self._say(f"loading the dump of {name}")
+        async for _ in repository.verified(stored):  # a command can't take back what it has read
+            pass
+        task = await self._running_task(empty.service["ID"])
+        if task["NodeID"] not in empty.node_ids:
+            raise Conflict("its task runs on a node that was not up before, and may have data")
+        now = await self._proxy.call("GET", f"/services/{empty.service['ID']}")
+        if now["Spec"] != empty.service["Spec"] or await self._run() != empty.run:
+            raise Conflict("the service or the restore has changed meanwhile")
+        command = LOAD.get(now["Spec"]["Labels"]) or ()
+        try:
+            async with (
+                asyncio.timeout(LOAD_SECONDS),
+                contextlib.aclosing(repository.verified(stored)) as chunks,
+            ):
+                await write_dump(self._proxy, task["ID"], command, chunks)
+        except TimeoutError:
+            raise Unavailable(f"its command did not end within {LOAD_SECONDS / 3600:.0f} h") from None
+        self._say(f"the dump of {name} is loaded")
+
+    async def _run(self) -> str:
+        restore = await read_restore(self._proxy)
+        return restore.run if restore else ""
+
+    async def _running_task(self, service_id: str) -> Json:
+        path = "/tasks?" + urlencode({"filters": json.dumps({"service": [service_id]})})
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(START_SECONDS):
+                while True:
+                    tasks: list[Json] = await self._proxy.call("GET", path)
+                    for task in tasks:
+                        if task["DesiredState"] == task["Status"]["State"] == "running":
+                            return task
+                    await asyncio.sleep(PAUSE_SECONDS)
+        raise Unavailable(f"the service had no running task within {START_SECONDS:.0f} s")

@@ -1,0 +1,79 @@
+"""These pure functions decide which dumps a restore loads, and plan the steps for that."""
+
+from collections.abc import Iterator, Sequence
+from posixpath import normpath
+
+from cluster.engine_json import Json
+from cluster.extensions.backup import EXCLUDE, LOAD
+from cluster.objects import Service
+from cluster.objects.restore import RestoreStep, StepKind
+from cluster.volumes.replicated import DRIVER
+from manager.store import View
+from manager.store.tables import stack_of
+from shoal.daemon.backup.manifest import DumpPart, Manifest
+
+_OF_DUMPS = (StepKind.EMPTY, StepKind.DUMP)
+
+
+class NotLoaded(Exception):
+    """A restore leaves a dump to the user, for this reason."""
+
+
+def dump_steps(backups: Sequence[Manifest], state: View, stack: str | None) -> Iterator[RestoreStep]:
+    """Yield the steps for the dumps of a stack, or of all services. `backups` is as for a restore's plan.
+
+    A service that can load its dump waits until its volumes were looked at, and the rest of its stack until
+    the dump is loaded, so that nothing is written that the dump would replace.
+    """
+    services = [each for each in state.all(Service) if stack in (None, stack_of(each))]
+    loaders = {each.spec.name for each in services if LOAD.get(each.spec.labels)}
+    for backup, part in _dumps(backups):
+        if stack not in (None, part.stack):
+            continue
+        waiting: set[str] = set()
+        if part.service in loaders:
+            yield RestoreStep(kind=StepKind.EMPTY, name=part.service, backup=backup, services=(part.service,))
+            waiting = {each.spec.name for each in services if part.stack and stack_of(each) == part.stack}
+        others = tuple(sorted(waiting - loaders))
+        yield RestoreStep(kind=StepKind.DUMP, name=part.service, backup=backup, services=others)
+
+
+def _dumps(backups: Sequence[Manifest]) -> Iterator[tuple[str, DumpPart]]:
+    yield from ((backups[0].id, part) for part in backups[0].dumps)
+    for missing in backups[0].failed:
+        yield from [(each.id, part) for each in backups for part in each.dumps if part.key == missing.key][:1]
+
+
+def too_early(step: RestoreStep, steps: Sequence[RestoreStep]) -> bool:
+    """Return whether a step towards loading a dump has to wait: its service must be free to start."""
+    own = [each for each in steps if each.kind is StepKind.EMPTY and each.name == step.name]
+    if step.kind not in _OF_DUMPS or not own:
+        return False
+    before = [each for each in steps if each.kind not in _OF_DUMPS]
+    return not all(each.done for each in (*before, *(own if step.kind is StepKind.DUMP else ())))
+
+
+def volumes_to_fill(spec: Json) -> list[str]:
+    """Return the volumes that must be empty for a service to load its dump. Raises NotLoaded."""
+    if not LOAD.get(spec.get("Labels")):
+        raise NotLoaded(f"the service has no label {LOAD.label}")
+    if (spec["Mode"].get("Replicated") or {}).get("Replicas") != 1:
+        raise NotLoaded("the service does not have exactly one replica")
+    excluded = EXCLUDE.get(spec.get("Labels")) or ()
+    mounts = (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ()
+    if not (mounts := [each for each in mounts if normpath(each["Target"]) in excluded]):
+        raise NotLoaded("the service excludes no volume from backups")
+    for mount in mounts:
+        if not _is_plain(mount):
+            raise NotLoaded(f"Shoal can't tell whether the mount at {mount['Target']} is empty")
+    return [each["Source"] for each in mounts]
+
+
+def _is_plain(mount: Json) -> bool:
+    """Return whether a mount is of a volume with a fixed name, whose content the nodes report."""
+    source = mount.get("Source")
+    if (mount.get("Type") or "volume").lower() != "volume" or not source or "{{" in source:
+        return False
+    driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
+    name = driver.get("Name") or "local"
+    return name == DRIVER or (name == "local" and not driver.get("Options"))

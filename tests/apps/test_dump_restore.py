@@ -1,0 +1,60 @@
+"""PostgreSQL comes back from its dump alone, and a restore never loads one over data."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from shoal.demo.base_images import POSTGRES
+from tests.apps.stack import Shop, soon
+from tests.apps.stores import DB, PSQL, STACK
+from tests.support.cluster import playground
+
+pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(600)]
+
+SERVICE = {
+    "image": "postgres:17",
+    "environment": {"POSTGRES_DB": "shop", "POSTGRES_PASSWORD": "a password"},
+    "volumes": ["db:/var/lib/postgresql/data"],
+    "healthcheck": {"test": "pg_isready -h 127.0.0.1 -U postgres", "interval": "1s", "start_period": "2m"},
+    "x-shoal": {
+        "backup.exclude": ["/var/lib/postgresql/data"],
+        "backup.dump": "pg_dump -U postgres --clean --if-exists shop",
+        "backup.load": "psql -U postgres -v ON_ERROR_STOP=1 shop",
+    },
+}
+ROWS = 400_000
+"""Their dump is larger than a tunnel's window."""
+
+
+def rows(shop: Shop) -> int:
+    return int(shop.run_in(DB, *PSQL, "SELECT count(*) FROM orders"))
+
+
+@pytest.mark.parametrize("driver", ["local", "shoal"])
+def test_a_dump_is_loaded_only_into_an_empty_volume(tmp_path: Path, driver: str) -> None:
+    (tmp_path / "pass").write_text("a long passphrase\n")
+    store = (str(tmp_path / "repository"), "--passphrase-file", str(tmp_path / "pass"))
+    file = tmp_path / "compose.yml"
+    file.write_text(json.dumps({"services": {"db": SERVICE}, "volumes": {"db": {"driver": driver}}}))
+    with playground(hosts=1, managers=1) as cluster:
+        cluster.load(POSTGRES.archive())
+        shop = Shop(cluster, {})
+        shop.shoal("stack", "deploy", "--wait", "--resolve-image=never", "-c", str(file), STACK)
+        shop.run_in(DB, *PSQL, f"CREATE TABLE orders AS SELECT generate_series(1, {ROWS}) AS number")
+        shop.shoal("backup", "setup", *store)
+        shop.shoal("backup", "now")
+        shop.run_in(DB, *PSQL, "INSERT INTO orders VALUES (0)")
+        assert "was not loaded: volume shop_db has data" in shop.shoal("backup", "restore", "stack", STACK)
+        assert rows(shop) == ROWS + 1
+
+        shop.docker("service", "rm", DB.full_name)
+        soon("the volume is removed", lambda: not cluster.attempt("volume", "rm", DB.full_name).returncode)
+        assert "the dump of shop_db is loaded" in shop.shoal("backup", "restore", "stack", STACK)
+        assert rows(shop) == ROWS
+    with playground(hosts=1, managers=0) as cluster:
+        cluster.load(POSTGRES.archive())
+        shop, address = Shop(cluster, {}), cluster.address("host1")
+        said = shop.shoal("backup", "restore", "cluster", *store, "--advertise-addr", address)
+        assert "the dump of shop_db is loaded" in said
+        assert rows(shop) == ROWS

@@ -1,0 +1,89 @@
+"""A restore loads a dump only where it can tell that no data is replaced, and names every other one."""
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.extensions.backup import EXCLUDE, LOAD
+from cluster.objects import Service
+from cluster.objects.restore import RestoreStep, StepKind
+from cluster.rbac import STACK
+from cluster.spec import ServiceSpec
+from manager.store import Transaction, View
+from shoal.daemon.backup.dump_loader import DumpLoader
+from shoal.daemon.backup.dump_plan import NotLoaded, dump_steps, too_early, volumes_to_fill
+from shoal.daemon.backup.manifest import DumpPart, Manifest, Missing
+from shoal.daemon.backup.restic import Stored
+
+NOTHING = Stored("", 0, "")
+LABELS = {LOAD.label: "psql", EXCLUDE.label: "/data"}
+
+
+def spec(labels=LABELS, mode=None, **mount):
+    mounts = [{"Type": "volume", "Source": "data", "Target": "/data/"} | mount]
+    return {
+        "Name": "db",
+        "Labels": labels,
+        "Mode": mode or {"Replicated": {"Replicas": 1}},
+        "TaskTemplate": {"ContainerSpec": {"Mounts": mounts}},
+    }
+
+
+def backup(id, *dumped, failed=()):
+    dumps = tuple(DumpPart(service=name, stack="shop", stored=NOTHING) for name in dumped)
+    return Manifest(id=id, cluster_id="c", time=0, state=NOTHING, dumps=dumps, failed=failed)
+
+
+def test_the_excluded_volumes_of_a_single_replica_are_those_to_fill():
+    replicated = {"DriverConfig": {"Name": "shoal", "Options": {"copies": "2"}}}
+    assert volumes_to_fill(spec()) == volumes_to_fill(spec(VolumeOptions=replicated)) == ["data"]
+
+
+@pytest.mark.parametrize(
+    ("given", "reason"),
+    [
+        (spec({EXCLUDE.label: "/data"}), "no label"),
+        (spec(mode={"Replicated": {"Replicas": 2}}), "one replica"),
+        (spec(mode={"Global": {}}), "one replica"),
+        (spec(Target="/other"), "excludes no volume"),
+        (spec(Type="bind"), "can't tell"),
+        (spec(Source="data-{{.Node.ID}}"), "can't tell"),
+        (spec(VolumeOptions={"DriverConfig": {"Options": {"type": "nfs"}}}), "can't tell"),
+    ],
+)
+def test_any_other_service_gets_no_dump(given, reason):
+    with pytest.raises(NotLoaded, match=reason):
+        volumes_to_fill(given)
+
+
+def test_a_stack_waits_for_its_dump_which_may_be_an_earlier_backups():
+    state = Transaction(View.empty())
+    for name, labels in {"db": LABELS, "cache": {}, "web": {}}.items():
+        state.create(Service(id=name, spec=ServiceSpec(name=name, labels={STACK: "shop"} | labels)))
+    backups = [backup("new", "cache", failed=(Missing("dump:db", "", ""),)), backup("old", "db", "cache")]
+    assert [(s.kind, s.name, s.backup, s.services) for s in dump_steps(backups, state, None)] == [
+        ("dump", "cache", "new", ()),
+        ("empty", "db", "old", ("db",)),
+        ("dump", "db", "old", ("cache", "web")),
+    ]
+    assert not list(dump_steps(backups, state, "other"))
+
+
+def test_a_load_waits_for_all_other_steps_but_a_notice_does_not():
+    steps = [RestoreStep(kind=kind, name="db") for kind in (StepKind.VOLUME, StepKind.EMPTY, StepKind.DUMP)]
+    steps.append(RestoreStep(kind=StepKind.DUMP, name="cache"))
+    assert [too_early(each, steps) for each in steps] == [False, True, True, False]
+    steps[0] = replace(steps[0], done=True)
+    assert [too_early(each, steps) for each in steps] == [False, False, True, False]
+
+
+async def test_a_resumed_restore_loads_nothing_into_a_service_that_may_have_run():
+    async def call(method, path):
+        return [{"Spec": spec()}]
+
+    said = []
+    loader = DumpLoader(SimpleNamespace(proxy=SimpleNamespace(call=call)), None, said.append)
+    await loader.take(RestoreStep(kind=StepKind.DUMP, name="db"), backup("b", "db"), None)
+    assert "was not loaded: the service was free to start" in said[0]
+    assert "`shoal backup dump b db FILE`" in said[0]
