@@ -89,7 +89,7 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
     nodes = list(view.all(Node))
     if observed.trouble:
         text = sentence(f"nothing can be changed at present: {observed.trouble}")
-        yield Problem(NO_WRITES, text, "Mend that on the leader, which `docker node ls` names.")
+        yield Problem(NO_WRITES, text, "Fix that on the leader, which `docker node ls` names.")
     yield from _lost(view, nodes, observed)
     yield from _majority(nodes)
     yield from _parted(view, observed)

@@ -356,7 +356,7 @@ def _image_problems(view: View, seen: View) -> list[Problem]:
 
 
 def _floating_problems(addresses: Sequence[floating.Standing]) -> Iterator[Problem]:
-    advice = "Mend that, or add an ingress node that can hold the address."
+    advice = "Fix that, or add an ingress node that can hold the address."
     unserved = {each.address for each in addresses if not each.holder}
     for address, text in floating.problems(addresses):
         yield Problem(f"floating/{address}", text, advice, severity=int(address in unserved))

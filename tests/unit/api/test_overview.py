@@ -184,7 +184,7 @@ async def test_a_leader_without_room_says_that_nothing_can_be_changed(api: Api) 
     first = (await api.ok("GET", "/shoal/overview"))["Problems"][0]
     assert first == (
         "Nothing can be changed at present: the disk of /var/lib/shoal is full: free 64 MiB there. "
-        "Mend that on the leader, which `docker node ls` names."
+        "Fix that on the leader, which `docker node ls` names."
     )
 
 
