@@ -5,12 +5,13 @@ from typing import Any
 from urllib.parse import quote
 
 import click
+from click.core import ParameterSource
 
 from cluster.errors import Unavailable
 from shoal.cli.address_options import address_options
 from shoal.cli.backup_store import store_options, store_request
 from shoal.cli.client import Json, json_lines
-from shoal.cli.forms import Group, flag, one, options
+from shoal.cli.forms import Command, Group, flag, one, options
 from shoal.cli.output import print_line, say, table
 from shoal.cli.session import Session, pass_session
 
@@ -33,7 +34,24 @@ _COMMON = options(
 )
 
 
-@click.group(cls=Group)
+class _Command(Command):
+    """This command refuses blank values, as an unset shell variable must not choose what is replaced."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        rest = super().parse_args(ctx, args)
+        for param in self.params:
+            value = ctx.params.get(param.name or "")
+            given = ctx.get_parameter_source(param.name or "") is ParameterSource.COMMANDLINE
+            if given and isinstance(value, str) and not value.strip() and not ctx.resilient_parsing:
+                raise click.BadParameter("it is empty", ctx, param)
+        return rest
+
+
+class _Group(Group):
+    command_class = _Command
+
+
+@click.group(cls=_Group)
 def restore() -> None:
     """Restore a volume, a stack or the cluster from a backup."""
 
@@ -48,7 +66,7 @@ def restore() -> None:
 @pass_session
 def volume(session: Session, /, name: str, backup: str | None, from_node: str | None, **given: Any) -> None:
     """Restore a volume. Its services stop meanwhile, and its present data is set aside."""
-    own = {"Backup": backup or "", "FromNode": from_node or "", "Target": given.pop("as") or ""}
+    own = {"Backup": backup, "FromNode": from_node, "Target": given.pop("as")}
     _restore(session, f"volumes/{quote(name, safe='')}", _common(**given), own)
 
 
@@ -60,7 +78,7 @@ def volume(session: Session, /, name: str, backup: str | None, from_node: str | 
 @pass_session
 def stack(session: Session, /, name: str, backup: str | None, **given: Any) -> None:
     """Restore a stack's services and volumes. The volumes' present data is set aside."""
-    _restore(session, f"stacks/{quote(name, safe='')}", _common(**given), {"Backup": backup or ""})
+    _restore(session, f"stacks/{quote(name, safe='')}", _common(**given), {"Backup": backup})
 
 
 @restore.command()
@@ -75,8 +93,8 @@ def stack(session: Session, /, name: str, backup: str | None, **given: Any) -> N
 def cluster(session: Session, /, backup: str | None, detach: bool, **given: Any) -> None:
     """Restore a whole cluster on new machines, with this node as its first manager."""
     names = ("advertise_addr", "listen_addr", "data_path_addr", "state_only")
-    own = {name.title().replace("_", ""): given.pop(name) for name in names}
-    _restore(session, "cluster", _common(**given), own | {"Backup": backup or ""}, detach)
+    own = {name.title().replace("_", ""): given.pop(name) or None for name in names}
+    _restore(session, "cluster", _common(**given), own | {"Backup": backup}, detach)
     say("scheduled backups are paused: when the original cluster is gone for good, run `shoal backup setup`")
 
 
@@ -116,9 +134,13 @@ def abort(session: Session) -> None:
 
 
 def _common(node: tuple[str, ...], repository: str | None, force: bool, **files: Any) -> Json:
-    nodes = {old.strip(): new.strip() for old, _, new in (each.rpartition("=") for each in node)}
-    if not all(nodes.values()):
-        raise click.UsageError("--node takes a hostname, or OLD=NEW")
+    nodes: dict[str, str] = {}
+    for each in node:
+        old, equals, new = (part.strip() for part in each.rpartition("="))
+        if not new or (equals and not old):
+            raise click.UsageError(f"--node takes a hostname, or OLD=NEW, not {each!r}")
+        if nodes.setdefault(old, new) != new:
+            raise click.UsageError(f"--node names both {nodes[old]} and {new} for {old or 'the same data'}")
     return {"Store": store_request(repository, **files), "Nodes": nodes, "Force": force}
 
 
@@ -154,6 +176,8 @@ def _follow(session: Session, path: str, body: Json) -> Json:
             if "Error" in line:
                 raise Unavailable(line["Error"])
             if "Status" not in line:
+                for warning in line["Warnings"]:
+                    say(f"warning: {warning}")
                 return line
             print_line(line["Status"])
     raise Unavailable(f"the connection broke off. If the restore is not finished, {_NEXT}")

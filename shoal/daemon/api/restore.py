@@ -60,7 +60,8 @@ class _Handlers:
     async def volume(self, request: web.Request) -> web.StreamResponse:
         """Restore a volume from a backup.
 
-        Lines have a `Status`. The last has an `Error`, or the `Errors` and `AbsentNodes` that steps wait for.
+        Lines have a `Status`. The last has an `Error`, or `Warnings` and the `Errors` and `AbsentNodes` that
+        steps wait for.
         """
         asked = await body(request, VolumeRequest)
         return await self._stream(request, lambda each: each.volume(request.match_info["name"], asked))

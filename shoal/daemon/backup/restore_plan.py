@@ -18,6 +18,9 @@ from manager.store.tables import stack_of
 from shoal.daemon.backup.dump_plan import dump_steps
 from shoal.daemon.backup.manifest import Manifest, VolumePart
 
+CLUSTER = "the cluster"
+"""This is the subject of a restore of everything."""
+
 
 def cluster_plan(backups: Sequence[Manifest], state: View) -> Restore:
     """Return the restore of everything. `state` is the backup's."""
@@ -29,7 +32,7 @@ def cluster_plan(backups: Sequence[Manifest], state: View) -> Restore:
     ]
     images, dumps = _images(backups, state, None), dump_steps(backups, state, None)
     return _plan(
-        "the cluster", backups, state, [*labelled, *images, *_parts(backups, state, None, everyone), *dumps]
+        CLUSTER, backups, state, [*labelled, *images, *_parts(backups, state, None, everyone), *dumps]
     )
 
 

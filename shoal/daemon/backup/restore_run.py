@@ -11,6 +11,7 @@ from cluster.engine_json import Json
 from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from shoal.daemon.backup.dump_plan import too_early
+from shoal.daemon.backup.restore_nodes import check_apart, destination, warnings
 from shoal.daemon.manager.proxy import ManagerProxy
 
 STOP_SECONDS = 600.0
@@ -71,12 +72,20 @@ class Run:
         self._restore = replace(self._restore, waits="; ".join([*self.errors, *absent])[:2000])
         await self._write()
 
+    async def warnings(self) -> list[str]:
+        """Return what keeps services from the local volumes that are restored so far. Raises ShoalError."""
+        nodes, services = await self._proxy.call("GET", "/nodes"), await self._proxy.call("GET", "/services")
+        return list(warnings(self._restore.steps, nodes, services))
+
     async def _step(self, index: int, step: RestoreStep) -> None:
         nodes, hosts = await ready_nodes(self._proxy), self._restore.hosts
-        host = hosts.get(step.host) or (step.host if step.host in nodes else hosts.get("", step.host))
+        host = destination(step.host, hosts, nodes)
         try:
             if step.kind is not StepKind.NODE and not step.backup:
                 raise NotFound("no backup has it")
+            if step.kind is StepKind.VOLUME:  # nodes may have come or gone since the restore began
+                twins = [each for each in self._restore.steps if each.node_id and each.name == step.name]
+                check_apart([*twins, step], hosts, nodes)
             node_id = await self._take(step, nodes.get(host))
         except AbsentNode:
             self.absent.add(host)

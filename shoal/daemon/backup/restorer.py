@@ -14,6 +14,7 @@ from cluster.api.restore import ClusterRequest, ResumeRequest, StackRequest, Vol
 from cluster.engine_json import Json
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
 from cluster.ids import new_id
+from cluster.objects import Node
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
 from cluster.volumes.replicated import DRIVER, Locate, Located
@@ -24,6 +25,7 @@ from shoal.daemon.backup import restore_plan
 from shoal.daemon.backup.dump_loader import DumpLoader
 from shoal.daemon.backup.manifest import Manifest, find_manifest, manifest_snapshots, read_manifest, tag_of
 from shoal.daemon.backup.restic import Repository
+from shoal.daemon.backup.restore_nodes import check_apart, check_up, check_used, settled
 from shoal.daemon.backup.restore_parts import restore_image, restore_volume, volume_of
 from shoal.daemon.backup.restore_run import AbsentNode, Run, read_restore, ready_nodes, write_restore
 from shoal.daemon.backup.restore_stack import restore_stack
@@ -52,7 +54,8 @@ class Restorer:
 
     async def volume(self, name: str, asked: VolumeRequest) -> Json:
         """Restore one volume, in its place or beside it."""
-        target = "" if asked.target == name else asked.target
+        if (target := asked.target or "") == name:
+            raise InvalidArgument(f"--as needs another name than {name}; without it, the volume is replaced")
         check_name(target or name)
         await self._open(asked)
         present = [each for each in await list_volumes(self._swarm) if each.name == (target or name)]
@@ -60,7 +63,7 @@ class Restorer:
         if target and (present or await self._has_data(target)):
             raise Conflict(f"a volume {target} exists: choose another name")
         backups = await self._backups(asked)
-        plan = restore_plan.volume_plan(backups, name, asked.from_node, target, users)
+        plan = restore_plan.volume_plan(backups, name, asked.from_node or "", target, users)
         outcome = await self._begin(plan, asked)
         if outcome["Errors"]:  # nothing was replaced, so the services need not wait
             await abort(self._swarm)
@@ -90,18 +93,23 @@ class Restorer:
         """Make this node the only manager of the backup's cluster, and bring the data back."""
         if asked.store is None:
             raise InvalidArgument("name the repository to restore the cluster from")
+        if asked.state_only and asked.nodes:
+            raise InvalidArgument("--node has no effect with --state-only, which restores no volumes")
         if self._swarm.membership() is not None and not asked.force:
             raise Conflict(f"{IN_A_CLUSTER}. `shoal backup restore resume` continues an unfinished restore")
         await self._open(asked)
         backups = await self._backups(asked)
         options = RestoreRequest(
-            listen_addr=asked.listen_addr,
-            advertise_addr=asked.advertise_addr,
-            data_path_addr=asked.data_path_addr,
+            listen_addr=asked.listen_addr or "",
+            advertise_addr=asked.advertise_addr or "",
+            data_path_addr=asked.data_path_addr or "",
             passphrase=self._passphrase,
             force=asked.force,
         )
-        plan = restore_plan.cluster_plan(backups, await self._state(backups[0]))
+        state = await self._state(backups[0])
+        plan = restore_plan.cluster_plan(backups, state)
+        check_used(asked.nodes, _hostnames(plan, state), ())
+        check_apart(await self._local(plan), asked.nodes, {})
         plan = replace(plan, run=_new_run(), hosts=asked.nodes)
         with TemporaryDirectory(prefix="restore.", dir=self._swarm.node.data_root) as directory:
             file = Path(directory) / "backup"
@@ -109,8 +117,11 @@ class Restorer:
             prepare = None if asked.state_only else lambda found: on_new_machines(found, plan, time.time_ns())
             restored = await self._swarm.node.restore(options, file, prepare)
         self._say(f"cluster {restored.cluster_id} is restored, with this node as its only manager")
+        encryption = cluster.spec.encryption_config if (cluster := state.cluster()) else None
+        if encryption and encryption.auto_lock_managers:
+            self._say("the cluster is locked at each restart: keep the key from `docker swarm unlock-key`")
         if asked.state_only:
-            return _outcome(None)
+            return {"AbsentNodes": [], "Errors": [], "Warnings": []}
         await self._await_own_node()
         return await self._run(plan, plan.run)
 
@@ -119,35 +130,48 @@ class Restorer:
         if (restore := await read_restore(self._proxy)) is None:
             raise NotFound(NO_RESTORE)
         await self._open(asked)
-        return await self._run(
-            replace(restore, run=_new_run(), hosts=restore.hosts | asked.nodes), restore.run
-        )
+        up = await ready_nodes(self._proxy)
+        stays = {old: new for old, new in restore.hosts.items() if old != new or "" not in asked.nodes}
+        hosts = stays | asked.nodes
+        local = await self._local(restore)
+        if changed := dict(asked.nodes.items() - restore.hosts.items()):
+            left = [*local, *(step for step in restore.steps if step.kind is StepKind.NODE)]
+            known = {step.host for step in left if not step.done}
+            if restore.subject == restore_plan.CLUSTER:  # whose nodes may join later, or have had no data
+                state = await self._state(await self._manifest(restore.backup))
+                known |= _hostnames(restore, state) - {step.host for step in left}
+            else:
+                check_up(changed, up)
+            check_used(changed, known, up)
+            check_apart(local, hosts, up)
+        return await self._run(replace(restore, run=_new_run(), hosts=hosts), restore.run)
 
     async def _begin(self, plan: Restore, asked: ResumeRequest) -> Json:
         """Run a restore in a working cluster, unless it is certain to leave services waiting."""
-        nodes = await ready_nodes(self._proxy)
-        for host in sorted(set(asked.nodes.values()) - nodes.keys()):
-            raise NotFound(f"no node is up with the hostname {host}")
         for step in plan.steps:
             if not step.backup:
                 raise NotFound(
                     f"volume {step.name} failed in backup {plan.backup}, and no earlier one has it"
                 )
-            lost = step.host not in nodes and not asked.nodes.keys() & {"", step.host}
-            if (
-                lost
-                and step.kind is StepKind.VOLUME
-                and volume_of(step, await self._manifest(step.backup)).driver != DRIVER
-            ):
-                raise Conflict(
-                    f"volume {step.name} was on {step.host}, which is not up: name a node with --node"
-                )
-        return await self._run(replace(plan, run=_new_run(), hosts=asked.nodes), "")
+        local = await self._local(plan)
+        replicated = {each.name for each in await list_volumes(self._swarm) if each.driver == DRIVER}
+        for name in sorted(replicated & {step.name for step in local if not step.target}):
+            raise Conflict(
+                f"volume {name} is replicated now, and its services would not get the backup's local one: "
+                "choose a later backup, or restore the volume with --as"
+            )
+        hosts = settled(local, asked.nodes, await ready_nodes(self._proxy))
+        return await self._run(replace(plan, run=_new_run(), hosts=hosts), "")
+
+    async def _local(self, restore: Restore) -> list[RestoreStep]:
+        """Return the steps that write local volumes."""
+        steps = (step for step in restore.steps if step.kind is StepKind.VOLUME and step.backup)
+        return [step for step in steps if volume_of(step, await self._manifest(step.backup)).driver != DRIVER]
 
     async def _run(self, restore: Restore, expected: str) -> Json:
         run = Run(self._proxy, restore, self._take, self._say)
         await run.run(expected)
-        return _outcome(run)
+        return {"AbsentNodes": sorted(run.absent), "Errors": run.errors, "Warnings": await run.warnings()}
 
     async def _take(self, step: RestoreStep, node: Json | None) -> str:
         if step.kind is StepKind.NODE:
@@ -202,7 +226,7 @@ class Restorer:
         for snapshot in reversed(snapshots):
             if found and not lacking:
                 break
-            name, wanted = ("cluster", found[0].cluster_id) if found else ("backup", asked.backup)
+            name, wanted = ("cluster", found[0].cluster_id) if found else ("backup", asked.backup or "")
             if wanted in ("", tag_of(snapshot, name)) and (
                 each := await read_manifest(self._repository, snapshot.id)
             ):
@@ -212,7 +236,7 @@ class Restorer:
                 found.append(each)
                 self._manifests[each.id] = each
         if not found:
-            raise NotFound(f"the repository has no backup {asked.backup}".strip())
+            raise NotFound(f"the repository has no backup {asked.backup or ''}".strip())
         self._say(f"restoring from backup {found[0].id}")
         for missing in found[0].failed:
             instead = "no backup has it" if missing.key in lacking else "an earlier one has it"
@@ -265,8 +289,10 @@ async def status(swarm: SwarmParts) -> Json | None:
     return shown | {"Steps": steps, "WaitingServices": sorted(restore.held)}
 
 
-def _outcome(run: Run | None) -> Json:
-    return {"AbsentNodes": sorted(run.absent) if run else [], "Errors": run.errors if run else []}
+def _hostnames(restore: Restore, state: View) -> set[str]:
+    """Return the hostnames of a backup's nodes, with those whose parts come from earlier backups."""
+    names = {node.description.hostname for node in state.all(Node)}
+    return names.union(step.host for step in restore.steps) - {""}
 
 
 def _new_run() -> str:

@@ -1,0 +1,114 @@
+"""These functions decide which node gets a local volume, and find the services that will miss it. Pure."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from cluster.api.request_body import converted
+from cluster.engine_json import Json
+from cluster.errors import Conflict, InvalidArgument, NotFound
+from cluster.objects import Node, NodeStatus
+from cluster.objects.node import EngineDescription, NodeDescription
+from cluster.objects.restore import RestoreStep
+from cluster.spec import NodeSpec, Platform, TaskSpec
+from cluster.states import Role
+from cluster.volumes.local_data import local_volumes
+from manager.constraint.enforcer import unfit
+
+
+def destination(host: str, hosts: Mapping[str, str], up: Collection[str]) -> str:
+    """Return the hostname of the node that gets the data of `host`. `hosts` is as in `Restore`."""
+    return hosts.get(host) or (host if host in up else hosts.get("", host))
+
+
+def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[str]) -> None:
+    """Refuse a choice of a node that has no effect on the hostnames `known`. Raises InvalidArgument."""
+    have = f"only {', '.join(sorted(known))}" if known else "no node"
+    for old, new in sorted(hosts.items()):
+        if old and old not in known:
+            raise InvalidArgument(f"--node {old}={new} has no effect: {have} had local data to restore")
+        if not old and all(host in up or host in hosts for host in known):
+            raise InvalidArgument(
+                f"--node {new} has no effect, as it stands for nodes with local data that are not up: "
+                f"leave it out, or write --node OLD={new}"
+            )
+
+
+def check_up(hosts: Mapping[str, str], up: Collection[str]) -> None:
+    """Refuse a choice of a node that is not up. Raises NotFound."""
+    if absent := sorted(set(hosts.values()).difference(up)):
+        raise NotFound(f"no node is up with the hostname {', '.join(absent)}: see `docker node ls`")
+
+
+def check_apart(local: Iterable[RestoreStep], hosts: Mapping[str, str], up: Mapping[str, Json]) -> None:
+    """Refuse to write two nodes' local volumes of one name on one node. Raises Conflict."""
+    hostnames = {node["ID"]: hostname for hostname, node in up.items()}
+    sources = defaultdict(list)
+    for step in local:
+        there = hostnames.get(step.node_id, step.node_id) if step.done else destination(step.host, hosts, up)
+        sources[step.target or step.name, there].append(step.host)
+    for (name, there), olds in sorted(sources.items()):
+        if len(olds) > 1:
+            raise Conflict(
+                f"the volumes {name} of {' and '.join(sorted(olds))} would replace each other on {there}: "
+                "give each its own node with --node OLD=NEW"
+            )
+
+
+def settled(local: Sequence[RestoreStep], hosts: Mapping[str, str], up: Mapping[str, Json]) -> dict[str, str]:
+    """Return each host's node for a restore in a working cluster. Raises InvalidArgument, NotFound, Conflict.
+
+    The choice is made once, so that a node that goes down meanwhile does not get its volumes split.
+    """
+    check_used(hosts, {step.host for step in local}, up)
+    check_up(hosts, up)
+    for step in local:
+        if destination(step.host, hosts, up) not in up:
+            raise Conflict(f"volume {step.name} was on {step.host}, which is not up: name a node with --node")
+    check_apart(local, hosts, up)
+    return {step.host: destination(step.host, hosts, up) for step in local}
+
+
+def warnings(steps: Sequence[RestoreStep], nodes: Iterable[Json], services: Iterable[Json]) -> Iterator[str]:
+    """Yield a sentence for each service that a local volume's new place leaves without some of its data."""
+    by_id = {node["ID"]: node for node in nodes}
+    written = [step for step in steps if step.node_id in by_id and not step.target]
+    for service in services:
+        name, spec = service["Spec"]["Name"], converted(service["Spec"]["TaskTemplate"], TaskSpec)
+        mounted = {mount.source for mount in local_volumes(spec.container_spec)}
+        plain = {source for source in mounted if "{{" not in source}
+        for step in written:
+            if step.name not in plain and not (name in step.services and mounted != plain):
+                continue
+            node = by_id[step.node_id]
+            hostname = node["Description"]["Hostname"]
+            where = f"volume {step.name} is restored on {hostname}"
+            if why := _excluded(spec, node):
+                yield (
+                    f"{where}, where service {name} can't run: {why}. On another node it has an empty or "
+                    "older volume. Change the service or the node, and restore the volume again"
+                )
+            along = {each.name for each in steps if each.node_id in ("", step.node_id)}
+            if hostname != step.host and (behind := sorted(plain - along)):
+                yield f"{where}, but service {name} also mounts {', '.join(behind)}, which did not move there"
+
+
+def _excluded(spec: TaskSpec, node: Json) -> str:
+    """Return why a node, as the API shows it, gets no task with this spec, or ""."""
+    if (availability := node["Spec"]["Availability"]) != "active":
+        return f"its availability is {availability}"
+    described = node["Description"]
+    description = NodeDescription(
+        hostname=described["Hostname"],
+        platform=converted(described.get("Platform") or {}, Platform),
+        engine=EngineDescription(labels=(described.get("Engine") or {}).get("Labels") or {}),
+    )
+    return unfit(
+        spec,
+        Node(
+            id=node["ID"],
+            spec=NodeSpec(labels=node["Spec"].get("Labels") or {}),
+            role=Role(node["Spec"]["Role"]),
+            description=description,
+            status=NodeStatus(address=node["Status"].get("Addr", "")),
+        ),
+    )

@@ -1,0 +1,111 @@
+"""A restore puts local volumes where the user said, never over each other, and names who misses them."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.api.request_body import converted
+from cluster.api.restore import ClusterRequest, VolumeRequest
+from cluster.engine_json import Json
+from cluster.errors import BadRequest, Conflict, InvalidArgument, NotFound
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from shoal.daemon.backup.restore_nodes import settled, warnings
+from shoal.daemon.backup.restore_run import Run
+
+A = RestoreStep(kind=StepKind.VOLUME, name="data", host="a", backup="b1", services=("db",))
+B = replace(A, host="b")
+ON_C = replace(A, done=True, node_id="id-c")
+
+
+def node(hostname: str, availability: str = "active") -> Json:
+    return {
+        "ID": f"id-{hostname}",
+        "Spec": {"Role": "worker", "Availability": availability, "Labels": {"disk": "ssd"}},
+        "Description": {"Hostname": hostname, "Platform": {"OS": "linux", "Architecture": "x86_64"}},
+        "Status": {"State": "ready", "Addr": "192.0.2.1"},
+    }
+
+
+def up(hostnames: str) -> dict[str, Json]:
+    return {each: node(each) for each in hostnames}
+
+
+def service(*constraints: str, volumes: tuple[str, ...] = ("data",)) -> Json:
+    mounts = [{"Type": "volume", "Source": each, "Target": f"/{each}"} for each in volumes]
+    template = {"ContainerSpec": {"Mounts": mounts}, "Placement": {"Constraints": list(constraints)}}
+    return {"Spec": {"Name": "db", "TaskTemplate": template}}
+
+
+@pytest.mark.parametrize("blank", ["", " "])
+def test_the_api_refuses_blank_values(blank: str) -> None:
+    bodies: list[Json] = [{name: blank} for name in ("Target", "Backup", "FromNode")]
+    for body in [*bodies, {"Store": {"Repository": blank}}, {"Nodes": {"a": blank}}, {"Nodes": {" ": "a"}}]:
+        with pytest.raises(BadRequest, match="empty"):
+            converted(body, VolumeRequest)
+    with pytest.raises(BadRequest, match="AdvertiseAddr is empty"):
+        converted({"AdvertiseAddr": blank}, ClusterRequest)
+    assert converted({"Target": None, "Nodes": {"": "c"}}, VolumeRequest).target is None
+
+
+def test_each_host_gets_its_node() -> None:
+    assert settled([A, B], {"": "c"}, up("ac")) == {"a": "a", "b": "c"}
+    assert settled([A, B], {"a": "b", "b": "a"}, up("ab")) == {"a": "b", "b": "a"}
+    assert settled([A, replace(B, name="logs")], {"": "c"}, up("c")) == {"a": "c", "b": "c"}
+
+
+@pytest.mark.parametrize(
+    ("steps", "hosts", "nodes", "error", "words"),
+    [
+        ([A], {"x": "c"}, "ac", InvalidArgument, "x=c has no effect: only a had"),
+        ([], {"a": "c"}, "ac", InvalidArgument, "no node had local data"),
+        ([A], {"": "c"}, "ac", InvalidArgument, "write --node OLD=c"),
+        ([A], {"a": "x"}, "ac", NotFound, "hostname x"),
+        ([A], {}, "c", Conflict, "was on a, which is not up"),
+        ([A, B], {"": "c"}, "c", Conflict, "data of a and b would replace each other on c"),
+        ([A, B], {"a": "c", "b": "c"}, "abc", Conflict, "each other on c"),
+        ([A, B], {"a": "b"}, "ab", Conflict, "each other on b"),
+    ],
+)
+def test_a_choice_that_misplaces_data_is_refused(
+    steps: list[RestoreStep], hosts: dict[str, str], nodes: str, error: type[Exception], words: str
+) -> None:
+    with pytest.raises(error, match=words):
+        settled(steps, hosts, up(nodes))
+
+
+async def test_a_run_does_not_write_over_what_it_has_restored() -> None:
+    class Manager:
+        async def call(self, method: str, path: str, body: object = None) -> list[Json]:
+            return [node("c")] if path == "/nodes" else []
+
+    taken = []
+
+    async def take(step: RestoreStep, there: Json | None) -> str:
+        taken.append(step.host)
+        return "id-c"
+
+    manager: Any = Manager()
+    run = Run(manager, Restore(subject="s", backup="b1", steps=(A, B), hosts={"": "c"}), take, print)
+    await run.run("")
+    assert taken == ["a"]
+    assert "would replace each other on c" in run.errors[0]
+
+
+@pytest.mark.parametrize("constraint", ["node.hostname==a", "node.labels.disk!=ssd", "node.role==manager"])
+def test_a_service_that_may_not_run_with_its_volume_is_named(constraint: str) -> None:
+    (said,) = warnings([ON_C], [node("c")], [service(constraint)])
+    assert f"data is restored on c, where service db can't run: it does not satisfy {constraint}" in said
+    assert not list(warnings([replace(ON_C, target="beside")], [node("c")], [service(constraint)]))
+
+
+def test_a_service_that_fits_gets_no_warning_unless_the_node_is_drained() -> None:
+    fits = service("node.labels.disk==ssd", "node.platform.arch==amd64", "node.ip==192.0.2.0/24")
+    assert not list(warnings([ON_C], [node("c")], [fits]))
+    assert "availability is drain" in next(warnings([ON_C], [node("c", "drain")], [fits]))
+
+
+def test_a_volume_that_stays_behind_is_named() -> None:
+    both = [service(volumes=("data", "logs"))]
+    assert "also mounts logs" in next(warnings([ON_C], [node("c")], both))
+    assert not list(warnings([ON_C, replace(ON_C, name="logs")], [node("c")], both))
