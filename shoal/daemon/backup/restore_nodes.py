@@ -22,10 +22,10 @@ def destination(host: str, hosts: Mapping[str, str], up: Collection[str]) -> str
 
 def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[str]) -> None:
     """Refuse a choice of a node that has no effect on the hostnames `known`. Raises InvalidArgument."""
-    have = f"only {', '.join(sorted(known))}" if known else "no node"
+    why = f"OLD must be {' or '.join(sorted(known))}" if known else "no local volume is to be restored"
     for old, new in sorted(hosts.items()):
         if old and old not in known:
-            raise InvalidArgument(f"--node {old}={new} has no effect: {have} had local data to restore")
+            raise InvalidArgument(f"--node {old}={new} has no effect: {why}")
         if not old and all(host in up or host in hosts for host in known):
             raise InvalidArgument(
                 f"--node {new} has no effect, as it stands for nodes with local data that are not up: "

@@ -57,8 +57,8 @@ def test_each_host_gets_its_node() -> None:
 @pytest.mark.parametrize(
     ("steps", "hosts", "nodes", "error", "words"),
     [
-        ([A], {"x": "c"}, "ac", InvalidArgument, "x=c has no effect: only a had"),
-        ([], {"a": "c"}, "ac", InvalidArgument, "no node had local data"),
+        ([A], {"x": "c"}, "ac", InvalidArgument, "x=c has no effect: OLD must be a"),
+        ([], {"a": "c"}, "ac", InvalidArgument, "no local volume"),
         ([A], {"": "c"}, "ac", InvalidArgument, "write --node OLD=c"),
         ([A], {"a": "x"}, "ac", NotFound, "hostname x"),
         ([A], {}, "c", Conflict, "was on a, which is not up"),
