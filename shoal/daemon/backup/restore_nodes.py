@@ -8,7 +8,7 @@ from cluster.engine_json import Json
 from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.objects import Node, NodeStatus
 from cluster.objects.node import EngineDescription, NodeDescription
-from cluster.objects.restore import RestoreStep
+from cluster.objects.restore import RestoreStep, StepKind
 from cluster.spec import NodeSpec, Platform, TaskSpec
 from cluster.states import Role
 from cluster.volumes.local_data import local_volumes
@@ -71,7 +71,8 @@ def settled(local: Sequence[RestoreStep], hosts: Mapping[str, str], up: Mapping[
 def warnings(steps: Sequence[RestoreStep], nodes: Iterable[Json], services: Iterable[Json]) -> Iterator[str]:
     """Yield a sentence for each service that a local volume's new place leaves without some of its data."""
     by_id = {node["ID"]: node for node in nodes}
-    written = [step for step in steps if step.node_id in by_id and not step.target]
+    volumes = [step for step in steps if step.kind is StepKind.VOLUME]
+    written = [step for step in volumes if step.node_id in by_id and not step.target]
     for service in services:
         name, spec = service["Spec"]["Name"], converted(service["Spec"]["TaskTemplate"], TaskSpec)
         mounted = {mount.source for mount in local_volumes(spec.container_spec)}
@@ -87,7 +88,7 @@ def warnings(steps: Sequence[RestoreStep], nodes: Iterable[Json], services: Iter
                     f"{where}, where service {name} can't run: {why}. On another node it has an empty or "
                     "older volume. Change the service or the node, and restore the volume again"
                 )
-            along = {each.name for each in steps if each.node_id in ("", step.node_id)}
+            along = {each.name for each in volumes if each.node_id in ("", step.node_id)}
             if hostname != step.host and (behind := sorted(plain - along)):
                 yield f"{where}, but service {name} also mounts {', '.join(behind)}, which did not move there"
 
