@@ -19,7 +19,7 @@ from shoal.daemon.api.app import node_app
 from shoal.daemon.auth.audit import AuditLog
 from shoal.daemon.auth.callers import Callers
 from shoal.daemon.backup.watch import watch_backups
-from shoal.daemon.disk.watch import Cleaner, DiskWatch, space_of
+from shoal.daemon.disk.watch import Cleaner, DiskWatch, inodes_of, scarcer, space_of
 from shoal.daemon.engine import open_engine
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.watchdog import ManagerWatch
@@ -62,6 +62,8 @@ class Daemon:
         self._rng = system_random()
         self._systemd = Systemd(os.environ, self._clock)
         self._counts = Counts()
+        self._disk: DiskWatch
+        self._builder: Builder
         self._traces = config.traces or values.collector(os.environ.get("OTEL_EXPORTER_OTLP_ENDPOINT", ""))
         collector = Collector.of_process(self._traces, "shoald", self._clock) if self._traces else None
         self._collector = collector
@@ -104,6 +106,8 @@ class Daemon:
             tracer=self._tracer,
         )
         swarm = SwarmParts(engine, self._config, self._traces, self._clock, self._rng)
+        self._disk = self._disk_watch(swarm)
+        swarm.agents.check_disk = self._disk.glance
         stack.push_async_callback(swarm.node.stop)
         await swarm.node.start()
         return swarm
@@ -121,7 +125,7 @@ class Daemon:
         tunnels = NodeTunnels(server, store, swarm.membership)
         swarm.agents.tunnel = tunnels.wanted
         stack.push_async_callback(tunnels.close)
-        builder = Builder(engine, standalone, clock)
+        builder = self._builder = Builder(engine, standalone, clock)
         await builder.open()
         stack.push_async_callback(builder.commands.close)
         audit = AuditLog(config.audit_log, store.root / "audit-written", clock)
@@ -154,10 +158,10 @@ class Daemon:
             attachments.run,
             lambda: audit.follow(swarm.proxy),
             callers.streams.run,
-            self._disk_watch(swarm, builder).run,
+            self._disk.run,
         ]
 
-    def _disk_watch(self, swarm: SwarmParts, builder: Builder) -> DiskWatch:
+    def _disk_watch(self, swarm: SwarmParts) -> DiskWatch:
         def marks(total: int) -> disk_marks.Marks | None:
             if swarm.membership() is None:
                 return None
@@ -167,10 +171,12 @@ class Daemon:
         def cleaner() -> Cleaner:
             from shoal.daemon.disk.cleanup import Cleanup
 
-            return Cleanup(builder, swarm.agents, Managers(swarm.store, swarm.membership), self._clock)
+            return Cleanup(self._builder, swarm.agents, Managers(swarm.store, swarm.membership), self._clock)
 
-        root = swarm.engine.data_root
-        return DiskWatch(lambda: space_of(root), marks, cleaner, swarm.agents.tell_disk_full, self._clock)
+        def space() -> tuple[int, int]:
+            return scarcer(space_of(swarm.engine.data_root), inodes_of(swarm.engine.data_root))
+
+        return DiskWatch(space, marks, cleaner, swarm.agents.tell_disk_full, self._clock)
 
     def _loops(self, swarm: SwarmParts) -> list[Awaitable[None]]:
         """Return the loops that watch over the running node."""

@@ -42,6 +42,7 @@ from worker.images.transport import RegistryTransport
 from worker.images.unpack import Limits, unpack_layer
 
 _MAX_INDEX_DEPTH = 4
+_CHECKS_AT_ONCE = 8
 _T = TypeVar("_T")
 Resolver = Callable[[str], Awaitable[Sequence[str]]]
 """A resolver returns a host name's addresses, or none if it fails."""
@@ -130,6 +131,23 @@ class Puller:
             return await client.head(reference.tag) or (await client.manifest(reference.tag)).digest
 
         return (await self._first(reference, auth, ask))[1]
+
+    async def check_whole(self, reference: Reference, auth: RegistryAuth | None, chosen: str) -> None:
+        """Raise ShoalError unless one endpoint has an image's manifest, configuration and every layer. Of an
+        index, the manifest with the digest `chosen` counts, or else the host's."""
+
+        async def ask(client: RegistryClient) -> None:
+            document = await client.manifest(reference.selector)
+            if chosen and not isinstance(document.parsed, Manifest):
+                document = await client.manifest(chosen)
+            manifest = (await self.select(client, document, None)).manifest
+            blobs = (manifest.config, *manifest.layers)
+            for at in range(0, len(blobs), _CHECKS_AT_ONCE):
+                checks = map(client.check_blob, blobs[at : at + _CHECKS_AT_ONCE])
+                for error in filter(None, await asyncio.gather(*checks, return_exceptions=True)):
+                    raise error
+
+        await self._first(reference, auth, ask)
 
     async def tags(self, reference: Reference, auth: RegistryAuth | None) -> list[str]:
         """Return every tag of a reference's repository."""

@@ -170,6 +170,18 @@ class RegistryClient:
 
         return await self.retrying(fetch)
 
+    async def check_blob(self, descriptor: Descriptor) -> None:
+        """Raise ShoalError unless a HEAD finds the blob, with its size."""
+
+        async def ask() -> None:
+            async with self.request("HEAD", f"blobs/{descriptor.digest}") as response:
+                if response.status != 200:
+                    raise await self.failure(response, f"blob {descriptor.digest} not found")
+                if response.headers.get("Content-Length", "") not in ("", str(descriptor.size)):
+                    raise RegistryError(f"{self.reference.domain}: blob {descriptor.digest} has another size")
+
+        await self.retrying(ask)
+
     @asynccontextmanager
     async def blob(self, descriptor: Descriptor, offset: int = 0) -> AsyncIterator[tuple[int, Response]]:
         """Open a blob from `offset`; gives where the body really starts: 0 when the server ignores ranges.

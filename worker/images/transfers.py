@@ -89,13 +89,15 @@ class Transfers:
                 node_login=node_login,
             )
 
-    async def confirm(self, reference: Reference, auth: RegistryAuth | None) -> None:
-        """Raise ShoalError unless the registry, or a mirror of it, has a reference's digest or tag."""
+    async def confirm(self, reference: Reference, auth: RegistryAuth | None, image: Image) -> None:
+        """Raise ShoalError unless the registry, or a mirror of it, has a reference's tag, or, for a digest,
+        all that a pull of the image needs."""
         if not reference.digest:
             await self._helpers.attempt(reference, auth, lambda login: self._puller.digest(reference, login))
             return
+        chosen = image.origin.manifest.digest if image.origin else ""
         await self._helpers.attempt(
-            reference, auth, lambda login: self._puller.locate(reference, login, (reference.digest,))
+            reference, auth, lambda login: self._puller.check_whole(reference, login, chosen)
         )
 
     async def _pull(

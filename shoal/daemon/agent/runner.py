@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -82,6 +82,8 @@ class AgentRunner:
         """This callback makes the node report on its cluster images."""
         self.tunnel: Callable[[TunnelWanted], None] = lambda _: None
         """This callback begins a tunnel to a task. Until it is set, the manager asks again."""
+        self.check_disk: Callable[[], Awaitable[None]] | None = None
+        """This callback calls `tell_disk_full` before the node first describes itself, if it has to."""
         self._agent: Agent | None = None
         self._session: Session | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -120,6 +122,8 @@ class AgentRunner:
             membership.data_path_port,
             int(membership.listen_address.rpartition(":")[2]),
         )
+        if self.check_disk is not None:
+            await self.check_disk()
         agent = Agent(
             executor=self._executor(),
             network=self._network,

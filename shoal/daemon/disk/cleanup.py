@@ -15,8 +15,8 @@ from cluster.seams import SECOND, Clock
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import Reference
 from shoal.daemon.agent.runner import AgentRunner
-from shoal.daemon.disk.contents import described, kept_images, measure
-from shoal.daemon.disk.watch import space_of
+from shoal.daemon.disk.contents import described, described_inodes, kept_images, measure
+from shoal.daemon.disk.watch import inodes_of, scarcer, space_of
 from shoal.daemon.manager.client import Managers
 from worker.agent.task_images import credential
 from worker.api.images import image_users
@@ -79,12 +79,15 @@ class Cleanup:
     async def contents(self) -> str:
         """Say what fills the disk."""
         root, stop = self._engine.data_root, Event()
-        free, total = space_of(root)
+        space, inodes = space_of(root), inodes_of(root)
+        by_inodes = scarcer(space, inodes) != space
+        free, total = inodes if by_inodes else space
         try:
-            sizes = await asyncio.to_thread(measure, root, total - free, stop)
+            sizes = await asyncio.to_thread(measure, root, total - free, stop, inodes=by_inodes)
+            said = (described_inodes if by_inodes else described)(free, sizes)
             store = self._engine.images
             unconfirmed = sum(image.id in self._unconfirmed for image in store.list())
-            return described(free, sizes) + kept_images(unconfirmed, len(store.copies.held))
+            return said + kept_images(unconfirmed, len(store.copies.held))
         finally:
             stop.set()
 
@@ -128,20 +131,20 @@ class Cleanup:
 
     async def _remove_image(self, image: Image) -> None:
         """A tag that no registry has is the user's own mark, such as `known-good`, and keeps the image."""
-        marked = not all([await self._in_registry(Reference.parse(tag)) for tag in image.repo_tags])
+        marked = not all([await self._in_registry(Reference.parse(tag), image) for tag in image.repo_tags])
         for source in () if marked else sources(image):
-            if is_cluster_image(str(source)) or await self._in_registry(source):
+            if is_cluster_image(str(source)) or await self._in_registry(source, image):
                 await self._engine.images.evict(image, users=lambda: image_users(self._engine))
                 log.info("removed an image to free disk space", extra={"image": source.familiar})
                 return
         self._unconfirmed[image.id] = self._clock.monotonic() + ASK_AGAIN
 
-    async def _in_registry(self, source: Reference) -> bool:
+    async def _in_registry(self, source: Reference, image: Image) -> bool:
         if source.domain in self._silent:
             return False
         try:
             async with asyncio.timeout(_ASK_SECONDS):
-                await self._engine.images.confirm(source, self._login(source))
+                await self._engine.images.confirm(source, self._login(source), image)
         except (ShoalError, OSError) as error:
             if isinstance(error, TimeoutError):
                 self._silent.add(source.domain)

@@ -18,26 +18,26 @@ _FOLDERS = {
 }
 
 
-def measure(root: Path, used: int, stop: Event) -> dict[str, int]:
-    """Return the bytes of each kind, on a disk that has `used` bytes in use. Blocks, until `stop` at most."""
+def measure(root: Path, used: int, stop: Event, *, inodes: bool = False) -> dict[str, int]:
+    """Return the bytes or `inodes` of each kind, of `used` on the whole disk. Blocks until `stop` at most."""
     sizes = dict.fromkeys((*_FOLDERS.values(), "other data of Shoal"), 0)
     device = root.stat().st_dev
     for entry in root.iterdir():
-        sizes[_FOLDERS.get(entry.name, "other data of Shoal")] += _size(str(entry), device, stop)
+        sizes[_FOLDERS.get(entry.name, "other data of Shoal")] += _size(str(entry), device, stop, inodes)
     return {**sizes, "files outside of Shoal": max(0, used - sum(sizes.values()))}
 
 
-def _size(top: str, device: int, stop: Event) -> int:
+def _size(top: str, device: int, stop: Event, inodes: bool) -> int:
     """Mounts are left out: a container's root would count its image again."""
-    total, paths = 0, [top]
+    total, paths = 0.0, [top]
     while paths and not stop.is_set():
         with suppress(OSError):  # it was removed meanwhile, or is no folder
             found = os.lstat(path := paths.pop())
             if found.st_dev == device:
                 folder = S_ISDIR(found.st_mode)
-                total += found.st_blocks * 512 // (1 if folder else max(1, found.st_nlink))
+                total += (1 if inodes else found.st_blocks * 512) / (1 if folder else max(1, found.st_nlink))
                 paths += [f"{path}/{name}" for name in os.listdir(path)] if folder else ()
-    return total
+    return round(total)
 
 
 def described(free: int, sizes: Mapping[str, int]) -> str:
@@ -45,6 +45,13 @@ def described(free: int, sizes: Mapping[str, int]) -> str:
     largest = sorted(sizes, key=lambda kind: -sizes[kind])
     used = ", ".join(f"{amount(sizes[kind])} {kind}" for kind in largest if sizes[kind] >= 1 << 20)
     return f"{amount(free)} free" + (f"; in use: {used}" if used else "")
+
+
+def described_inodes(free: int, counts: Mapping[str, int]) -> str:
+    """Say how many inodes are free and what has the others, the largest kind first."""
+    largest = sorted(counts, key=lambda kind: -counts[kind])
+    used = ", ".join(f"{counts[kind]} by {kind}" for kind in largest if counts[kind])
+    return f"too many files, {free} inodes free; in use: {used}"
 
 
 def kept_images(unconfirmed: int, held: int) -> str:

@@ -1,6 +1,7 @@
 """Watches the free space under the data root, and starts a cleanup when it is short."""
 
 import logging
+import os
 import shutil
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -23,6 +24,7 @@ URGENT = 0.75
 """Below this share of the mark, a cleanup also takes what has only just arrived."""
 MARGIN = 1.25
 """A cleanup frees this multiple of its mark, and a full node needs it to take tasks again."""
+_UNMEASURED = "its contents are being measured"
 
 
 class Cleaner(Protocol):
@@ -74,6 +76,13 @@ class DiskWatch:
         finally:
             await self._report(marks)
 
+    async def glance(self) -> None:
+        """Report a full disk at once. It comes before the node's first session, so that no task slips in."""
+        free, total = self._space()
+        if not self._full and total > 0 and free < (self._marks(total) or Marks(0, 0)).full:
+            self._full, self._measure_at, self._rests_until = True, 0, 0
+            await self._tell(_UNMEASURED)
+
     def _needed(self, marks: Marks) -> float:
         return marks.full * (MARGIN if self._full else 1)
 
@@ -99,7 +108,7 @@ class DiskWatch:
         if self._full and (not was or self._clock.monotonic() >= self._measure_at):
             self._measure_at = self._clock.monotonic() + MEASURE_EVERY
             if not was:
-                await self._tell("its contents are being measured")  # which takes long among many files
+                await self._tell(_UNMEASURED)  # which takes long among many files
             contents = await self._loaded().contents()
             log.warning("the disk is too full for new tasks", extra={"contents": contents})
             await self._tell(contents)
@@ -112,3 +121,16 @@ def space_of(folder: Path) -> tuple[int, int]:
     """Return the free and total bytes of a folder's file system, without what it reserves for root."""
     found = shutil.disk_usage(folder)
     return found.free, found.used + found.free
+
+
+def inodes_of(folder: Path) -> tuple[int, int]:
+    """Return the free and total inodes of a folder's file system; the total is 0 if it has no limit."""
+    found = os.statvfs(folder)
+    return found.f_favail, found.f_files
+
+
+def scarcer(space: tuple[int, int], inodes: tuple[int, int]) -> tuple[int, int]:
+    """Return the free and total bytes by which a disk is judged: its free share is that of its bytes or of
+    its inodes, whichever is smaller."""
+    (free, total), (unused, limit) = space, inodes
+    return min(free, total * unused // limit) if limit else free, total

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster.errors import ShoalError
+from cluster.values.reference import Reference
 from tests.fakes.registry import FakeRegistry, FakeResponse, Request
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import MadeImage, make_image, make_tar, member
@@ -373,3 +375,19 @@ async def test_damaged_store_forgets_only_what_is_damaged(
     assert "forgetting a damaged image" in caplog.text
     assert len(os.listdir(store.root / "l")) == 1
     await again.close()
+
+
+@pytest.mark.parametrize("part", range(4))
+@pytest.mark.parametrize("cut", [False, True])
+async def test_a_registry_that_lacks_any_part_of_an_image_does_not_confirm_it(
+    store: ImageStore, fake: FakeRegistry, made: MadeImage, part: int, cut: bool
+) -> None:
+    image = await store.pull(NAME)
+    source = Reference.parse(image.repo_digests[0])
+    await store.confirm(source, None, image)
+    digest = digest_of((made.config, *made.blobs)[part])
+    content = fake.blobs.pop(digest)
+    if cut:
+        fake.blobs[digest] = content[:-1]
+    with pytest.raises(ShoalError, match=digest):
+        await store.confirm(source, None, image)

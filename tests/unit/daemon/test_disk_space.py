@@ -6,8 +6,8 @@ import pytest
 
 from cluster.defaults import SHARED_DISK
 from cluster.errors import InvalidArgument
-from shoal.daemon.disk.contents import described, kept_images, measure
-from shoal.daemon.disk.watch import REST, DiskWatch
+from shoal.daemon.disk.contents import described, described_inodes, kept_images, measure
+from shoal.daemon.disk.watch import REST, DiskWatch, scarcer
 from shoal.daemon.settings.disk_marks import Marks, checked, marks
 from tests.fakes.clock import ManualClock
 
@@ -37,9 +37,10 @@ class Disk:
     def __init__(self, free, garbage=0, marks=Marks(200, 40)):  # noqa: B008
         self.free, self.garbage, self.marks, self.rounds, self.told = free, garbage, marks, 0, []
         self.clock = ManualClock()
-        self.look = DiskWatch(
+        self.watch = DiskWatch(
             lambda: (self.free, 1000), lambda _: self.marks, lambda: self, self.tell, self.clock
-        ).look
+        )
+        self.look = self.watch.look
 
     async def free_up(self, enough, *, urgent):
         self.rounds += 1
@@ -96,3 +97,26 @@ def test_the_user_is_told_which_images_stay():
     assert kept_images(0, 0) == ""
     assert "3 that no registry confirms, as with a private one" in kept_images(3, 0)
     assert kept_images(0, 2) == "; images that stay: 2 held for the cluster's services and rollbacks"
+
+
+@pytest.mark.parametrize(("inodes", "free"), [((0, 50), 0), ((5, 50), 100), ((45, 50), 600), ((0, 0), 600)])
+def test_a_disk_is_as_full_as_its_bytes_or_its_inodes(inodes, free):
+    assert scarcer((600, 1000), inodes) == (free, 1000)
+
+
+def test_a_disk_without_inodes_says_what_has_them(tmp_path):
+    (tmp_path / "volumes").mkdir()
+    for name in "abc":
+        (tmp_path / "volumes" / name).touch()
+    (tmp_path / "volumes/d").hardlink_to(tmp_path / "volumes/a")
+    said = described_inodes(2, measure(tmp_path, 5, Event(), inodes=True))
+    assert said == "too many files, 2 inodes free; in use: 4 by volumes, 1 by files outside of Shoal"
+
+
+@pytest.mark.parametrize(("garbage", "last"), [(0, "volumes"), (500, "")])
+async def test_a_full_node_says_so_before_it_has_cleaned_or_measured(garbage, last):
+    disk = Disk(10, garbage)
+    await disk.watch.glance()
+    assert (disk.told, disk.rounds) == (["its contents are being measured"], 0)
+    await disk.look()
+    assert disk.told[1:] == [last]
