@@ -115,6 +115,7 @@ class Task(StoreObject, frozen=True):
     default_limits: Limits | None = None  # those of its stack's quota, when it was made
     one_off: OneOff | None = None
     bounded_log: bool = False  # the cluster's `bounded_logs`, when it was made
+    ran_on: str = ""  # where the task that it replaces ran: that node takes it even with a full disk
 
     @property
     def shown_slot(self) -> int | None:

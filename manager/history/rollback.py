@@ -12,15 +12,19 @@ from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from cluster.errors import FailedPrecondition
 from cluster.extensions.depends_on import depends_on, whole_name
 from cluster.extensions.http import named_secrets
-from cluster.objects import Config, Network, Node, Secret, Service, StoreObject
+from cluster.extensions.keep_images import LABEL as KEEP_IMAGES
+from cluster.objects import ClusterImage, Config, Network, Node, Secret, Service, StoreObject
+from cluster.objects.cluster_image import images_of
 from cluster.rbac import STACK
 from cluster.seams import Random
 from cluster.spec import ConfigReference, NetworkAttachmentConfig, SecretReference, SecretSpec, ServiceSpec
 from cluster.spec.network import NetworkSpec
 from cluster.spec.settings import ConfigSpec
 from cluster.validation.specs import mode_word
+from cluster.values.cluster_images import short
 from manager.planning import Proposal, propose
 from manager.planning.proposal import Applied
 from manager.rbac.visible import loses
@@ -111,6 +115,8 @@ def rollback_plan(
             except Gone as gone:
                 needs.lost.append(f"Service {was.spec.name if was else name} can't go back: {gone}.")
                 continue
+            if spec is not None:
+                _check_images(now, spec, present)
             if present is not None and (spec is None or mode_word(spec) != mode_word(present.spec)):
                 remove.append(present.id)
             if spec is not None:
@@ -122,6 +128,18 @@ def rollback_plan(
         remove=remove,
     )
     return RollbackPlan(proposal, tuple(nodes), tuple(needs.lost))
+
+
+def _check_images(now: View, spec: ServiceSpec, present: Service | None) -> None:
+    """Raise FailedPrecondition for a deleted image: without one service a stack would be of two versions."""
+    had = images_of(present.spec.task_template) if present else set()
+    for reference in sorted(images_of(spec.task_template) - had):
+        if now.get(ClusterImage, reference) is None:
+            raise FailedPrecondition(
+                f"service {spec.name} can't go back: its image {short(reference)} was deleted, as only a "
+                f"service's latest builds are kept ({KEEP_IMAGES} says how many). Choose a later version, "
+                "or build that one again with `shoal deploy`"
+            )
 
 
 def route_notes(now: View, then: View, covers: Covers) -> list[str]:

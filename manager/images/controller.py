@@ -28,7 +28,7 @@ class ClusterImages(ControlLoop):
         super().__init__(store, clock)
         self._tell = tell
         self._told: dict[str, tuple[set[str], int]] = {}
-        self._collect_at = 0
+        self._collect_at = self._left = 0
 
     def wanted(self, event: Event) -> bool:
         """Return whether the event can change a decision; none can in a cluster without images."""
@@ -41,7 +41,8 @@ class ClusterImages(ControlLoop):
         return isinstance(event.object, ClusterImage) or self.store.view().count(ClusterImage) > 0
 
     async def reconcile(self) -> int | None:
-        """Choose holders, call on the nodes that have work, and now and then delete images."""
+        """Choose holders, call on the nodes that have work, and delete images: now and then, and when a
+        new one has come."""
         view, now = self.store.view(), self.clock.now()
         if not view.count(ClusterImage):
             return None
@@ -51,7 +52,7 @@ class ClusterImages(ControlLoop):
             self.retries.guarded((each.id, partial(self._settle, each.id)) for each, _ in stale)
         )
         self._remind()
-        if self.clock.monotonic() >= self._collect_at:
+        if self.clock.monotonic() >= self._collect_at or view.count(ClusterImage) > self._left:
             await self._collect()
         return self.clock.monotonic() + ROUND
 
@@ -76,9 +77,10 @@ class ClusterImages(ControlLoop):
 
         def delete(tx: Transaction) -> bool:
             found = unneeded(tx, self.clock.now())
+            self._left = tx.count(ClusterImage) - len(found[:_MAX_DELETED])
             for image in found[:_MAX_DELETED]:
                 tx.delete(ClusterImage, image.id)
-                record_own(tx, image, None, because="no service, task or revision names it")
+                record_own(tx, image, None, because="no service, task or recent revision names it")
             return len(found) > _MAX_DELETED
 
         more = await self.store.update_retrying(delete)

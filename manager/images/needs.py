@@ -3,20 +3,18 @@
 from collections import defaultdict
 from collections.abc import Iterator
 
-from cluster.objects import AuditRecord, ClusterImage, Node, Service, Task
+from cluster.objects import ClusterImage, Node, Service, Task
 from cluster.objects.cluster_image import images_of
 from cluster.objects.user import team_stacks
 from cluster.protocol.images import Inventory, Orders
 from cluster.seams import SECOND
 from cluster.states import Role, TaskState
-from cluster.values.cluster_images import DOMAIN
-from manager.audit.previous_specs import specified
+from manager.images.retention import retention
 from manager.store import View
 from manager.store.tables import stack_of
 
 FRESH = 24 * 3600 * SECOND
 """An image that nothing names stays this long after it was handed in, for a deployment that is resumed."""
-_MARK = DOMAIN.encode()
 
 
 def served_by(service: Service) -> set[str]:
@@ -25,27 +23,30 @@ def served_by(service: Service) -> set[str]:
 
 
 def named(view: View) -> set[str]:
-    """Return the images that a service, a task, or a spec that a rollback can bring back names."""
-    return set(_named(view))
+    """Return the images that a service, a task, or a revision that keeps its images names."""
+    return retention(view).kept.union(_in_use(view))
 
 
-def _named(view: View) -> Iterator[str]:
+def _in_use(view: View) -> Iterator[str]:
     for service in view.all(Service):
         yield from served_by(service)
         for spec in (service.previous_spec, service.rollout.trial if service.rollout else None):
             yield from images_of(spec.task_template) if spec is not None else ()
     for task in view.all(Task):
         yield from images_of(task.spec)
-    for record in view.all(AuditRecord):
-        if record.object_kind == Service.kind and _MARK in record.before:
-            yield from images_of(specified(record).task_template)
 
 
 def unneeded(view: View, now: int) -> list[ClusterImage]:
-    """Return the images that may be deleted."""
-    old = [image for image in view.all(ClusterImage) if now - image.published_at > FRESH]
-    kept = named(view) if old else set()
-    return [each for each in old if each.id not in kept]
+    """Return the images that may be deleted. One that was deployed and replaced since it was handed in does
+    not wait until it is old."""
+    kept, expired = retention(view)
+    kept.update(_in_use(view))
+    return [
+        image
+        for image in view.all(ClusterImage)
+        if image.id not in kept
+        and (now - image.published_at > FRESH or expired.get(image.id, 0) > image.published_at)
+    ]
 
 
 def may_run(view: View, stack: str, image: ClusterImage) -> bool:

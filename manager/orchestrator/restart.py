@@ -172,6 +172,7 @@ def replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, task: Task, verdi
         not_before=now + verdict.delay if verdict.delay else 0,
         restarts=NO_RESTARTS if snapshot.dirty(task) else verdict.history,
         because=f"it replaces task {task.id}: {verdict.reason}",
+        ran_on=slot.ran_on,
     )
     plan.do(*stop, Create(snapshot.data.directed(new), replaces=task))
     plan.notes[slot.name] = f"replaced by task {new.id}: {verdict.reason}" + (

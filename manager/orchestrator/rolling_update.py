@@ -282,6 +282,7 @@ def _replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateCo
         node_id=slot.node_id,
         wait=wait,
         because=f"it replaces task {slot.newest.id}: {what}",
+        ran_on="" if kept else slot.ran_on,
     )
     plan.do(*stops, Create(snapshot.data.directed(new)))
     order = "starts before the old one stops" if kept else "starts when the old one has stopped"

@@ -24,6 +24,7 @@ from cluster.rbac import STACK
 from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
+from cluster.volumes.local_data import started
 from manager.constraint.enforcer import violation
 from manager.failover.awaited import NodesById, Waiting
 from manager.failover.data_node import LocalData
@@ -98,6 +99,7 @@ class TaskFactory:
         not_before: int = 0,
         restarts: RestartHistory | None = None,
         because: str = "",
+        ran_on: str = "",
     ) -> Task:
         """Return a new task of a service, with copies of all that it needs of it. One that is to `wait` is
         placed and made ready, and started by a later decision. `because` says why it is made."""
@@ -125,6 +127,7 @@ class TaskFactory:
             restarts=restarts or RestartHistory(),
             trace="" if restarts else service.trace,
             created_because=because,
+            ran_on=ran_on,
             default_limits=quota.default_limits if quota is not None else None,
         )
 
@@ -209,6 +212,12 @@ class Slot:
     def running(self) -> bool:
         """Return whether one of the runnable tasks runs."""
         return any(task.status.state == TaskState.RUNNING for task in self.runnable)
+
+    @property
+    def ran_on(self) -> str:
+        """Return the node on which the slot's program ran last, or ""."""
+        nodes = (task.node_id if started(task) else task.ran_on for task in reversed(self.tasks))
+        return next(filter(None, nodes), "")
 
 
 def age(task: Task) -> tuple[int, int]:

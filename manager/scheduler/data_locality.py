@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cluster.objects import Task
 from cluster.states import Availability, NodeState
 from cluster.volumes.local_data import local_names
@@ -26,6 +28,8 @@ def home(table: NodeTable, task: Task, needs: Requirements) -> Home | None:
     info = table.get(owner or task.data_node)
     if info is None:
         return None
+    if owner:  # its data can follow it to a node with space
+        needs = replace(needs, ran_on="")
     if refusal(info, needs) is None:
         return Home(info)
     node = info.node

@@ -25,6 +25,8 @@ from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
 from manager.scheduler.volume_locality import RESTORING, nearness, waits_for
 
+_LAST_RESORT = "no other node fitted, and this one ran the task before it, though its disk is too full"
+
 
 class Placement(Struct, frozen=True):
     """A placement gives a task its node, its generic resources and its cluster volumes."""
@@ -108,13 +110,18 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
     fitted = f"{found.nodes.bit_count()} of {len(table)} nodes fitted"
     if faulty:
         fitted += f", those where the service's tasks keep failing ({faulty}) come last"
+    former = table.get(needs.ran_on)
+    full = _Candidate(former, needs, 0) if former and former.node.description.disk_full else None
     for task in group:
         candidate = tree.take(refusals)
+        if candidate is None and full is not None and full.refusal() is None:
+            candidate = full
+            full.placed += 1
         if candidate is None:
             unplaced = tuple(group[len(placements) :])
             explanation = filters.explain(refusals, found.errors, _volume_errors(needs, table))
             return Decision(tuple(placements), unplaced, explanation, refusals)
-        reason = f"{fitted}; {_why_there(candidate, preferences)}"
+        reason = _LAST_RESORT if candidate is full else f"{fitted}; {_why_there(candidate, preferences)}"
         node = candidate.info.node
         given = needs.volumes.take(node) if needs.volumes is not None else ()
         placements.append(Placement(task, node.id, candidate.claim(), reason, given))

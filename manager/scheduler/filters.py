@@ -79,6 +79,8 @@ class Requirements(Struct, frozen=True):
     volumes: WantedVolumes | None = None
     features: Mapping[str, str] = {}
     """The node must announce these features; the keys are the labels that ask for them."""
+    ran_on: str = ""
+    """This node takes the task even if its disk is too full, since it ran the task before it."""
 
     @classmethod
     def of(
@@ -114,6 +116,7 @@ class Requirements(Struct, frozen=True):
             max_replicas=placement.max_replicas if placement else 0,
             volumes=(volumes or Volumes()).wanted(task),
             features=_features(task),
+            ran_on=task.ran_on,
         )
 
 
@@ -175,7 +178,7 @@ def refusal(info: NodeInfo, needs: Requirements, already: int = 0) -> int | None
         return VOLUMES
     if needs.features and ignored_labels(node.description.engine.knows, needs):
         return VERSION
-    return DISK if node.description.disk_full else None
+    return DISK if node.description.disk_full and node.id != needs.ran_on else None
 
 
 def _resources_suffice(info: NodeInfo, needs: Requirements, already: int) -> bool:

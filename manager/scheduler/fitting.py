@@ -110,6 +110,7 @@ def _version(index: NodeIndex, needs: Requirements, running: Levels, among: Bits
 
 
 def _disk(index: NodeIndex, needs: Requirements, running: Levels, among: Bits) -> Bits:
+    """A full node is left out even if it ran the task before: it is the last resort, which `decide` tries."""
     return among & index.kinds.where(lambda kind: not kind.disk_full)
 
 

@@ -6,7 +6,7 @@ from cluster.volumes.replicated import follows_task, volumes_of
 from manager.replicated_volumes.outage import blocked
 from manager.scheduler.table import NodeTable
 
-Alike = tuple[str, int, int]
+Alike = tuple[str, int, int, str]
 _CONTENT, _COPY = -2, -1
 RESTORING = "its service waits for a restore from a backup, which `shoal backup restore status` shows"
 
@@ -18,6 +18,7 @@ def alike(task: Task) -> Alike:
         task.service_id if task.one_off is None else task.id,
         task.spec_version,
         task.slot if follows_task(task) or has_local_volumes(task) else 0,
+        task.ran_on,
     )
 
 

@@ -54,3 +54,32 @@ def test_a_full_node_keeps_only_what_is_needed_or_unique_and_takes_tasks_when_th
         forget(cluster, 5)
         cluster.docker("service", "rollback", "--detach", "app")
         eventually("the rollback needs no registry", lambda: runs(5))
+
+
+@pytest.mark.long
+def test_a_node_without_inodes_cleans_up_and_restarts_its_tasks_but_takes_no_others():
+    with small_node(400, 1, "--disk-cleanup-below=30%", "--disk-full-below=20%") as cluster:
+        place, data = cluster.playground, cluster.playground.host(HOST).data
+        quick = ("--detach", "--no-resolve-image", "--restart-delay=0s", f"{REPOSITORY}:1", "sleep", "1000")
+
+        def shell(command):
+            assert not place.run(HOST, ["sh", "-c", command]).returncode
+
+        def replaced():
+            (old,) = cluster.running("app", 1)
+            cluster.docker("kill", old["Status"]["ContainerStatus"]["ContainerID"])
+            eventually("the task is replaced", lambda: cluster.running("app", 1)[0]["ID"] != old["ID"])
+
+        cluster.docker("service", "create", "--name=app", "--mount=source=kept,target=/kept", *quick)
+        cluster.running("app", 1)
+        cluster.docker("pull", f"{REPOSITORY}:2")
+        shell(f"mount -o remount,nr_inodes=10000 {data}")
+        shell(f"cd {data}/volumes/kept/_data && seq 10000 | xargs touch; true")
+        eventually("the unused image is removed", lambda: len(cluster.docker("images", "-q").split()) == 1)
+        eventually("it is told", lambda: "inodes free" in str(cluster.curl(HOST, "GET", "/shoal/overview")))
+        shell(f"mount -o remount,nr_inodes=11000 {data}")
+        cluster.docker("service", "create", "--name=new", *quick)
+        replaced()
+        place.restart_daemon(HOST)
+        replaced()
+        assert "disk too full on 1 node" in str(cluster.tasks("new"))
