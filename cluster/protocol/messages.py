@@ -152,6 +152,7 @@ class Welcome(Message, frozen=True, tag="welcome"):
     session_id: str
     heartbeat_period: int
     managers: tuple[ManagerAddress, ...] = ()
+    bounded_logs: bool = False  # the cluster's setting, for standalone containers
 
 
 class SessionRedirect(Message, frozen=True, tag="redirect"):

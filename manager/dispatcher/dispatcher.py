@@ -5,6 +5,8 @@ import logging
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from cluster.errors import Unavailable
 from cluster.ids import new_id
 from cluster.objects import Node, Task
@@ -272,7 +274,9 @@ class Dispatcher(ControlLoop):
             await channel.send(Removed(message=REMOVED))
             return False
         session = Session(new_id(self._rng), peer, channel, hello)
-        session.send(Welcome(session_id=session.id, heartbeat_period=term.period(), managers=managers))
+        cluster = self.store.view().cluster()
+        welcome = Welcome(session_id=session.id, heartbeat_period=term.period(), managers=managers)
+        session.send(replace(welcome, bounded_logs=cluster is not None and cluster.bounded_logs))
         if node.spec.role != peer.role:
             session.send(RoleChanged(role=node.spec.role.value))
         term.opened(session)

@@ -98,3 +98,12 @@ def test_logs_are_bounded_and_outlive_their_service(cluster: Cluster) -> None:
     cluster.docker("service", "rm", "past")
     eventually("its container is gone", lambda: cluster.attempt("inspect", id, host=host).returncode)
     assert shoal(cluster, *search).strip() == found
+
+
+def test_a_standalone_containers_log_is_bounded(cluster: Cluster) -> None:
+    (task,) = cluster.run("beside", "--", "sh", "-c", TEN)
+    host, image = cluster.host_of(task), task["Spec"]["ContainerSpec"]["Image"]
+    id = cluster.docker("create", "--pull", "never", image, "true", host=host).strip()
+    shown = cluster.docker("inspect", id, host=host)
+    cluster.docker("rm", id, host=host)
+    assert '"max-size": "10m"' in shown

@@ -3,7 +3,7 @@ breaks, and tries other managers when the leader is silent."""
 
 import asyncio
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
@@ -89,7 +89,10 @@ class Session:
         managers: Sequence[ManagerAddress],
         clock: Clock,
         rng: Random,
+        bound_logs: Callable[[bool], None] = lambda _: None,
     ) -> None:
+        """`bound_logs` learns from each new session whether the cluster limits logs by default."""
+        self._bound_logs = bound_logs
         self._handler = handler
         self._seeker = LeaderFinder(connector, handler.hello, self._hear_of, clock)
         self._managers = tuple(managers)
@@ -191,6 +194,7 @@ class Session:
                 await self._handler.received(found.first)
                 raise SessionClosed(found.first.message)
             self._learn(found.first.managers)
+            self._bound_logs(found.first.bounded_logs)
             log.info("session opened", extra={"manager": found.address, "session": found.first.session_id})
             self.error = ""
             await self._converse(found, found.first.heartbeat_period)

@@ -25,6 +25,7 @@ from worker.containers.request import (
 from worker.health import effective_check
 from worker.images.config import ImageConfig
 from worker.images.model import Image
+from worker.logs.rotation import bounded
 from worker.model.container import (
     DEFAULT_PATH,
     ContainerConfig,
@@ -118,6 +119,12 @@ def _log(asked: LogSettings, default: LogConfig) -> LogSettings:
     driver = asked.type or default.driver
     options = default.options if driver == default.driver else {}
     return LogSettings(type=driver, config={**options, **asked.config})
+
+
+def with_bounded_log(host: HostConfig) -> HostConfig:
+    """Return a normalized host config with a new cluster's log limit, unless it has its own."""
+    log = bounded(LogConfig(host.log_config.type, host.log_config.config))
+    return replace(host, log_config=LogSettings(type=log.driver, config=log.options))
 
 
 def warnings(request: CreateRequest) -> list[str]:

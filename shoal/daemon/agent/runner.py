@@ -17,6 +17,7 @@ from cluster.seams import Clock, Random
 from cluster.states import TaskState
 from netplane.plane import NetPlane
 from shoal.daemon.agent.diagnosis import NodeExaminer
+from shoal.daemon.agent.log_limit import LogLimit
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.agent.task_logs import TaskLogs
 from shoal.daemon.agent.task_volumes import TaskVolumes
@@ -64,6 +65,7 @@ class AgentRunner:
         self._volumes = volumes
         self._moves = moves
         self._archive = LogArchive(engine.data_root / "task-logs", clock)
+        self._log_limit = LogLimit(engine.runtime, store.worker)
         self.one_offs = OneOffs(engine.runtime, clock)
         self._local_volumes: dict[str, int] = {}
         self._empty_volumes: dict[str, int] = {}
@@ -116,6 +118,7 @@ class AgentRunner:
     async def start(self, membership: Membership, events: NodeEvents) -> None:
         """Connect the network plane to the cluster, adopt the node's tasks, and open a session."""
         engine, clock = self._engine, self._clock
+        self._log_limit.restore()
         await self._network.join(
             membership.node_id,
             membership.data_path_address,
@@ -160,7 +163,7 @@ class AgentRunner:
         connector = TLSConnector(
             self._store.client_context, lambda: membership.cluster_id, membership.nearest
         )
-        self._session = Session(connector, agent, membership.managers, clock, self._rng)
+        self._session = Session(connector, agent, membership.managers, clock, self._rng, self._log_limit.set)
         self._tasks = [
             asyncio.create_task(agent.run(), name="agent"),
             asyncio.create_task(self._session.run(), name="session"),
@@ -244,6 +247,7 @@ class AgentRunner:
         for session in self._tasks[1:]:
             session.cancel()
             await asyncio.wait((session,))
+        self._log_limit.set(False)
         if self._agent is not None:
             await self._agent.abandon()
         await self.stop()
