@@ -4,6 +4,15 @@ import msgspec
 
 LOG_SEARCH = "log-search"
 """A node that keeps the logs of removed tasks has this among what it knows (`EngineDescription.knows`)."""
+MAX_LINE = 4 << 20
+"""A search returns so many bytes of a line, and marks a longer one as cut."""
+WINDOW = 256 << 10
+"""A node sends no more lines of a search while this weight of them is unread (`LogRead`)."""
+
+
+def weight(data: bytes) -> int:
+    """Return about how many bytes of memory a chunk with this data takes."""
+    return len(data) + 256
 
 
 class LogSearch(msgspec.Struct, frozen=True):

@@ -232,7 +232,14 @@ class LogRequest(Message, frozen=True, tag="log_request"):
     stdout: bool = True
     stderr: bool = True
     details: bool = False
-    search: LogSearch | None = None  # an older node answers without it
+    search: LogSearch | None = None  # answered in order of time; an older node ignores it
+
+
+class LogRead(Message, frozen=True, tag="log_read"):
+    """The reader of a search has taken chunks of this weight (log_search.py), so the agent may send more."""
+
+    request: int
+    weight: int
 
 
 class LogCancel(Message, frozen=True, tag="log_cancel"):
@@ -349,6 +356,7 @@ ManagerMessage = (
     | HeartbeatAck
     | StatusAck
     | LogRequest
+    | LogRead
     | LogCancel
     | DiagnosisRequest
     | UsageRequest

@@ -15,6 +15,9 @@ from manager.api.caller import caller
 from manager.api.reads import state
 from manager.explain.words import host
 
+_LEFT_OUT = "its removed tasks are left out"
+_OLDER = f"{_LEFT_OUT}, its lines come last, and those over 1 MiB are searched in parts"
+
 
 @documented(
     Query("service", "The service's name; it may have been removed", required=True),
@@ -24,7 +27,7 @@ from manager.explain.words import host
     returns="application/x-ndjson",
 )
 async def search_logs(request: web.Request) -> web.StreamResponse:
-    """Search the logs of a service's present and removed tasks.
+    """Search the logs of a service's present and removed tasks, in order of time.
 
     Each line has `Time`, `Stream`, `Task`, `Node` and `Data` (base64), or a `Warning` or an `Error`.
     """
@@ -43,20 +46,19 @@ async def search_logs(request: web.Request) -> web.StreamResponse:
     async def write(line: FoundLine) -> None:
         await response.write(msgspec.json.encode(line) + b"\n")
 
+    older = {node.id for node in view.all(Node) if LOG_SEARCH not in node.description.engine.knows}
     for node in view.all(Node):
-        down = node.status.state is not NodeState.READY
-        if down or LOG_SEARCH not in node.description.engine.knows:
-            why = "is down" if down else "runs an older release"
-            await write(
-                FoundLine(warning=f"node {host(view, node.id)} {why}: its removed tasks are left out")
-            )
+        if node.status.state is not NodeState.READY:
+            await write(FoundLine(warning=f"node {host(view, node.id)} is down: {_LEFT_OUT}"))
+        elif node.id in older:
+            await write(FoundLine(warning=f"node {host(view, node.id)} runs an older release: {_OLDER}"))
     if any(task.status.container and task.id not in tasks for task in listed):
         await write(FoundLine(warning="the logs of tasks on removed nodes are left out"))
     try:
         async for chunk in request.app[ACCESS].logs(query):
             task = tasks.get(chunk.task_id)
             named, node_id = (task.name, task.node_id) if task else (chunk.task_name, chunk.node_id)
-            if named and search.matches(chunk.data):  # older nodes send every line
+            if named and (node_id not in older or search.matches(chunk.data)):  # they send every line
                 await write(FoundLine(chunk.timestamp, chunk.stream, named, host(view, node_id), chunk.data))
     except ShoalError as error:
         await write(FoundLine(error=str(error)))

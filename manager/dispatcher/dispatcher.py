@@ -168,10 +168,13 @@ class Dispatcher(ControlLoop):
             node = view.get(Node, task.node_id)
             name = node.description.hostname if node and node.description.hostname else task.node_id
             nodes.setdefault(task.node_id, (name, []))[1].append(task_id)
+        searching = []
         for each in view.all(Node) if query.search else ():
-            if each.status.state is NodeState.READY and LOG_SEARCH in each.description.engine.knows:
+            asked = each.id in nodes or each.status.state is NodeState.READY
+            if asked and LOG_SEARCH in each.description.engine.knows:
                 nodes.setdefault(each.id, (each.description.hostname, []))
-        async for chunk in term.inquiries.logs.read(query, nodes, term.sessions.get):
+                searching.append(each.id)
+        async for chunk in term.inquiries.logs.read(query, nodes, term.sessions.get, searching):
             yield chunk
 
     async def diagnose(self, asker: str = "", *, brief: bool = False) -> ClusterDiagnosis:

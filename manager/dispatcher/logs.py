@@ -3,13 +3,16 @@
 import asyncio
 import itertools
 import logging
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
+from contextlib import ExitStack, aclosing
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
 from cluster.errors import Unavailable
-from cluster.protocol.messages import LogCancel, LogChunk, LogEnd, LogRequest
+from cluster.protocol.log_merge import merged
+from cluster.protocol.log_search import WINDOW, weight
+from cluster.protocol.messages import LogCancel, LogChunk, LogEnd, LogRead, LogRequest
 from manager.dispatcher.session import Session
 
 log = logging.getLogger("shoal.dispatcher.logs")
@@ -19,15 +22,15 @@ INCOMPLETE = "warning: incomplete log stream. some logs could not be retrieved f
 MAX_BUFFERED = 8 << 20
 """At most this many bytes wait for a slow reader; then its stream fails rather than stall the agents."""
 
-_CHUNK = 256  # what a piece takes besides its data
-
 
 @dataclass
 class _Stream:
     """One reader. `open` maps session ids to the node's name; `failures` name nodes that gave no logs."""
 
-    open: dict[str, str]
+    number: int
     failures: list[str]
+    open: dict[str, str] = field(default_factory=dict)
+    asked: list[Session] = field(default_factory=list)
     queue: asyncio.Queue[LogChunk | None] = field(default_factory=asyncio.Queue)
     buffered: int = 0
 
@@ -39,6 +42,19 @@ class _Stream:
             self.failures.append(failure)
         if not self.open:
             self.queue.put_nowait(None)
+
+    async def chunks(self, *, paced: bool = False) -> AsyncGenerator[LogChunk, None]:
+        """Yield the chunks as they arrive. `paced`: its one node waits to hear that they were read."""
+        read = 0
+        while self.open or not self.queue.empty():
+            if (chunk := await self.queue.get()) is None:
+                return
+            self.buffered -= weight(chunk.data)
+            read += weight(chunk.data)
+            yield chunk
+            if paced and read >= WINDOW // 2 and self.open:
+                self.asked[0].send(LogRead(request=self.number, weight=read))
+                read = 0
 
 
 class LogBroker:
@@ -53,46 +69,53 @@ class LogBroker:
         query: LogRequest,
         nodes: Mapping[str, tuple[str, Sequence[str]]],
         session_of: Callable[[str], Session | None],
-    ) -> AsyncIterator[LogChunk]:
-        """Yield log chunks as they arrive. `nodes` maps a node id to its name and the ids of its tasks;
-        `query` has the options.
+        searching: Collection[str] = (),
+    ) -> AsyncGenerator[LogChunk, None]:
+        """Yield log chunks. `nodes` maps a node id to its name and the ids of its tasks; `query` has the
+        options. The chunks of the nodes `searching` come first, merged by time; the others' as they arrive.
 
         Raises Unavailable, after all available chunks, if some nodes could not be asked or fell silent, and
         names them.
         """
-        number = next(self._numbers)
-        asked: list[Session] = []
-        stream = _Stream({}, [])
-        self._streams[number] = stream
-        for node_id, (name, task_ids) in nodes.items():
-            session = session_of(node_id)
-            if session is None:
-                stream.failures.append(f"node {name} is not connected")
-                continue
-            stream.open[session.id] = name
-            asked.append(session)
-            session.send(replace(query, request=number, task_ids=tuple(task_ids)))
-        try:
-            while stream.open or not stream.queue.empty():
-                chunk = await stream.queue.get()
-                if chunk is None:
-                    break
-                stream.buffered -= len(chunk.data) + _CHUNK
-                yield chunk
-        finally:
-            del self._streams[number]
-            for session in asked:
-                if session.id in stream.open:
-                    session.send(LogCancel(request=number))
-        if stream.failures:
-            raise Unavailable(INCOMPLETE + "; ".join(stream.failures))
+        failures: list[str] = []
+        with ExitStack() as stack:
+
+            def ask(node_ids: Sequence[str]) -> _Stream:
+                stream = _Stream(next(self._numbers), failures)
+                self._streams[stream.number] = stream
+                stack.callback(self._forget, stream)
+                for node_id in node_ids:
+                    name, task_ids = nodes[node_id]
+                    if (session := session_of(node_id)) is None:
+                        failures.append(f"node {name} is not connected")
+                        continue
+                    stream.open[session.id] = name
+                    stream.asked.append(session)
+                    session.send(replace(query, request=stream.number, task_ids=tuple(task_ids)))
+                return stream
+
+            ordered = [(0, ask([id]).chunks(paced=True)) for id in searching]
+            async with aclosing(merged(ordered, lambda chunk: chunk.timestamp)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+            async with aclosing(ask([id for id in nodes if id not in searching]).chunks()) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+        if failures:
+            raise Unavailable(INCOMPLETE + "; ".join(failures))
+
+    def _forget(self, stream: _Stream) -> None:
+        del self._streams[stream.number]
+        for session in stream.asked:
+            if session.id in stream.open:
+                session.send(LogCancel(request=stream.number))
 
     def chunk(self, session: Session, chunk: LogChunk) -> None:
         """Queue an agent's log chunk for its reader."""
         stream = self._streams.get(chunk.request)
         if stream is None or session.id not in stream.open:
             return
-        stream.buffered += len(chunk.data) + _CHUNK
+        stream.buffered += weight(chunk.data)
         if stream.buffered > MAX_BUFFERED:
             session.send(LogCancel(request=chunk.request))
             stream.end(session.id, f"the reader is too slow for node {stream.open[session.id]}")

@@ -3,8 +3,9 @@
 import re
 import sys
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing, suppress
 from typing import Any
 from urllib.parse import parse_qsl
 
@@ -26,6 +27,8 @@ from shoal.cli.text import plain
 _DETAILS = re.compile(rb"(?:(?P<time>\d{4}-\S+Z) )?(?P<details>[A-Za-z][^ =]*=\S*) (?P<text>.*)", re.DOTALL)
 _TASK_LABEL = "com.docker.swarm.task.id"
 _OWN = ("com.docker.swarm.node.id", "com.docker.swarm.service.id", _TASK_LABEL)
+_PART = 1 << 20
+"""Docker's route has a longer line in parts of at least this size."""
 
 
 def moment(text: str) -> str:
@@ -85,6 +88,28 @@ def _write(stream: int, data: bytes) -> None:
     out = sys.stderr.buffer if stream == 2 else sys.stdout.buffer
     out.write(data)
     out.flush()
+
+
+class _Lines:
+    """This printer keeps lines apart that lack their newline, and joins the parts of a long one."""
+
+    def __init__(self, raw: bool) -> None:
+        self._raw = raw
+        self._open: tuple[int, str, bool] | None = None  # stream, task, and whether more can follow
+
+    def write(self, stream: int, task: str, head: bytes, text: bytes) -> None:
+        """Print a line or a part of one; `head` stands before a line."""
+        if self._open == (stream, task, True):
+            head = b""
+        elif self._open is not None:
+            _write(self._open[0], b"\n")
+        _write(stream, head + text)
+        self._open = None if text.endswith(b"\n") else (stream, task, len(text) >= _PART)
+
+    def close(self) -> None:
+        """End the last line, unless the output is to be only what the containers wrote."""
+        if self._open is not None and not self._raw:
+            _write(self._open[0], b"\n")
 
 
 class _Names:
@@ -158,8 +183,10 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
                 _write(1, data)
             return
         names = _Names(session, options, tasks)
-        for stream, line in log_frames(response):
-            _write(stream, line if options["raw"] else _told(line, names, options["details"]))
+        with closing(_Lines(options["raw"])) as lines:
+            for stream, line in log_frames(response):
+                told = ("", b"", line) if options["raw"] else _told(line, names, options["details"])
+                lines.write(stream, *told)
 
 
 def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
@@ -168,21 +195,36 @@ def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
     if tail is None and options["tail"] != "all":
         raise InvalidArgument(f'--tail must be a number or "all": {options["tail"]!r}')
     query = {"service": service, "text": options["grep"]} | {key: options[key] for key in ("since", "until")}
-    with session.engine.stream("GET", "/shoal/logs", query=query) as response:
-        found = [msgspec.convert(each, FoundLine) for each in json_lines(response)]
-    lines = sorted((each for each in found if each.task), key=lambda each: each.time)
-    for line in lines if tail is None else lines[max(0, len(lines) - tail) :]:
-        name, _, id = line.task.rpartition(".")
-        name += "" if options["no_task_ids"] else f".{id if options['no_trunc'] else id[:12]}"
-        head = "" if options["raw"] else plain(f"{name}@{line.node}    | ")
-        stamp = f"{log_time(line.time)} " if options["timestamps"] else ""
-        _write(line.stream, f"{stamp}{head}".encode() + line.data)
-    for each in found:
-        if each.warning:
-            say(f"warning: {each.warning}")
-        elif each.error:
-            raise EngineError(500, each.error)
-    return bool(lines)
+    notes: list[FoundLine] = []
+    any_line = False
+
+    def found(objects: Iterable[Json]) -> Iterator[FoundLine]:
+        nonlocal any_line
+        for each in objects:
+            line = msgspec.convert(each, FoundLine)
+            if line.task:
+                any_line = True
+                yield line
+            else:
+                notes.append(line)
+
+    with (
+        session.engine.stream("GET", "/shoal/logs", query=query) as response,
+        closing(_Lines(options["raw"])) as printer,
+    ):
+        lines = found(json_lines(response))
+        for line in lines if tail is None else deque(lines, tail):
+            name, _, id = line.task.rpartition(".")
+            name += "" if options["no_task_ids"] else f".{id if options['no_trunc'] else id[:12]}"
+            head = "" if options["raw"] else plain(f"{name}@{line.node}    | ")
+            stamp = f"{log_time(line.time)} " if options["timestamps"] else ""
+            printer.write(line.stream, line.task, f"{stamp}{head}".encode(), line.data)
+    for note in notes:
+        if note.warning:
+            say(f"warning: {note.warning}")
+        elif note.error:
+            raise EngineError(500, note.error)
+    return any_line
 
 
 def _source(session: Session, name: str) -> tuple[str, Json, dict[str, Json]]:
@@ -198,12 +240,13 @@ def _source(session: Session, name: str) -> tuple[str, Json, dict[str, Json]]:
     return f"/services/{service['ID']}", service["Spec"]["TaskTemplate"], {task["ID"]: task for task in found}
 
 
-def _told(line: bytes, names: _Names, details: bool) -> bytes:
+def _told(line: bytes, names: _Names, details: bool) -> tuple[str, bytes, bytes]:
+    """Return a line's task, what is to stand before it, and its text."""
     given, moment, text = split_details(line)
     head = f"{names.of(given.get(_TASK_LABEL, ''))}    | "
     if details:
         head += ",".join(f"{key}={given[key]}" for key in sorted(given) if key not in _OWN) + " "
-    return moment + plain(head).encode() + text
+    return given.get(_TASK_LABEL, ""), moment + plain(head).encode(), text
 
 
 def stream_container_logs(session: Session, container: str, options: Mapping[str, Any]) -> None:

@@ -107,3 +107,15 @@ def test_a_standalone_containers_log_is_bounded(cluster: Cluster) -> None:
     shown = cluster.docker("inspect", id, host=host)
     cluster.docker("rm", id, host=host)
     assert '"max-size": "10m"' in shown
+
+
+def test_a_search_merges_large_logs_and_finds_a_long_unfinished_line(cluster: Cluster) -> None:
+    script = "seq 5000; head -c 1048573 /dev/zero | tr '\\0' x; printf needle; sleep infinity"
+    cluster.run("long", "--", "sh", "-c", script, replicas=2)
+    search = "service", "logs", "--grep", "needle", "long"
+    eventually("both have written", lambda: shoal(cluster, *search).count("needle") == 2)
+    found = [line.partition("| ")[2] for line in shoal(cluster, *search).splitlines()]
+    assert found == ["x" * 1048573 + "needle"] * 2
+    times = [line.split()[0] for line in shoal(cluster, "service", "logs", "-t", "long").splitlines()]
+    assert len(times) == 10002
+    assert times == sorted(times)

@@ -23,6 +23,7 @@ from cluster.protocol.messages import (
     Hello,
     ImagesChanged,
     LogCancel,
+    LogRead,
     LogRequest,
     ManagerAddress,
     ManagerMessage,
@@ -298,6 +299,8 @@ class Agent:
                 self._reporter.acknowledged(number)
             case LogRequest():
                 self._logs.begin(message)
+            case LogRead():
+                self._logs.read(message)
             case LogCancel(request=request):
                 self._logs.cancel(request)
             case DiagnosisRequest():

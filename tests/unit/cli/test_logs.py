@@ -2,8 +2,10 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 
+from cluster.protocol.log_search import FoundLine
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.beside_docker.cluster import NODES, TASKS, WEB, furnish
 from tests.unit.cli.conftest import Run
@@ -67,3 +69,29 @@ def test_an_age_counts_from_now(logs: FakeEngine, run: Run) -> None:
     run("service", "logs", "--raw", "--since", "10m", "plain")
     assert float(logs.asked("GET", "/services/id-plain/logs")[-1].query["since"]) > 1.7e9
     assert "--since" in run("service", "logs", "--since", "someday", "plain").err
+
+
+def _found(engine: FakeEngine, *lines: FoundLine) -> None:
+    engine.on("GET", "/shoal/logs", b"".join(msgspec.json.encode(line) + b"\n" for line in lines))
+
+
+@pytest.mark.parametrize(
+    ("flags", "out"),
+    [
+        ([], "a.1@n    | end\na.2@n    | last\n"),
+        (["--raw"], "end\nlast"),
+        (["--grep", "x", "--tail", "1"], "a.2@n    | last\n"),
+    ],
+)
+def test_found_lines_without_a_newline_stay_apart(flags, out, logs: FakeEngine, run: Run) -> None:
+    _found(logs, FoundLine(1, 1, "a.1.x", "n", b"end"), FoundLine(2, 1, "a.2.y", "n", b"last"))
+    assert run("service", "logs", "--no-task-ids", *flags, "plain").out == out
+
+
+def test_followed_lines_stay_apart_and_parts_are_joined(logs: FakeEngine, run: Run) -> None:
+    long = "x" * (1 << 20)
+    parts = [("a", "end"), ("b", long), ("b", "rest\n"), ("b", long), ("a", "last")]
+    frames = b"".join(_frame(f"com.docker.swarm.task.id={task} {text}") for task, text in parts)
+    logs.on("GET", "/services/id-plain/logs", frames)
+    out = run("service", "logs", "--follow", "plain").out.replace(long, "…")
+    assert out == "a    | end\nb    | …rest\nb    | …\na    | last\n"

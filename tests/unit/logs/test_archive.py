@@ -4,6 +4,7 @@ from cluster.protocol.log_search import LogSearch
 from cluster.protocol.messages import LogRequest
 from cluster.seams import SystemClock
 from shoal.daemon.agent.task_logs import TaskLogs
+from tests.unit.logs.written import NoContainers
 from worker.logs.archive import MAX_AGE, KeptLog, LogArchive, surplus
 
 
@@ -22,5 +23,5 @@ async def test_a_team_finds_only_its_own_logs_after_a_restart(tmp_path):
     archive = LogArchive(tmp_path / "kept", clock)
     assert [each.task_id for each in archive.logs() if each.first] == ["a"]
     request = LogRequest(request=1, task_ids=(), search=LogSearch("web", "boom", ("b",)))
-    found = [(each.task_id, each.data) async for each in TaskLogs(None, archive).read_removed(request)]
+    found = [(each.task_id, each.data) async for each in TaskLogs(NoContainers(), archive).search(request)]
     assert found == [("b", b"Boom\n")]

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from cluster.errors import NotFound
 from worker.inotify import Inotify
 from worker.logs.cursor import Source
 from worker.model.container import ContainerConfig, LogConfig
@@ -23,6 +24,13 @@ def container(driver: str, options: dict[str, str], labels: dict[str, str] | Non
         labels=labels or {},
         log=LogConfig(driver, options),
     )
+
+
+class NoContainers:
+    """The logs of a node whose containers are all removed."""
+
+    def read(self, container_id: str, query: object) -> None:
+        raise NotFound(container_id)
 
 
 class Written:
