@@ -40,7 +40,7 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
             else "None was stored since setup."
         )
         text = f"The last backup failed: {last.error.rstrip('.')}. {newest}"
-        yield Problem("backup/failed", text, "Remove the cause, then run `shoal backup now`.")
+        yield Problem("backup/failed", text, "Remove the cause, then run `shoal backup now`.", severity=1)
     elif last and (warnings := [each for each in last.warnings if each != MAY_BE_DAMAGED]):
         text = sentence(f"the last backup had errors: {'; '.join(warnings[:_NAMED])}")
         yield Problem("backup/failed", text, "See `shoal backup status`, then run `shoal backup now`.")

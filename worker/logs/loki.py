@@ -21,6 +21,7 @@ import msgspec
 from cluster.log_drivers.driver import Options
 from cluster.log_drivers.loki import delivery, endpoint, external_labels
 from cluster.pki import tls_files
+from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND, Clock
 from worker.logs.attributes import attributes, expanded
 from worker.logs.cursor import Cursor, Position, Source, Watch, store, wait_for
@@ -180,7 +181,7 @@ class LokiSender:
         secure = self._to.target.network == "https"
         try:
             async with self._session.post(
-                self._to.url,
+                as_typed(self._to.url),
                 data=io.BytesIO(body),
                 headers={name: value for name, value in headers.items() if value} | ({} if secure else login),
                 proxy=proxy.url if proxy else None,
