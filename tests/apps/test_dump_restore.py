@@ -14,7 +14,8 @@ pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(600)
 
 SERVICE = {
     "image": "postgres:17",
-    "environment": {"POSTGRES_DB": "shop", "POSTGRES_PASSWORD": "a password"},
+    "environment": {"POSTGRES_DB": "shop", "POSTGRES_PASSWORD_FILE": "/run/secrets/password"},
+    "secrets": ["password"],
     "volumes": ["db:/var/lib/postgresql/data"],
     "healthcheck": {"test": "pg_isready -h 127.0.0.1 -U postgres", "interval": "1s", "start_period": "2m"},
     "x-shoal": {
@@ -36,7 +37,8 @@ def test_a_dump_is_loaded_only_into_an_empty_volume(tmp_path: Path, driver: str)
     (tmp_path / "pass").write_text("a long passphrase\n")
     store = (str(tmp_path / "repository"), "--passphrase-file", str(tmp_path / "pass"))
     file = tmp_path / "compose.yml"
-    file.write_text(json.dumps({"services": {"db": SERVICE}, "volumes": {"db": {"driver": driver}}}))
+    rest = {"volumes": {"db": {"driver": driver}}, "secrets": {"password": {"content": "a password"}}}
+    file.write_text(json.dumps({"services": {"db": SERVICE}} | rest))
     with playground(hosts=1, managers=1) as cluster:
         cluster.load(POSTGRES.archive())
         shop = Shop(cluster, {})

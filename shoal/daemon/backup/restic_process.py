@@ -125,6 +125,8 @@ class Restic:
             await self._process.wait()
             await asyncio.gather(draining, self._listening, return_exceptions=True)
             self.stdin.close()
+            with contextlib.suppress(ConnectionError):  # or asyncio would log a broken pipe later
+                await self.stdin.wait_closed()
 
     async def _drain(self) -> None:
         while await self.stdout.read(PIECE):

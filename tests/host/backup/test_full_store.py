@@ -14,8 +14,7 @@ from shoal.daemon.backup.restic import Repository
 from shoal.daemon.backup.restic_process import ResticError
 from shoal.daemon.backup.run import Run
 from shoal.daemon.backup.settings import open_store
-from tests.unit.backup.test_damage import after, problems
-from tests.unit.backup.test_scheduled import DAY, STORE, Contents, confirm
+from tests.unit.backup.runs import DAY, STORE, Contents, after, confirm, problems
 
 pytestmark = [pytest.mark.host, pytest.mark.long, pytest.mark.timeout(400)]
 

@@ -3,26 +3,14 @@
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 
-from cluster.api.backup import RunResult
 from cluster.errors import Unavailable
-from cluster.objects.backup import BACKUP, CHECK, MAY_BE_DAMAGED, BackupRun, Backups, BackupSettings
-from manager.backup.schedule import ended, next_time
-from manager.overview.backups import backup_problems
+from cluster.objects.backup import BACKUP, CHECK, MAY_BE_DAMAGED, Backups, BackupSettings
+from manager.backup.schedule import next_time
 from shoal.daemon.backup.restic import Repository
 from shoal.daemon.backup.restic_process import ResticError
 from shoal.daemon.backup.run import Run
-from tests.unit.backup.test_scheduled import HOUR, STORE, Contents, Sink, confirm
-
-
-def after(backups, kind, **result):
-    return ended(replace(backups, running=BackupRun(kind=kind)), RunResult(**result), 0)
-
-
-def problems(backups):
-    view = SimpleNamespace(cluster=lambda: SimpleNamespace(restore=None, backups=backups))
-    return {each.key: each for each in backup_problems(view, 0)}
+from tests.unit.backup.runs import HOUR, STORE, Contents, Sink, after, confirm, problems
 
 
 def run_on(repository, **given):

@@ -10,22 +10,19 @@ from msgspec.structs import replace
 
 from cluster.api.backup import RunResult
 from cluster.errors import InvalidArgument, Unavailable
-from cluster.objects.backup import BACKUP, BackupRun, Backups, BackupSettings, BackupStore, Retention
-from cluster.seams import SECOND
+from cluster.objects.backup import BACKUP, BackupRun, Backups, BackupSettings, Retention
 from cluster.validation.backup import check_store
 from manager.audit.backups import backup_changes
 from manager.backup.schedule import BROKEN_OFF, after_restore, claimed, due, ended, next_time
 from shoal.cli.backup import backup_status
 from shoal.daemon.backup.catalog import Entry, Part, list_backups
-from shoal.daemon.backup.manifest import Missing, VolumePart, tag_of
-from shoal.daemon.backup.restic import Repository, Stored
-from shoal.daemon.backup.restic_process import Locked, NoRepository, WrongPassphrase
+from shoal.daemon.backup.manifest import Missing, tag_of
+from shoal.daemon.backup.restic import Repository
+from shoal.daemon.backup.restic_process import NoRepository, WrongPassphrase
 from shoal.daemon.backup.retention import kept
-from shoal.daemon.backup.run import Inventory, Run, Source
+from shoal.daemon.backup.run import Run
 from shoal.daemon.backup.settings import open_store
-
-MINUTE, HOUR, DAY = 60 * SECOND, 3600 * SECOND, 86400 * SECOND
-STORE = BackupStore(repository="/backups", passphrase="a long passphrase")
+from tests.unit.backup.runs import DAY, HOUR, MINUTE, STORE, Contents, Sink, confirm
 
 
 def test_missed_backups_are_made_once_and_a_failed_one_is_tried_again():
@@ -78,39 +75,6 @@ def test_the_audit_log_has_no_passphrase():
 def test_a_bad_store_is_refused(change):
     with pytest.raises(InvalidArgument):
         check_store(replace(STORE, **change))
-
-
-class Contents:
-    """A cluster with one volume. The stream named by `breaks` ends with an error."""
-
-    def __init__(self, breaks="", kind="local", node="n"):
-        self.breaks, self.kind, self.node = breaks, kind, node
-
-    async def stream(self, name):
-        yield name.encode()
-        if name == self.breaks:
-            raise Unavailable("broken")
-
-    def state(self, passphrase):
-        return self.stream("state")
-
-    async def inventory(self):
-        part = VolumePart(name="db", kind=self.kind, node=self.node, time=0, stored=Stored("", 0, ""))
-        return Inventory([Source(part, "db", "db.tar", lambda: self.stream("db"))], [], [])
-
-
-async def confirm():
-    pass
-
-
-class Sink:
-    """This repository takes every stream, and is locked for all else."""
-
-    async def store(self, name, chunks, tags):
-        return Stored("s", sum([len(chunk) async for chunk in chunks]), "", name)
-
-    async def every_snapshot(self):
-        raise Locked("it is locked")
 
 
 @pytest.mark.parametrize(("kind", "shown", "then"), [("local", "n", "n"), ("replicated", "", "moved")])
