@@ -9,8 +9,10 @@ from cluster.objects import AuditRecord, ClusterImage, Service
 from cluster.protocol import codec
 from cluster.values.cluster_images import reference_of
 from manager.history.rollback import Subject, rollback_plan
+from manager.images.controller import ClusterImages
 from manager.images.needs import unneeded
 from tests.unit.cluster_images.scene import image, scene, spec
+from tests.unit.orchestrator.manager import Manager
 
 BUILDS = [reference_of("shop", "web", f"sha256:{number:064x}") for number in range(30)]
 
@@ -54,3 +56,14 @@ def test_a_rollback_to_a_deleted_image_is_refused_with_the_cause():
     world.remove(world.view.get(ClusterImage, BUILDS[0]))
     with pytest.raises(FailedPrecondition, match=f"web can't go back: its image .* was deleted.*{LABEL}"):
         rollback_plan(world.view, then, web)
+
+
+async def test_a_new_image_starts_a_collection_at_once():
+    manager = Manager()
+    store, controller = manager.store, ClusterImages(manager.store, manager.clock, lambda *_: True)
+    for at, reference in enumerate(BUILDS):
+        record = AuditRecord(id=f"r{at}", object_kind=Service.kind, before=codec.encode(spec(reference)))
+        built = replace(image("", reference), published_at=manager.clock.now() - 1)
+        await store.update(lambda tx, both=(built, record): [tx.create(each) for each in both])
+        await controller.reconcile()
+    assert [each.id for each in store.view().all(ClusterImage)] == BUILDS[-10:]
