@@ -95,6 +95,7 @@ def test_only_options_that_no_earlier_release_had_need_the_newest() -> None:
     others = ("shoal.affinity", "shoal.allow", "shoal.failover.after", "shoal.secret-env")
     needs = ("shoal.affinity.volumes", "shoal.affinity.constraints")
     backups = ("shoal.backup.exclude", "shoal.backup.dump", "shoal.backup.load")
+    others += ("shoal.keep-images",)
     assert newest == {*others, *needs, *backups, *(f"shoal.http.{name}" for name in of_http)}
     assert introduced("shoal.http.api.path") > Format.SECOND
 
