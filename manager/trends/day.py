@@ -16,17 +16,17 @@ MAX_SERIES = 2000
 
 
 class Sample(NamedTuple):
-    """A sample is one measurement of a service or node, in the units of `Trends`."""
+    """A sample is one measurement of a service or node, in the units of `Trends`. None: not measured."""
 
-    cpu: float = 0
-    memory: float = 0
-    requests: float = 0
-    errors: float = 0
-    restarts: float = 0
+    cpu: float | None = None
+    memory: float | None = None
+    requests: float | None = None
+    errors: float | None = None
+    restarts: float | None = None
 
 
-_WIDTH = 1 + len(Sample._fields)
-"""A point has the number of its samples, then the sums of their fields."""
+_WIDTH = 2 * len(Sample._fields)
+"""For each field, a point has the number of its measurements and their sum."""
 _EMPTY = array("f", [0] * _WIDTH)
 
 
@@ -45,8 +45,10 @@ class Day:
             if id not in self._rings and len(self._rings) < MAX_SERIES:
                 self._rings[id] = _EMPTY * POINTS
             if (ring := self._rings.get(id)) is not None:
-                for at, value in enumerate((1, *sample), _place(step).start):
-                    ring[at] += value
+                for at, value in zip(_fields(step), sample, strict=True):
+                    if value is not None:
+                        ring[at] += 1
+                        ring[at + 1] += value
 
     def keep(self, ids: Container[str]) -> None:
         """Forget all other series."""
@@ -66,15 +68,16 @@ class Day:
         for id in self._rings.keys() & other._rings.keys():
             ring, theirs = self._rings[id], other._rings[id]
             for step in range(max(self._last, other._last) - POINTS + 1, min(self._last, other._last) + 1):
-                if not ring[(place := _place(step)).start]:
-                    ring[place] = theirs[place]
+                for at in _fields(step):
+                    if not ring[at]:
+                        ring[at], ring[at + 1] = theirs[at], theirs[at + 1]
 
     def total(self, now: int) -> Trends:
         """Return the sum of all series, for the day that ends at `now`."""
         first = now // STEP - POINTS + 1
         points = [self._sum(step) for step in range(first, first + POINTS)]
         cpu, memory, requests, errors, restarts = (
-            [None if point is None else round(point[field], digits) for point in points]
+            [None if (value := point[field]) is None else round(value, digits) for point in points]
             for field, digits in enumerate((4, 0, 4, 4, 0))
         )
         return Trends(
@@ -115,15 +118,19 @@ class Day:
                 ring[_place(passed)] = _EMPTY
         self._last = max(self._last, step)
 
-    def _sum(self, step: int) -> Sample | None:
+    def _sum(self, step: int) -> Sample:
         if not self._last - POINTS < step <= self._last:
-            return None
-        place = _place(step)
-        points = [ring[place] for ring in self._rings.values() if ring[place.start]]
-        if not points:
-            return None
-        means = (sum(point[field] / point[0] for point in points) for field in range(1, _WIDTH - 1))
-        return Sample._make((*means, sum(point[-1] for point in points)))
+            return Sample()
+        *averaged, counted = _fields(step)
+        rings = self._rings.values()
+        means = ([ring[at + 1] / ring[at] for ring in rings if ring[at]] for at in averaged)
+        counts = [ring[counted + 1] for ring in rings if ring[counted]]
+        return Sample._make(sum(known) if known else None for known in (*means, counts))
+
+
+def _fields(step: int) -> range:
+    place = _place(step)
+    return range(place.start, place.stop, 2)
 
 
 def _place(step: int) -> slice:

@@ -13,11 +13,10 @@ from cluster.protocol.usage import NodeUsage
 from cluster.seams import SECOND, Clock
 from manager.store import Store
 from manager.trends.day import STEP, Day
-from manager.trends.samples import Reading, samples
+from manager.trends.samples import INTERVAL, Reading, samples
 
 log = logging.getLogger("shoal.trends")
 
-INTERVAL = 60 * SECOND
 ANSWER_TIME = 5 * SECOND
 """Nodes have this long to send their counters."""
 COPY_TIMEOUT_SECONDS = 20.0
@@ -74,10 +73,10 @@ class Recorder:
     async def _sample(self) -> None:
         before, now = self._before, Reading(self._store.view(), self._poll())
         self._before = now
-        if before is not None:
-            found = await asyncio.to_thread(samples, before, now)
-            self.day.keep({each.id for each in (*now.view.all(Node), *now.view.all(Service))})
-            self.day.add(self._clock.now(), found)
+        time = self._clock.now()
+        found = await asyncio.to_thread(samples, before, now, time)
+        self.day.keep({each.id for each in (*now.view.all(Node), *now.view.all(Service))})
+        self.day.add(time, found)
 
     async def _copy(self) -> None:
         try:

@@ -1,14 +1,18 @@
 """Samples follow from two readings of the nodes' counters and of the tasks' restart counts. Pure."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from cluster.objects import Service, Task
-from cluster.protocol.usage import NodeUsage, RequestUsage, busy, rates
+from cluster.protocol.usage import NodeUsage, RequestUsage, busy
 from cluster.seams import SECOND
+from cluster.states import TaskState
 from manager.store import View
-from manager.trends.day import Sample
+from manager.trends.day import STEP, Sample
+
+INTERVAL = 60 * SECOND
+"""Readings are this far apart."""
 
 
 class Reading(NamedTuple):
@@ -18,42 +22,72 @@ class Reading(NamedTuple):
     nodes: Mapping[str, NodeUsage]
 
 
-def samples(before: Reading, now: Reading) -> dict[str, Sample]:
-    """Return a sample for each node that has answered twice, and for each service if any node has."""
-    restarts = _restarts(before.view, now.view)
-    found: dict[str, Sample] = {}
-    parts: defaultdict[str, list[Sample]] = defaultdict(list)
+def samples(before: Reading | None, now: Reading, time: int) -> dict[str, Sample]:
+    """Return what was measured of each node and service. `time`: Unix time of `now`, ns."""
+    of_nodes: defaultdict[str, list[Sample]] = defaultdict(list)
+    of_services: defaultdict[str, list[Sample]] = defaultdict(list)
+    restarts = _restarts(before.view, now.view) if before else Counter()
     for node_id, usage in now.nodes.items():
-        old = before.nodes.get(node_id)
+        old = before.nodes.get(node_id) if before else None
         if old is None or (cpu := busy(old, usage)) is None:
-            continue
-        for task_id, rate in rates(old, usage).items():
-            if (task := now.view.get(Task, task_id)) is not None and task.one_off is None:
-                parts[task.service_id].append(Sample(rate.cpu, rate.memory))
-        routed = _routed(old, usage)
+            routed = dict(_first_routed(now.view, usage, time))
+        else:
+            routed = _routed(old, usage)
+            of_nodes[node_id] = [Sample(cpu, usage.memory, restarts=restarts[node_id]), *routed.values()]
+            for service_id, part in _used(now.view, old, usage):
+                of_services[service_id].append(part)
         for service_id, part in routed.items():
-            parts[service_id].append(part)
-        found[node_id] = _sum([Sample(cpu, usage.memory, restarts=restarts[node_id]), *routed.values()])
-    for service in now.view.all(Service) if found else ():
-        found[service.id] = _sum([Sample(restarts=restarts[service.id]), *parts[service.id]])
-    return found
+            of_services[service_id].append(part)
+    found = {id: _sum(parts) for id, parts in of_nodes.items()}
+    services = {each.id: _sum(of_services[each.id]) for each in now.view.all(Service)}
+    unmeasured = [id for id, sample in services.items() if sample.cpu is None]
+    # A service without tasks uses nothing, but its zero must not stand for a sum of unknown parts.
+    if found and not any(_runs(now.view, id) for id in unmeasured):
+        services |= {id: services[id]._replace(cpu=0, memory=0) for id in unmeasured}
+    if before:
+        services = {id: sample._replace(restarts=restarts[id]) for id, sample in services.items()}
+    return found | services
 
 
-def _sum(parts: list[Sample]) -> Sample:
-    return Sample._make(map(sum, zip(*parts, strict=True)))
+def _runs(view: View, service_id: str) -> bool:
+    tasks = view.tasks_of_service(service_id)
+    return any(task.status.state is TaskState.RUNNING and task.one_off is None for task in tasks)
+
+
+def _sum(parts: Iterable[Sample]) -> Sample:
+    fields = ([value for value in field if value is not None] for field in zip(Sample(), *parts, strict=True))
+    return Sample._make(sum(known) if known else None for known in fields)
+
+
+def _used(view: View, before: NodeUsage, now: NodeUsage) -> Iterator[tuple[str, Sample]]:
+    """Yield each task's usage with its service's id. A counter that is new, or fell, began at zero."""
+    for id, new in now.tasks.items():
+        if (task := view.get(Task, id)) is not None and task.one_off is None:
+            old = before.tasks.get(id)
+            cpu = new.cpu - old.cpu if old is not None and old.cpu <= new.cpu else new.cpu
+            yield task.service_id, Sample(cpu / (now.at - before.at), new.memory)
 
 
 def _routed(before: NodeUsage, now: NodeUsage) -> dict[str, Sample]:
-    """Return the rates of HTTP requests by service. A counter that fell has begun anew."""
-    seconds, found = (now.at - before.at) / SECOND, {}
+    """Return the rates of HTTP requests by service. A counter that is new, or fell, began at zero."""
+    found = {}
     for id, new in now.requests.items():
         old = before.requests.get(id)
         if old is None or new.requests < old.requests or new.failed < old.failed:
             old = RequestUsage()
-        found[id] = Sample(
-            requests=(new.requests - old.requests) / seconds, errors=(new.failed - old.failed) / seconds
-        )
+        found[id] = _rates(new.requests - old.requests, new.failed - old.failed, now.at - before.at)
     return found
+
+
+def _first_routed(view: View, now: NodeUsage, time: int) -> Iterator[tuple[str, Sample]]:
+    """Yield the rates of new services, whose counters need no earlier reading: they began at zero."""
+    for id, new in now.requests.items():
+        if (service := view.get(Service, id)) is not None and (age := time - service.created_at) <= STEP:
+            yield id, _rates(new.requests, new.failed, max(age, INTERVAL))
+
+
+def _rates(requests: int, failed: int, span: int) -> Sample:
+    return Sample(requests=requests * SECOND / span, errors=failed * SECOND / span)
 
 
 def _restarts(before: View, now: View) -> Counter[str]:

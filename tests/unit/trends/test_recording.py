@@ -4,12 +4,15 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
 from cluster.objects import Node, Service, Task
-from cluster.objects.task import RestartHistory
+from cluster.objects.task import RestartHistory, TaskStatus
 from cluster.protocol.usage import NodeUsage, RequestUsage, TaskUsage
 from cluster.seams import SECOND
+from cluster.spec import ServiceSpec
+from cluster.states import TaskState
 from manager.trends.day import MAX_SERIES, POINTS, STEP, Day, Sample
 from manager.trends.recorder import Recorder
 from manager.trends.samples import Reading, samples
@@ -63,9 +66,39 @@ async def test_samples_have_rates_and_new_restarts(api: Api) -> None:  # noqa: F
     before = Reading(api.manager.store.view(), usage(60))
     await api.put(Task(id="t2", service_id="web", slot=1, restarts=RestartHistory(count=2)))
     now = Reading(api.manager.store.view(), usage(120))
-    assert samples(before, now) == {"n": Sample(2, 900, 10, 1, 2), "web": Sample(0.5, 100, 10, 1, 2)}
-    assert samples(now, now._replace(nodes=usage(180)))["web"].restarts == 0
-    assert samples(now, now._replace(nodes=usage(5))) == {}, "the machine has rebooted"
+    assert samples(before, now, NOW) == {"n": Sample(2, 900, 10, 1, 2), "web": Sample(0.5, 100, 10, 1, 2)}
+    assert samples(now, now._replace(nodes=usage(180)), NOW)["web"].restarts == 0
+    assert samples(now, now._replace(nodes=usage(5)), 2 * NOW) == {"web": Sample(restarts=0)}, "a reboot"
+
+
+def test_what_was_not_measured_is_a_gap_and_lowers_no_average() -> None:
+    day = Day()
+    day.add(NOW, {"a": Sample(4, 8, restarts=0)})
+    day.add(NOW + SECOND, {"a": Sample(restarts=1)})
+    day.add(NOW + STEP, {"a": Sample(restarts=0)})
+    found = day.total(NOW + STEP)
+    assert (found.cpu[-2:], found.requests[-2:], found.restarts[-2:]) == ([4, None], [None, None], [1, 0])
+
+
+async def test_only_what_was_measured_can_be_zero(api: Api) -> None:  # noqa: F811
+    task = replace(TASK, status=TaskStatus(state=TaskState.RUNNING))
+    await api.put(Service(id="web"), Service(id="idle", spec=ServiceSpec(name="idle")), task)
+    view = api.manager.store.view()
+    found = samples(Reading(view, usage(60)), Reading(view, usage(120)), NOW)
+    assert found["idle"] == Sample(0, 0, restarts=0), "it has no tasks, and no route"
+    before, now = (Reading(view, {"other": NodeUsage(at=at, memory=5)}) for at in (1, 2))
+    gap = Sample(restarts=0)
+    assert samples(before, now, NOW) == {"other": Sample(0, 5, restarts=0), "web": gap, "idle": gap}
+
+
+async def test_the_first_requests_and_cpu_time_of_a_service_count(api: Api) -> None:  # noqa: F811
+    await api.put(Service(id="web"), TASK)
+    view = api.manager.store.view()
+    now, created = Reading(view, usage(60)), next(iter(view.all(Service))).created_at
+    assert samples(Reading(view, {"n": NodeUsage(at=0)}), now, NOW)["web"] == Sample(0.5, 100, 10, 1, 0)
+    for before in (None, Reading(view, {})):  # a new leader; a node that has not answered before
+        assert samples(before, now, created + 20 * SECOND)["web"].requests == 10
+        assert samples(before, now, created + 2 * STEP)["web"].requests is None
 
 
 async def test_a_follower_copies_the_day_and_has_it_after_a_restart(api: Api, tmp_path: Path) -> None:  # noqa: F811
