@@ -55,6 +55,7 @@ ROUTES = (
     Route("POST", "/shoal/cluster/finalize", ADMIN, Where.LEADER, "finalize:finalize"),
     Route("POST", "/shoal/cluster/backup", ADMIN, Where.ALWAYS_LOCAL, "backup:take_backup"),
     Route("GET", "/shoal/backup", OPERATOR, Where.LOCAL, "scheduled_backups:inspect_backups"),
+    Route("GET", "/shoal/backup/volumes", VIEWER, Where.LOCAL, "volume_backups:list_volumes"),
     Route("DELETE", "/shoal/backup", ADMIN, Where.LEADER, "scheduled_backups:remove_settings"),
     Route("POST", "/shoal/backup/runs", ADMIN, Where.LEADER, "scheduled_backups:ask_for_run"),
     Route("POST", "/shoal/backup/settings", None, Where.LEADER, "scheduled_backups:set_settings"),

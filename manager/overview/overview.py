@@ -97,10 +97,14 @@ class Overviews:
         degraded = [each.service for each in troubled]
         reasons = await self._reasons(view, standings, self._explain(view, degraded, now, board), now, logs)
         rates = {id: rate for node in observed.used.values() for id, rate in node.tasks.items()}
+        measured = {id for node in observed.used.values() if node.cpu is not None for id in node.tasks}
         nodes = tuple(_node(view, node, observed, leader) for node in view.all(Node))
         services = tuple(
             standing.row(
-                rates, reasons.get(standing.service.id, Reasons()), loads.get(standing.service.id, "")
+                rates,
+                measured,
+                reasons.get(standing.service.id, Reasons()),
+                loads.get(standing.service.id, ""),
             )
             for standing in standings
         )
@@ -122,7 +126,7 @@ class Overviews:
             problems=tuple(map(str, self.problems)),
             nodes=nodes,
             services=services,
-            tasks=tuple(_tasks(view, service, rates)) if seen.get(Service, service) else (),
+            tasks=tuple(_tasks(view, service, rates, measured)) if seen.get(Service, service) else (),
             note=" ".join(map(sentence, (*reminders(view), *log_hints(view)))),
             floating_addresses=tuple(addresses),
         )
@@ -210,7 +214,9 @@ class _Standing:
             return False
         return not any(ended_before(view, task, now) for task in self._restarted)
 
-    def row(self, rates: Mapping[str, Rate], reasons: Reasons, load: str) -> ServiceRow:
+    def row(
+        self, rates: Mapping[str, Rate], measured: Collection[str], reasons: Reasons, load: str
+    ) -> ServiceRow:
         """With what its tasks use."""
         service, total = self.service, sum((rates.get(id, Rate()) for id in self.tasks), Rate())
         container = service.spec.task_template.container_spec
@@ -239,6 +245,7 @@ class _Standing:
             why=reasons.why,
             advice=reasons.advice,
             load=sentence(load) if load else "",
+            measured=any(id in measured for id in self.tasks),
         )
 
 
@@ -251,7 +258,9 @@ def _standings(view: View, seen: View, taken: TakenPorts, board: Board) -> Itera
                 raise
 
 
-def _tasks(view: View, service_id: str, rates: Mapping[str, Rate]) -> Iterator[TaskRow]:
+def _tasks(
+    view: View, service_id: str, rates: Mapping[str, Rate], measured: Collection[str]
+) -> Iterator[TaskRow]:
     """The latest task of each slot first, and the ended ones behind."""
     tasks = sorted(
         view.tasks_of_service(service_id), key=lambda task: (task.desired_state.stops, place(task))
@@ -273,6 +282,7 @@ def _tasks(view: View, service_id: str, rates: Mapping[str, Rate]) -> Iterator[T
             read=round(rate.read),
             written=round(rate.written),
             pids=rate.pids,
+            measured=task.id in measured,
         )
 
 

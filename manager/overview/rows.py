@@ -59,6 +59,8 @@ class ServiceRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     advice: tuple[str, ...]
     load: str = ""
     """What the load asks for, where that decides how many tasks there are."""
+    measured: bool = True
+    """False: the usage of none of its tasks is known, so the zeros mean nothing."""
 
 
 class TaskRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -82,6 +84,7 @@ class TaskRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     read: float
     written: float
     pids: int = msgspec.field(name="PIDs")
+    measured: bool = True
 
 
 class Overview(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

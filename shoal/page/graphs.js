@@ -11,8 +11,8 @@ const rate = (value) => `${Number(value.toPrecision(3))}/s`;
 const SERIES = [
   { key: "CPU", name: "CPU", text: percent, least: 0.05 },
   { key: "Memory", name: "Memory", text: size, least: 2 ** 20 },
-  { key: "Requests", name: "Requests", text: rate, least: 1 },
-  { key: "Errors", name: "Errors (5xx)", text: rate, least: 1, fault: true },
+  { key: "Requests", name: "Requests", text: rate, least: 0.1 },
+  { key: "Errors", name: "Errors (5xx)", text: rate, least: 0.1, fault: true },
   { key: "Restarts", name: "Restarts", text: String, least: 1, fault: true, count: true },
 ];
 const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
@@ -83,7 +83,7 @@ function graph({ name, text, least, fault, count }, values, start, step, marks) 
   const peak = Math.max(0, ...known);
   const words = (value) => (value == null ? "–" : text(value));
   const summary = words(count && known.length ? known.reduce((sum, value) => sum + value) : (values.at(-1) ?? values.at(-2)));
-  const hint = known.length ? `peak ${text(peak)}` : "no data yet";
+  const hint = known.length ? `peak ${text(peak)}` : "not measured";
   const [number, detail] = [make("strong", {}, summary), make("small", {}, hint)];
   const { line, area } = outlines(values, Math.max(peak, least) * 1.15);
   const span = values.length * step;

@@ -3,6 +3,7 @@
 import { abort, promote } from "./actions.js";
 import { get } from "./api.js";
 import { ago, badge, make, size, Table } from "./elements.js";
+import { byNeed } from "./rules.js";
 
 const since = (time) => `${ago(Date.parse(time) * 1e6)} ago`;
 const lines = (texts) => make("div", {}, texts.map((text) => make("div", {}, text)));
@@ -23,43 +24,54 @@ class List {
 const copies = (row) => row.Copies.map(({ Node, Age }) => `${Node}: ${Age === null ? "not yet" : `${ago(Date.now() * 1e6 - Age)} old`}`);
 const problems = (row) => row.Problems.map(({ Message, Advice }) => `${Message}. ${Advice}`).join(" ");
 
-const BACKUPS = [
+const lastBackup = (row) => (row.LastBackup ? since(row.LastBackup) : row.LeftOut ? badge("left out", "warn") : badge("none", "bad"));
+
+const VOLUMES = [
   { name: "Volume", value: (row) => row.Name },
-  { name: "Node", value: (row) => row.Node || "replicated" },
-  { name: "Last backup", value: (row) => row.Time, text: (row) => since(row.Time) },
+  { name: "Kind", wide: true, value: (row) => (row.Replicated ? "replicated" : row.Node ? "local" : "remote") },
+  { name: "Node", value: (row) => row.Node },
+  { name: "Services", wide: true, value: (row) => row.Services.join(", ") },
+  { name: "Last backup", value: (row) => row.LastBackup ?? "", text: lastBackup },
+  { name: "Left out because", why: true, value: (row) => row.LeftOut },
 ];
 
-export class Volumes extends List {
+const REPLICATED = [
+  { name: "Volume", value: (row) => row.Name },
+  { name: "Node", value: (row) => row.Node },
+  { name: "Size", number: true, value: (row) => row.Size, text: (row) => size(row.Size) },
+  { name: "Services", wide: true, value: (row) => row.Services.join(", ") },
+  { name: "Copies", value: (row) => copies(row).join(" "), text: (row) => (row.Copies.length ? lines(copies(row)) : "none") },
+  { name: "Status", why: true, value: problems, text: (row) => (row.Problems.length ? make("span", { class: "bad" }, problems(row)) : badge("ok", "good")) },
+];
+
+export class Volumes {
   constructor() {
-    const columns = [
-      { name: "Volume", value: (row) => row.Name },
-      { name: "Node", value: (row) => row.Node },
-      { name: "Size", number: true, value: (row) => row.Size, text: (row) => size(row.Size) },
-      { name: "Services", wide: true, value: (row) => row.Services.join(", ") },
-      { name: "Copies", value: (row) => copies(row).join(" "), text: (row) => (row.Copies.length ? lines(copies(row)) : "none") },
-      { name: "Status", why: true, value: problems, text: (row) => (row.Problems.length ? make("span", { class: "bad" }, problems(row)) : badge("ok", "good")) },
-    ];
-    super("Replicated volumes", "/shoal/volumes", columns, "No replicated volumes.");
     this.note = make("p", { class: "faint" });
-    this.backups = new Table(BACKUPS, { empty: "No volume has been backed up yet." });
-    this.backups.element.hidden = true;
-    this.element.append(make("h2", {}, "Backups"), this.note, this.backups.element);
+    this.all = new Table(VOLUMES, { filter: true, empty: "No service uses a named volume." });
+    this.replicated = new Table(REPLICATED, { empty: "No replicated volumes." });
+    this.element = make("div", {}, make("h1", {}, "Volumes"), this.note, this.all.element, make("h2", {}, "Replicated volumes"), this.replicated.element);
   }
 
-  async update() {
-    await super.update();
-    if (this.refused) return;
-    try {
-      const { Volumes: volumes = [], NextBackupAt: next } = await get("/shoal/backup");
-      this.note.textContent = next ? `Next backup: ${new Date(next).toLocaleString()}` : "Backups are paused.";
-      this.backups.show(volumes);
-      this.backups.element.hidden = false;
-    } catch (error) {
-      if (![403, 404].includes(error.status)) throw error;
-      this.refused = true;
-      this.note.textContent = error.message;
-      this.backups.element.hidden = true;
+  async update(found) {
+    this.replicated.show(await get("/shoal/volumes"));
+    // A manager that is not the leader may be behind the overview, so the list is read until the state has rested.
+    if (found.Index !== this.index || !this.rested) {
+      this.volumes = byNeed(await get("/shoal/backup/volumes"));
+      this.note.textContent = await schedule();
     }
+    [this.rested, this.index] = [found.Index === this.index, found.Index];
+    this.all.show(this.volumes);
+  }
+}
+
+async function schedule() {
+  if (!document.body.matches('[data-may~="operate"]')) return "";
+  try {
+    const { NextBackupAt: next } = await get("/shoal/backup");
+    return next ? `Next backup: ${new Date(next).toLocaleString()}` : "Backups are paused.";
+  } catch (error) {
+    if (error.status !== 404) throw error;
+    return error.message;
   }
 }
 
@@ -82,7 +94,7 @@ export class Rollouts {
     this.trials = make("div");
     this.table = new Table(
       [
-        { name: "Service", value: (row) => row.Spec.Name, text: (row) => make("a", { href: `#/service/${row.ID}` }, row.Spec.Name) },
+        { name: "Service", value: (row) => row.Spec.Name, text: (row) => make("a", { href: `#/service/${encodeURIComponent(row.Spec.Name)}` }, row.Spec.Name) },
         { name: "State", value: (row) => row.UpdateStatus.State, text: ({ UpdateStatus: { State } }) => badge(State.replace("_", " "), State === "completed" ? "good" : "warn") },
         { name: "Started", value: (row) => row.UpdateStatus.StartedAt, text: (row) => since(row.UpdateStatus.StartedAt) },
         { name: "Message", why: true, value: ({ UpdateStatus: { Message, Cause } }) => [Message, Cause].filter(Boolean).join(": ") },
@@ -111,5 +123,5 @@ function trial(service) {
     make("button", { type: "button", onclick: () => abort(service) }, "Abort"),
   ];
   const title = make("h2", {}, service.Spec.Name, " ", badge(`canary: ${Share}`, "warn"));
-  return make("section", { class: "card" }, title, make("p", {}, `${image(LastGood)} → ${image(OnTrial)}`), make("div", { class: "actions" }, buttons));
+  return make("section", { class: "card" }, title, make("p", {}, `${image(LastGood)} → ${image(OnTrial)}`), make("div", { class: "actions", "data-needs": "deploy" }, buttons));
 }

@@ -5,6 +5,7 @@ import { make } from "./elements.js";
 import { History } from "./history.js";
 import { Certificates, Rollouts, Volumes } from "./lists.js";
 import { Paths } from "./paths.js";
+import { abilities } from "./rules.js";
 import { Terminal } from "./terminal.js";
 import { Changes, Events, Node, Nodes, Overview, Service, Stacks } from "./views.js";
 
@@ -17,6 +18,7 @@ const who = document.getElementById("who");
 let view = null;
 let timer = null;
 let turn = 0;
+let caller = null;
 
 function go() {
   const [, name = "", ...which] = location.hash.split("/");
@@ -35,6 +37,8 @@ function go() {
 // Who one is for this engine. Only a token can be put down: a certificate or a socket speaks for itself.
 async function tellWho() {
   const found = await get("/shoal/whoami").catch(() => null); // the overview tells of a refusal
+  caller = found;
+  if (found) document.body.dataset.may = abilities(found).join(" ");
   const stacks = found?.Stacks.length ? ` of ${found.Stacks.join(", ")}` : "";
   const words = found ? [make("span", {}, `${found.Name ? `${found.Name}, ` : ""}${found.Role}${stacks}`)] : [];
   who.replaceChildren(...words, ...(hasToken() ? [make("button", { type: "button", onclick: logOut }, "Log out")] : []));
@@ -46,13 +50,24 @@ function logOut() {
   location.reload();
 }
 
+// When the service of a query is gone, its view still gets an overview, and says so or finds its successor.
+async function overview(query = "") {
+  try {
+    return await get(`/shoal/overview${query}`);
+  } catch (error) {
+    if (error.status !== 404 || !query) throw error;
+    return overview();
+  }
+}
+
 async function look() {
   clearTimeout(timer);
   const own = (turn += 1);
   const asked = view;
   try {
-    const found = await get(`/shoal/overview${asked.query ?? ""}`);
+    const found = await overview(asked.query);
     if (own !== turn) return;
+    if (!caller) tellWho();
     const down = found.Nodes.filter((node) => node.State !== "ready").length;
     standing.textContent = `${found.Nodes.length} nodes${down ? `, ${down} not ready` : ""}; ${found.Problems.length || "no"} problem${found.Problems.length === 1 ? "" : "s"}`;
     standing.className = found.Problems.length ? "bad" : "good";

@@ -24,7 +24,7 @@ export function picture(services) {
     }
     const label = `${service.Name}  ${service.Running}/${service.Desired}${service.Ports.length ? "  ⇠ " + service.Ports[0].split(":")[0] : ""}`;
     const text = draw("text", { x: 12, y: y + 5 }, label);
-    svg.append(draw("a", { href: `#/service/${service.ID}` }, draw("rect", { x: 1, y: y - 16, width: BOX, height: 32, rx: 5 }), text));
+    svg.append(draw("a", { href: `#/service/${encodeURIComponent(service.Name)}` }, draw("rect", { x: 1, y: y - 16, width: BOX, height: 32, rx: 5 }), text));
   });
   networks.forEach((name, index) => svg.append(draw("text", { x: 478, y: place(index, networks.length) + 5 }, name)));
   return svg;

@@ -6,21 +6,47 @@ import { ago, badge, make, patch, percent, size, Table } from "./elements.js";
 import { Graphs } from "./graphs.js";
 import { historyOf } from "./history.js";
 import { picture } from "./picture.js";
+import { named } from "./rules.js";
 
 const link = (kind, id, text) => make("a", { href: `#/${kind}/${encodeURIComponent(id)}` }, text);
-const cpu = (value) => (value == null ? "–" : percent(value));
+// A column of what a service or task uses. An older leader does not say whether it has measured.
+const usage = (name, value, text) => ({
+  name,
+  number: true,
+  value: (row) => (row.Measured === false ? -1 : value(row)),
+  text: (row) => (row.Measured === false ? "–" : text(value(row))),
+});
+const CPU = usage("CPU", (row) => row.CPU, percent);
+const MEMORY = usage("Memory", (row) => row.Memory, size);
+
+// A column of the share that a node uses; `used` gives null if the node has not said.
+function share(name, used, total) {
+  const value = (row) => (used(row) === null || !row[total] ? -1 : used(row) / row[total]);
+  return { name, number: true, value, text: (row) => (value(row) < 0 ? "–" : percent(value(row))) };
+}
+
+// Why an overview lacks a service or node. It may be only a part of the cluster, so only a 404 means removed.
+async function absence(kind, which, found) {
+  try {
+    const { ID, Spec, Description } = await get(`/${kind}s/${encodeURIComponent(which)}`);
+    if (named([{ ID, Name: Description?.Hostname ?? Spec.Name }], which)) return `The state of this ${kind} is not known just now. ${found.Note}`;
+  } catch (error) {
+    if (error.status !== 404) return error.message;
+  }
+  return `There is no such ${kind}. It may have been removed.`;
+}
 
 const SERVICES = [
-  { name: "Service", value: (row) => row.Name, text: (row) => link("service", row.ID, row.Name) },
+  { name: "Service", value: (row) => row.Name, text: (row) => link("service", row.Name, row.Name) },
   {
     name: "Running",
     number: true,
     value: (row) => row.Running - row.Desired,
     text: (row) => badge(`${row.Running}/${row.Desired}`, row.Running < row.Desired ? "bad" : "good"),
   },
-  { name: "CPU", number: true, value: (row) => row.CPU, text: (row) => cpu(row.CPU) },
-  { name: "Memory", number: true, value: (row) => row.Memory, text: (row) => size(row.Memory) },
-  { name: "Traffic", number: true, wide: true, value: (row) => row.Received + row.Sent, text: (row) => `${size(row.Received + row.Sent)}/s` },
+  CPU,
+  MEMORY,
+  { ...usage("Traffic", (row) => row.Received + row.Sent, (bytes) => `${size(bytes)}/s`), wide: true },
   { name: "Restarts", number: true, wide: true, value: (row) => row.Restarts, text: (row) => String(row.Restarts) },
   { name: "Image", wide: true, value: (row) => row.Image },
   { name: "What happens", why: true, value: (row) => row.Why.join(" ") || (row.Update === "completed" ? "" : row.Update) || row.Load },
@@ -38,17 +64,17 @@ const NODES = [
   },
   { name: "Role", wide: true, value: (row) => (row.Leader ? "leader" : row.Role) },
   { name: "Tasks", number: true, value: (row) => row.Tasks, text: (row) => String(row.Tasks) },
-  { name: "CPU", number: true, value: (row) => row.CPU ?? -1, text: (row) => cpu(row.CPU == null ? null : row.CPU / row.CPUs) },
-  { name: "Memory", number: true, value: (row) => row.Memory / row.MemoryTotal, text: (row) => percent(row.Memory / row.MemoryTotal) },
-  { name: "Disk", number: true, value: (row) => row.Disk / row.DiskTotal, text: (row) => percent(row.Disk / row.DiskTotal) },
+  share("CPU", (row) => row.CPU, "CPUs"),
+  share("Memory", (row) => row.Memory || null, "MemoryTotal"),
+  share("Disk", (row) => row.Disk, "DiskTotal"),
 ];
 
 const TASKS = [
   { name: "Task", value: (row) => row.Name },
   { name: "Node", value: (row) => row.Node },
   { name: "State", value: (row) => row.State, text: (row) => `${row.State} for ${ago(row.Since)}` },
-  { name: "CPU", number: true, value: (row) => row.CPU, text: (row) => cpu(row.CPU) },
-  { name: "Memory", number: true, value: (row) => row.Memory, text: (row) => size(row.Memory) },
+  CPU,
+  MEMORY,
   { name: "Error", why: true, value: (row) => row.Error },
 ];
 
@@ -74,7 +100,7 @@ export class Nodes {
   constructor() {
     this.nodes = new Table(NODES, { filter: true });
     this.paths = make("ul", { "aria-live": "polite" });
-    const button = make("button", { type: "button", onclick: () => this.check() }, "Check connectivity between nodes");
+    const button = make("button", { type: "button", "data-needs": "diagnose", onclick: () => this.check() }, "Check connectivity between nodes");
     this.element = make("div", {}, make("h1", {}, "Nodes"), make("div", { class: "actions" }, button), this.paths, this.nodes.element);
   }
 
@@ -102,21 +128,30 @@ export class Nodes {
 }
 
 export class Node {
-  constructor(id) {
-    this.id = id;
-    this.title = make("h1");
+  // `which`: an id or a host name.
+  constructor(which) {
+    this.which = which;
+    this.title = make("h1", {}, which);
     this.facts = make("p");
-    this.graphs = new Graphs({ node: id });
     this.tasks = new Table([{ name: "Task", value: (row) => row.name }, { name: "State", value: (row) => row.state }, { name: "Image", value: (row) => row.image }]);
-    this.button = make("button", { type: "button", onclick: () => setAvailability(this.row, this.row.Availability === "active" ? "drain" : "active") });
-    this.element = make("div", {}, this.title, this.facts, make("div", { class: "actions" }, this.button), this.graphs.element, make("h2", {}, "Tasks"), this.tasks.element);
+    const toggle = () => setAvailability(this.row, this.row.Availability === "active" ? "drain" : "active").catch((error) => alert(error.message));
+    this.button = make("button", { type: "button", onclick: toggle });
+    this.details = make("div");
+    this.element = make("div", {}, this.title, this.facts, this.details);
   }
 
   async update(found) {
-    this.row = found.Nodes.find((row) => row.ID === this.id);
+    this.row = named(found.Nodes, this.which);
+    this.details.hidden = !this.row;
     if (!this.row) {
-      this.facts.textContent = "This node is not in the cluster any more.";
+      this.facts.textContent = await absence("node", this.which, found);
       return;
+    }
+    if (this.row.ID !== this.id) {
+      this.id = this.row.ID;
+      this.graphs = new Graphs({ node: this.id });
+      const actions = make("div", { class: "actions", "data-needs": "operate" }, this.button);
+      this.details.replaceChildren(actions, this.graphs.element, make("h2", {}, "Tasks"), this.tasks.element);
     }
     const { Hostname, State, Message, Role, Availability, Memory, MemoryTotal, Disk, DiskTotal } = this.row;
     this.graphs.update();
@@ -138,40 +173,54 @@ export class Node {
 }
 
 export class Service {
-  constructor(id) {
-    this.id = id;
-    this.query = `?service=${encodeURIComponent(id)}`;
-    this.title = make("h1");
+  // `which`: an id or a name. The view keeps to the name, so it goes on with a service that is made again.
+  constructor(which) {
+    this.which = which;
+    this.title = make("h1", {}, which);
+    this.absent = make("p");
     this.why = make("ul", { class: "problems", "aria-label": "Why", hidden: true });
     this.tasks = new Table(TASKS);
-    this.graphs = new Graphs({ service: id });
     this.replicas = make("input", { type: "number", min: 0, max: 10000, "aria-label": "Replicas", size: 5 });
     const act = (action) => () => action().catch((error) => alert(error.message));
     const button = (text, action) => make("button", { type: "button", onclick: act(action) }, text);
     this.scaling = make("span", {}, this.replicas, " ", button("Scale", () => scale(this.row, Number(this.replicas.value))));
     const actions = [this.scaling, button("Restart", () => restart(this.row)), button("Roll back", () => rollBack(this.row))];
+    this.actions = make("div", { class: "actions", "data-needs": "deploy" }, actions);
     this.load = make("p", { "aria-label": "Load" });
     this.hosts = make("p", { "aria-label": "Host names" });
-    this.paths = make("p");
-    this.log = make("pre", { tabindex: 0, "aria-label": "Log" });
-    this.element = make("div", {}, this.title, this.why, make("div", { class: "actions" }, actions), this.load, this.hosts, this.paths, this.graphs.element, make("h2", {}, "Tasks"), this.tasks.element, make("h2", {}, "Log"), this.log);
-    this.ending = new AbortController();
-    follow(this.log, () => serviceLog(id, this.ending.signal));
+    this.details = make("div");
+    this.element = make("div", {}, this.title, this.absent, this.details);
   }
 
-  update(found) {
-    const row = found.Services.find((each) => each.ID === this.id);
+  // Graphs and log belong to one id.
+  begin(row) {
+    this.close();
+    this.ending = new AbortController();
+    this.which = row.Name;
+    this.query = `?service=${row.ID}`;
+    this.replicas.value = row.Desired;
+    this.graphs = new Graphs({ service: row.ID });
+    const name = encodeURIComponent(row.Name);
+    const to = (href, text, needs) => make("a", { href, "data-needs": needs }, text);
+    const trace = make("span", { "data-needs": "diagnose" }, "Trace a packet ", to(`#/paths/${name}`, "from here"), " or ", to(`#/paths//${name}`, "to here"), ". ");
+    const links = make("p", {}, trace, historyOf("service", row.Name, "History"), " ", to(`#/terminal/${name}`, "Terminal", "exec"));
+    const log = make("pre", { tabindex: 0, "aria-label": "Log" });
+    this.details.replaceChildren(this.why, this.actions, this.load, this.hosts, links, this.graphs.element, make("h2", {}, "Tasks"), this.tasks.element, make("h2", {}, "Log"), log);
+    follow(log, () => serviceLog(row.ID, this.ending.signal));
+  }
+
+  async update(found) {
+    const row = named(found.Services, this.which);
+    this.details.hidden = !row;
     if (!row) {
-      this.title.textContent = "This service was removed.";
+      this.title.textContent = this.which;
+      this.absent.textContent = await absence("service", this.which, found);
       return;
     }
-    if (!this.row) {
-      this.replicas.value = row.Desired;
-      const name = encodeURIComponent(row.Name);
-      this.paths.append("Trace a packet ", make("a", { href: `#/paths/${name}` }, "from here"), " or ", make("a", { href: `#/paths//${name}` }, "to here"), ". ");
-      this.paths.append(historyOf("service", row.Name, "History"), " ", make("a", { href: `#/terminal/${name}` }, "Terminal"));
-    }
+    const isNew = row.ID !== this.row?.ID;
+    if (isNew) this.begin(row);
     this.row = row;
+    this.absent.textContent = "";
     this.graphs.update();
     this.hosts.textContent = row.Hosts?.length ? `It gets the HTTP requests for ${row.Hosts.join(", ")}` : "";
     this.scaling.hidden = row.Mode !== "replicated" || Boolean(row.Load);
@@ -180,11 +229,11 @@ export class Service {
     const words = [...row.Why, ...row.Advice];
     this.why.hidden = !words.length;
     patch(this.why, words.map((text) => make("li", {}, text)));
-    this.tasks.show(found.Tasks);
+    this.tasks.show(isNew ? (await get(`/shoal/overview${this.query}`)).Tasks : found.Tasks);
   }
 
   close() {
-    this.ending.abort();
+    this.ending?.abort();
   }
 }
 

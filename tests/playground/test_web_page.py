@@ -220,6 +220,42 @@ def test_it_says_who_one_is_until_one_logs_out(cluster: Cluster, page: tuple[Chr
         cluster.playground.run("host1", ["shoal", "user", "rm", "ann"])
 
 
+def test_a_service_is_found_by_name_also_when_it_is_made_again(
+    cluster: Cluster, page: tuple[Chrome, str]
+) -> None:
+    driver, address = page
+    driver.get(f"{address}#/service/web")
+    for words in ("first life", "second life"):
+        eventually("it is not there", lambda: "no such service" in text(driver, "main"))
+        cluster.run("web", "--stop-grace-period", "0s", "--", "sh", "-c", f"echo {words}; exec sleep 1000")
+        eventually("its log is there", lambda words=words: words in text(driver, "pre"))
+        eventually("its task is there", lambda: "web.1" in text(driver, "tbody"))
+        assert "no such service" not in text(driver, "main")
+        cluster.docker("service", "rm", "web")
+
+
+def test_a_viewer_sees_volumes_but_no_actions(cluster: Cluster, page: tuple[Chrome, str]) -> None:
+    driver, address = page
+    cluster.run("web", "--mount", "source=unsaved,target=/data")
+    create = ["shoal", "user", "create", "vic", "--role", "viewer"]
+    (token,) = re.findall(r"shoal-[\w-]{16,}", cluster.playground.run("host1", create).stdout)
+    try:
+        driver.get(address)
+        driver.execute_script("sessionStorage.setItem('shoal-token', arguments[0])", token)
+        for view, words in {
+            "service/web": "web.1",
+            "node/host1": "Tasks",
+            "volumes": "unsaved local",
+        }.items():
+            driver.get(f"{address}#/{view}")
+            eventually(f"{view} is shown", lambda words=words: words in text(driver, "main"))
+            eventually("he is named", lambda: "vic, viewer" in text(driver, "#who"))
+            assert not re.search(r"\b(Scale|Restart|Roll back|Terminal|Drain|Changes)\b", text(driver))
+        assert "web none" in text(driver, "tbody")
+    finally:
+        cluster.playground.run("host1", ["shoal", "user", "rm", "vic"])
+
+
 def test_a_terminal_opens_for_those_with_the_right(cluster: Cluster, page: tuple[Chrome, str]) -> None:
     driver, address = page
     cluster.run("web")

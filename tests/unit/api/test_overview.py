@@ -47,6 +47,16 @@ def used(api: Api, *counts: dict[str, TaskUsage]) -> None:
     api.manager.known = Observed(used=dict(usages.look({})))
 
 
+async def test_usage_that_is_not_known_is_marked(api: Api) -> None:
+    await api.node("n1", "host1")
+    await api.service("web")
+    await running(api, "web", 1)
+    for answers, measured in enumerate((False, False, True)):
+        used(api, *[{"web1": TaskUsage()}] * answers)
+        found = await api.ok("GET", "/shoal/overview?service=web")
+        assert [row["Measured"] for row in (*found["Services"], *found["Tasks"])] == [measured] * 2
+
+
 async def test_services_with_what_they_use(api: Api) -> None:
     await api.node("n1", "host1")
     await api.service("web", Labels={STACK: "shop"}, Mode={"Replicated": {"Replicas": 2}})
