@@ -91,7 +91,8 @@ def take_screenshots(cluster: Cluster) -> None:
         driver.get(f"http://127.0.0.1:{port}/ui/")
         eventually("the page lists the services", lambda: driver.find_elements(By.LINK_TEXT, "shop_web"))
         eventually("the autoscaler has measured", lambda: "not known yet" not in driver.page_source, 120)
-        eventually("the graphs have data", lambda: "peak " in driver.page_source, 240)
+        cpu = "return document.querySelector('figure small')?.textContent ?? ''"
+        eventually("the graph of CPU has data", lambda: "peak " in driver.execute_script(cpu), 240)
         time.sleep(WARM_UP_SECONDS)
         driver.save_screenshot(HERE / "web-page.png")
         overview = cluster.playground.engine("host1").get("/shoal/overview")

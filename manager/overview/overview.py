@@ -1,6 +1,6 @@
 """The overview lists nodes and services, with the reason wherever something is not as it should be."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from cluster.extensions.http import routed_names
 from cluster.objects import Network, Node, Service, Task
