@@ -189,7 +189,9 @@ async def test_one_team_s_requests_neither_touch_nor_show_another(api: Api, seed
             await two_teams(each)
         sender = Sender(seed, await deploy_b(api))
         theirs, begins, written = of_b(api), (api.index, alone.index), 0
-        for number in range(REQUESTS):
+        for number in range(2 * REQUESTS):  # each new route changes what a seed draws
+            if number >= REQUESTS and written > REQUESTS // 25:
+                break
             request, before = sender.request(), api.index
             said = await send(api, begins[0], 1000 + number, *request)
             written += api.index != before
