@@ -13,10 +13,12 @@ from manager.api.access import Access
 TIMEOUT = 30 * SECOND
 """A followed log may be out of reach for so long. A lost node counts as down sooner."""
 PAUSE = SECOND // 2
+GAP = b"Lines may be missing here: the log was rotated before they were read.\n"
+_STDERR = 2
 
 
 async def read_on(access: Access, task_id: str, query: LogRequest) -> AsyncIterator[LogChunk]:
-    """Yield the chunks of a task's log, each once.
+    """Yield the chunks of a task's log, each once. If the place to read on from is gone, a line says so.
 
     Raises Unavailable when it can't be had: at once, or, if it is followed, after a long wait.
     """
@@ -27,6 +29,8 @@ async def read_on(access: Access, task_id: str, query: LogRequest) -> AsyncItera
         try:
             async for chunk in access.logs(place.rest_of(query)):
                 failing = None
+                if place.is_gone(chunk) and query.stderr:
+                    yield replace(chunk, stream=_STDERR, data=GAP)
                 if place.is_new(chunk):
                     yield chunk
             return
@@ -49,6 +53,10 @@ class _Place:
         """Return the request for the rest of the log. Its answer repeats the chunks of the last time."""
         self._passed = self._count
         return replace(query, since=self._time, tail=-1) if self._time else query
+
+    def is_gone(self, chunk: LogChunk) -> bool:
+        """Return whether a later chunk has come in place of those that the answer was to repeat."""
+        return self._passed > 0 and chunk.timestamp > self._time
 
     def is_new(self, chunk: LogChunk) -> bool:
         if chunk.timestamp != self._time:

@@ -131,6 +131,8 @@ class Tail:
     """A Tail reads a log forwards, across rotations, as far as it is written."""
 
     def __init__(self, path: Path, file: Path | None = None, at_end: bool = False) -> None:
+        self.overtaken = False
+        """Rotation may have removed lines before they were read."""
         self._path = path
         self._rest = b""
         self._descriptor = -1
@@ -229,6 +231,7 @@ class Tail:
         self.close()
         self._begin(following[0], descriptor)
         if following is files or self._dropped:
+            self.overtaken = True
             log.warning(
                 "a log was rotated before it was read: lines may be lost", extra={"path": str(self._path)}
             )

@@ -21,6 +21,8 @@ class LogQuery(msgspec.Struct, frozen=True, kw_only=True):
     follow: bool = False
     stdout: bool = True
     stderr: bool = True
+    on_gap: Callable[[], None] | None = None
+    """The reader calls this as it ends, if rotation may have removed lines before they were read."""
 
     def wants(self, entry: LogEntry) -> bool:
         """Return whether an entry is not before `since` and is of a wanted stream."""
@@ -65,6 +67,8 @@ async def read_log(
                     yield entry
     finally:
         tail.close()
+        if tail.overtaken and query.on_gap is not None:
+            query.on_gap()
 
 
 async def _entries(

@@ -86,9 +86,13 @@ class TaskLogs:
 
     async def _entries(self, task_id: str, problems: dict[str, str]) -> AsyncGenerator[LogEntry, None]:
         """Yield a task's log from its container, or else from the archive. A failure goes to `problems`."""
+
+        def tell_of_gap() -> None:
+            problems[task_id] = "lines may be missing: the log was rotated before they were read"
+
         try:
             try:
-                entries = self._logs.read(container_id(task_id), LogQuery())
+                entries = self._logs.read(container_id(task_id), LogQuery(on_gap=tell_of_gap))
             except NotFound:
                 if self._archive is None:
                     return

@@ -7,7 +7,7 @@ import pytest
 from cluster.errors import Unavailable
 from cluster.objects import Task
 from cluster.protocol.messages import LogChunk, LogRequest
-from manager.api.log_reading import read_on
+from manager.api.log_reading import GAP, read_on
 from tests.fakes.clock import ManualClock
 from tests.unit.api.manager import LoneManager
 
@@ -59,6 +59,17 @@ async def test_each_piece_comes_once(breaks: list[int]) -> None:
     manager.clock = Impatient()
     every = LogRequest(request=0, task_ids=(), follow=True)
     assert await read(manager, every) == "0123456"
+
+
+@pytest.mark.parametrize(("oldest", "wanted"), [(1, "01234"), (3, f"01{GAP.decode()}34")])
+async def test_a_line_tells_of_what_rotation_took_during_a_break(oldest: int, wanted: str) -> None:
+    class Rotating(Impatient):
+        async def sleep(self, nanoseconds: int) -> None:
+            del manager.log[:oldest]
+
+    manager = Breaking([1, 2, 3, 4, 4], [2])
+    manager.clock = Rotating()
+    assert await read(manager, LogRequest(request=0, task_ids=(), follow=True)) == wanted
 
 
 async def test_the_tail_is_counted_once() -> None:

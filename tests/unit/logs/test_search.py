@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
 
 import pytest
 
@@ -48,6 +48,27 @@ async def test_a_node_merges_its_logs_and_opens_only_those_that_overlap(tmp_path
         found.append(int(chunk.data))
         assert len(os.listdir("/proc/self/fd")) <= files + 3
     assert found == [0, *range(2, 42), 43]
+
+
+@pytest.mark.parametrize("overtaken", [False, True])
+async def test_a_search_tells_of_lines_that_rotation_took_while_it_waited(tmp_path, overtaken):
+    path = tmp_path / "container.log"
+    files = [tmp_path / "container.log.2", tmp_path / "container.log.1", path]
+    for n, file in enumerate(files):
+        file.write_text(f"2023-11-14T22:13:0{n}.0+00:00 stdout F {n}\n" * 2)
+
+    class OneContainer:
+        def read(self, id, query):
+            return read_log(path, query)
+
+    chunks = TaskLogs(OneContainer()).search(LogRequest(request=0, task_ids=("t",), search=LogSearch("web")))
+    found = [int((await anext(chunks)).data)]
+    for file in files[:2] if overtaken else ():
+        file.unlink()
+    with pytest.raises(Unavailable, match="t: lines may be missing") if overtaken else nullcontext():
+        async for chunk in chunks:
+            found.append(int(chunk.data))
+    assert found == ([0, 0, 2, 2] if overtaken else [0, 0, 1, 1, 2, 2])
 
 
 class Node:
