@@ -42,6 +42,13 @@ def test_damage_is_told_through_backups_and_outages_until_a_check_passes():
     assert not problems(after(mended, BACKUP))
 
 
+def test_a_failed_backup_is_worse_than_one_that_was_stored_with_warnings():
+    failed = problems(after(Backups(), BACKUP, error="no answer"))["backup/failed"]
+    for warning in ("a dump failed", MAY_BE_DAMAGED):
+        stored = after(Backups(), BACKUP, warnings=(warning,))
+        assert failed.severity > problems(stored)["backup/failed"].severity
+
+
 async def test_a_backup_into_a_damaged_repository_warns_and_expires_nothing():
     repository = SimpleNamespace(store=Sink().store)  # it can neither list nor forget
     result = await run_on(repository, damaged=True).back_up(Contents())
