@@ -37,6 +37,8 @@ class RestoreStep(Record, frozen=True):
     done: bool = False
     node_id: str = ""
     """A local volume was written on this node."""
+    failed: bool = False
+    """A run has stopped at this step, and has said why."""
 
 
 class Restore(Record, frozen=True):

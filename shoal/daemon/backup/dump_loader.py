@@ -58,7 +58,11 @@ class DumpLoader:
             f"To load it, run `shoal backup dump {manifest.id} {name} FILE`, "
             f"then `shoal exec {name} COMMAND < FILE`"
         )
-        found = self._found.get(name) or await self._why_not(name)
+        found = self._found.get(name) or await self._why_not(step)
+        if found is None:
+            raise Unavailable(
+                f"the restore was interrupted, so it may not be loaded, or only in part. {by_hand}"
+            )
         if isinstance(found, NotLoaded):
             self._say(f"the dump of {name} was not loaded: {found}. {by_hand}")
             return
@@ -74,12 +78,13 @@ class DumpLoader:
             raise NotLoaded("the service is gone")
         return found
 
-    async def _why_not(self, name: str) -> NotLoaded:
+    async def _why_not(self, step: RestoreStep) -> NotLoaded | None:
+        """Return why a resumed restore goes on without the dump, or None if the user has yet to be told."""
         try:
-            volumes_to_fill((await self._service(name))["Spec"])
+            volumes_to_fill((await self._service(step.name))["Spec"])
         except NotLoaded as reason:
             return reason
-        return NotLoaded("the service was free to start before, and may have data")
+        return NotLoaded("the service was free to start before, and may have data") if step.failed else None
 
     async def _inspect(self, name: str) -> _Empty:
         service = await self._service(name)

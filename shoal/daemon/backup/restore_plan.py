@@ -11,6 +11,7 @@ from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import ClusterImage, Node, Service
 from cluster.objects.cluster_image import images_of
 from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.volumes.backup import VolumeSource
 from manager.backup.holds import homes
 from manager.replicated_volumes.users import services_naming
 from manager.store import View
@@ -48,6 +49,16 @@ def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Se
     return _plan(f"stack {stack}", backups, state, steps)
 
 
+def with_users(plan: Restore, present: Sequence[VolumeSource]) -> Restore:
+    """Return a plan in which each volume also stops the services that use it now, of whatever stack."""
+
+    def holding(step: RestoreStep) -> RestoreStep:
+        users = {name for each in present if each.name == step.name for name in each.services}
+        return replace(step, services=tuple(sorted(users.union(step.services))))
+
+    return replace(plan, steps=tuple(holding(s) if s.kind is StepKind.VOLUME else s for s in plan.steps))
+
+
 def volume_plan(
     backups: Sequence[Manifest], name: str, host: str, target: str, users: Sequence[str]
 ) -> Restore:
@@ -77,8 +88,9 @@ def _plan(subject: str, backups: Sequence[Manifest], state: View, steps: list[Re
 def _volumes(backups: Sequence[Manifest]) -> Iterator[tuple[str, VolumePart]]:
     """Yield each volume of the chosen backup with the id of the newest backup that has it."""
     yield from ((backups[0].id, part) for part in backups[0].volumes)
-    for missing in backups[0].failed:
-        found = [(each.id, part) for each in backups for part in each.volumes if part.key == missing.key]
+    failed = {missing.key for missing in backups[0].failed}  # a lost node and its successor share keys
+    for key in sorted(failed - {part.key for part in backups[0].volumes}):
+        found = [(each.id, part) for each in backups for part in each.volumes if part.key == key]
         yield from found[:1]
 
 

@@ -91,6 +91,7 @@ class Run:
             self.absent.add(host)
         except (ShoalError, OSError) as error:
             self.errors.append(f"{step.kind} {step.name}: {error}")
+            await self._note(index, replace(step, failed=True))
         else:
             await self._note(index, replace(step, done=True, node_id=node_id))
 

@@ -87,7 +87,8 @@ class Restorer:
         specs = (each["Spec"] for each in await self._proxy.call("GET", "/services"))
         present = [spec["Name"] for spec in specs if (spec.get("Labels") or {}).get(STACK) == name]
         state = await self._state(backups[0])
-        return await self._begin(restore_plan.stack_plan(backups, state, name, present), asked)
+        plan = restore_plan.stack_plan(backups, state, name, present)
+        return await self._begin(restore_plan.with_users(plan, await list_volumes(self._swarm)), asked)
 
     async def cluster(self, asked: ClusterRequest) -> Json:
         """Make this node the only manager of the backup's cluster, and bring the data back."""
@@ -109,7 +110,8 @@ class Restorer:
         state = await self._state(backups[0])
         plan = restore_plan.cluster_plan(backups, state)
         check_used(asked.nodes, _hostnames(plan, state), ())
-        check_apart(await self._local(plan), asked.nodes, {})
+        if not asked.state_only:
+            check_apart(await self._local(plan), asked.nodes, {})
         plan = replace(plan, run=_new_run(), hosts=asked.nodes)
         with TemporaryDirectory(prefix="restore.", dir=self._swarm.node.data_root) as directory:
             file = Path(directory) / "backup"
@@ -240,6 +242,8 @@ class Restorer:
         self._say(f"restoring from backup {found[0].id}")
         for missing in found[0].failed:
             instead = "no backup has it" if missing.key in lacking else "an earlier one has it"
+            if any(part.key == missing.key for part in found[0].volumes):
+                instead = "that of another node with this hostname stands for it"
             self._say(f"{missing.what} failed in this backup, and {instead}")
         for missing in found[0].left_out:
             self._say(f"{missing.what} is not in the backup: {missing.reason}")

@@ -20,7 +20,7 @@ from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.addressing import moved
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.requests import InitRequest, addresses, listening
-from shoal.daemon.swarm.restore import Prepare, RestoreRequest, stage, verified
+from shoal.daemon.swarm.restore import Prepare, RestoreRequest, check_listening, stage, verified
 from shoal.daemon.swarm.system_addresses import own_addresses, resolve
 
 log = logging.getLogger("shoal.daemon.swarm.recovery")
@@ -118,7 +118,8 @@ class Recovery:
                 advertise_addr=request.advertise_addr,
                 data_path_addr=request.data_path_addr,
             )
-            where = await addresses(init)
+            where, present = await addresses(init), self._member.membership
+            check_listening(where.listen, present.listen_address if present else "")
             root = self._member.store.restored
             try:
                 membership = await asyncio.to_thread(stage, contents, where, root, self._clock, self._rng)

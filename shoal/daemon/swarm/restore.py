@@ -6,7 +6,9 @@ new membership written beside the present one, before anything is replaced.
 
 import asyncio
 import logging
+import os
 import shutil
+import socket
 from collections.abc import Callable
 from pathlib import Path
 
@@ -65,6 +67,21 @@ def verified(file: Path, secret: str) -> Contents:
     """Verify the whole backup, and return it. Raises Unauthorized, DamagedBackup."""
     with file.open("rb") as source:
         return read_backup(source.read, secret)
+
+
+def check_listening(listen: str, present: str) -> None:
+    """Refuse an "ip:port" that the restored manager could not listen on. Raises InvalidArgument.
+
+    The node listens on `present` until it leaves its cluster, so that port counts as free.
+    """
+    host, _, port = listen.rpartition(":")
+    try:
+        socket.create_server((host, 0 if present.endswith(f":{port}") else int(port))).close()
+    except OSError as error:
+        raise InvalidArgument(
+            f"--listen-addr: can't listen on {listen} ({os.strerror(error.errno or 0)}): give an address of "
+            "this machine and a free port"
+        ) from error
 
 
 def stage(contents: Contents, where: Addresses, root: Path, clock: Clock, random: Random) -> Membership:

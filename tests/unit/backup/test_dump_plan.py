@@ -2,12 +2,13 @@
 
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from cluster.extensions.backup import EXCLUDE, LOAD
 from cluster.objects import Service
-from cluster.objects.restore import RestoreStep, StepKind
+from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from manager.store import Transaction, View
@@ -15,6 +16,7 @@ from shoal.daemon.backup.dump_loader import DumpLoader
 from shoal.daemon.backup.dump_plan import NotLoaded, dump_steps, too_early, volumes_to_fill
 from shoal.daemon.backup.manifest import DumpPart, Manifest, Missing
 from shoal.daemon.backup.restic import Stored
+from shoal.daemon.backup.restore_run import RECORD, Run
 
 NOTHING = Stored("", 0, "")
 LABELS = {LOAD.label: "psql", EXCLUDE.label: "/data"}
@@ -84,6 +86,33 @@ async def test_a_resumed_restore_loads_nothing_into_a_service_that_may_have_run(
 
     said = []
     loader = DumpLoader(SimpleNamespace(proxy=SimpleNamespace(call=call)), None, said.append)
-    await loader.take(RestoreStep(kind=StepKind.DUMP, name="db"), backup("b", "db"), None)
+    await loader.take(RestoreStep(kind=StepKind.DUMP, name="db", failed=True), backup("b", "db"), None)
     assert "was not loaded: the service was free to start" in said[0]
     assert "`shoal backup dump b db FILE`" in said[0]
+
+
+async def test_an_interrupted_load_keeps_the_stack_waiting_until_the_user_was_told():
+    empty = RestoreStep(kind=StepKind.EMPTY, name="db", backup="b", done=True)
+    dump = RestoreStep(kind=StepKind.DUMP, name="db", backup="b", services=("web",))
+    records = [Restore(subject="stack shop", backup="b", steps=(empty, dump))]
+
+    async def call(method, path, body=None):
+        if path == RECORD:
+            records.append(msgspec.convert(body["restore"], Restore | None))
+        return [{"Spec": spec()}] if path == "/services" else []
+
+    async def resume():
+        proxy = SimpleNamespace(call=call)
+        loader = DumpLoader(SimpleNamespace(proxy=proxy), None, print)
+
+        async def take(step, node):
+            await loader.take(step, backup("b", "db"), None)
+            return ""
+
+        await Run(proxy, records[-1], take, print).run("")
+
+    await resume()
+    assert records[-1].held == {"web"}
+    assert "`shoal backup dump b db FILE`" in records[-1].waits
+    await resume()
+    assert records[-1] is None

@@ -3,6 +3,7 @@
 import io
 import os
 import random
+import socket
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,7 @@ from manager.keys.sealing import WrongKey
 from manager.store.transaction import Transaction
 from shoal.daemon.membership import MembershipStore
 from shoal.daemon.swarm.requests import Addresses
-from shoal.daemon.swarm.restore import RestoreRequest, receive, stage, verified
+from shoal.daemon.swarm.restore import RestoreRequest, check_listening, receive, stage, verified
 from tests.unit.backup.samples import PASSPHRASE, backup, state
 
 WHERE = Addresses("0.0.0.0:2377", "192.0.2.9:2377", "192.0.2.9", True)
@@ -116,3 +117,13 @@ def test_what_was_restored_takes_its_place_durably(tmp_path: Path, monkeypatch: 
     store.take_restored()
     assert synced == [tmp_path]
     assert store.load() == membership
+
+
+def test_an_address_that_the_manager_could_not_listen_on_is_refused() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        check_listening(f"127.0.0.1:{port}", f"0.0.0.0:{port}")  # the manager that is replaced has it
+        with pytest.raises(InvalidArgument, match="already in use"):
+            check_listening(f"127.0.0.1:{port}", "")
+        with pytest.raises(InvalidArgument, match=r"can't listen on 192\.0\.2\.99"):
+            check_listening(f"192.0.2.99:{port}", f"0.0.0.0:{port}")
