@@ -93,6 +93,17 @@ def warnings(steps: Sequence[RestoreStep], nodes: Iterable[Json], services: Iter
                 yield f"{where}, but service {name} also mounts {', '.join(behind)}, which did not move there"
 
 
+def of_managers(local: Iterable[RestoreStep], nodes: Iterable[Node]) -> Iterator[str]:
+    """Yield a sentence for each local volume of a lost manager, which a restore of the state leaves out."""
+    managers = {node.description.hostname for node in nodes if node.role is Role.MANAGER}
+    for step in local:
+        if step.host in managers:
+            yield (
+                f"volume {step.name} of the former manager {step.host} is not restored, so its services may "
+                f"start on an empty one: see `shoal backup restore volume {step.name}`"
+            )
+
+
 def _excluded(spec: TaskSpec, node: Json) -> str:
     """Return why a node, as the API shows it, gets no task with this spec, or ""."""
     if (availability := node["Spec"]["Availability"]) != "active":

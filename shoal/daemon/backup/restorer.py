@@ -25,7 +25,7 @@ from shoal.daemon.backup import restore_plan
 from shoal.daemon.backup.dump_loader import DumpLoader
 from shoal.daemon.backup.manifest import Manifest, find_manifest, manifest_snapshots, read_manifest, tag_of
 from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restore_nodes import check_apart, check_up, check_used, settled
+from shoal.daemon.backup.restore_nodes import check_apart, check_up, check_used, of_managers, settled
 from shoal.daemon.backup.restore_parts import restore_image, restore_volume, volume_of
 from shoal.daemon.backup.restore_run import AbsentNode, Run, read_restore, ready_nodes, write_restore
 from shoal.daemon.backup.restore_stack import restore_stack
@@ -110,8 +110,9 @@ class Restorer:
         state = await self._state(backups[0])
         plan = restore_plan.cluster_plan(backups, state)
         check_used(asked.nodes, _hostnames(plan, state), ())
+        local = await self._local(plan)
         if not asked.state_only:
-            check_apart(await self._local(plan), asked.nodes, {})
+            check_apart(local, asked.nodes, {})
         plan = replace(plan, run=_new_run(), hosts=asked.nodes)
         with TemporaryDirectory(prefix="restore.", dir=self._swarm.node.data_root) as directory:
             file = Path(directory) / "backup"
@@ -123,7 +124,7 @@ class Restorer:
         if encryption and encryption.auto_lock_managers:
             self._say("the cluster is locked at each restart: keep the key from `docker swarm unlock-key`")
         if asked.state_only:
-            return {"AbsentNodes": [], "Errors": [], "Warnings": []}
+            return {"AbsentNodes": [], "Errors": [], "Warnings": list(of_managers(local, state.all(Node)))}
         await self._await_own_node()
         return await self._run(plan, plan.run)
 

@@ -9,8 +9,12 @@ from cluster.api.request_body import converted
 from cluster.api.restore import ClusterRequest, VolumeRequest
 from cluster.engine_json import Json
 from cluster.errors import BadRequest, Conflict, InvalidArgument, NotFound
+from cluster.objects import Node
+from cluster.objects.node import NodeDescription
 from cluster.objects.restore import Restore, RestoreStep, StepKind
-from shoal.daemon.backup.restore_nodes import settled, warnings
+from cluster.spec import NodeSpec
+from cluster.states import Role
+from shoal.daemon.backup.restore_nodes import of_managers, settled, warnings
 from shoal.daemon.backup.restore_run import Run
 
 A = RestoreStep(kind=StepKind.VOLUME, name="data", host="a", backup="b1", services=("db",))
@@ -109,3 +113,12 @@ def test_a_volume_that_stays_behind_is_named() -> None:
     both = [service(volumes=("data", "logs"))]
     assert "also mounts logs" in next(warnings([ON_C], [node("c")], both))
     assert not list(warnings([ON_C, replace(ON_C, name="logs")], [node("c")], both))
+
+
+def test_a_restore_of_the_state_names_the_local_volumes_of_lost_managers() -> None:
+    nodes = [
+        Node(id=name, spec=NodeSpec(role=role), role=role, description=NodeDescription(hostname=name))
+        for name, role in (("a", Role.MANAGER), ("b", Role.WORKER))
+    ]
+    (said,) = of_managers([A, B], nodes)
+    assert "volume data of the former manager a is not restored" in said
