@@ -46,6 +46,7 @@ _NO_ROUTE = "page not found"
 _OWN_ROUTE = re.compile(r"/v[0-9.]+(/shoal/[^?]*)")
 _FORMAT = "/shoal/cluster/format"
 _AGAIN = "see what was done, and run the command again"
+_NOT_UTF8 = "an argument, variable or path is not valid UTF-8, as the API needs it"
 _NO_WAY = (errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH, errno.ENETDOWN, errno.ENETRESET)
 """A connection that times out fails with one of these if the network has said why."""
 
@@ -58,9 +59,7 @@ def json_body(body: object) -> bytes:
     try:
         return json.dumps(body, ensure_ascii=False).encode()
     except UnicodeEncodeError:
-        raise InvalidArgument(
-            "an argument, variable or path is not valid UTF-8, as the API needs it"
-        ) from None
+        raise InvalidArgument(_NOT_UTF8) from None
 
 
 class Engine:
@@ -243,7 +242,11 @@ class Engine:
             except ValueError:
                 self._version = written(MAX_API_VERSION)
         wanted = {key: _query_value(value) for key, value in (query or {}).items() if value is not None}
-        return f"/v{self._version}{quote(path, safe='/:@')}" + (f"?{urlencode(wanted)}" if wanted else "")
+        try:
+            target = quote(path, safe="/:@") + (f"?{urlencode(wanted)}" if wanted else "")
+        except UnicodeEncodeError:
+            raise InvalidArgument(_NOT_UTF8) from None
+        return f"/v{self._version}{target}"
 
     def _stranger(self) -> Unreachable:
         return Unreachable(

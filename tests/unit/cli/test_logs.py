@@ -88,6 +88,11 @@ def test_found_lines_without_a_newline_stay_apart(flags, out, logs: FakeEngine, 
     assert run("service", "logs", "--no-task-ids", *flags, "plain").out == out
 
 
+@pytest.mark.parametrize("arguments", [["plain", "--grep", "\udcff"], ["\udcff"]], ids=["text", "name"])
+def test_an_argument_that_is_not_utf8_is_refused(arguments, logs: FakeEngine, run: Run) -> None:
+    assert "is not valid UTF-8" in run("service", "logs", *arguments).err
+
+
 def test_followed_lines_stay_apart_and_parts_are_joined(logs: FakeEngine, run: Run) -> None:
     long = "x" * (1 << 20)
     parts = [("a", "end"), ("b", long), ("b", "rest\n"), ("b", long), ("a", "last")]
