@@ -57,7 +57,7 @@ def described_inodes(free: int, counts: Mapping[str, int]) -> str:
 def kept_images(unconfirmed: int, held: int) -> str:
     """Return an addition to `described` that says why the cleanup has left images, or ""."""
     reasons = (
-        (unconfirmed, "that no registry confirms, as with a private one that this node has no login for"),
+        (unconfirmed, "that no registry confirms, as when it is down or this node has no login for it"),
         (held, "held for the cluster's services and rollbacks"),
     )
     kept = ", and ".join(f"{count} {why}" for count, why in reasons if count)

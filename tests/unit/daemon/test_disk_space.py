@@ -95,7 +95,7 @@ def test_the_largest_kind_comes_first_and_a_file_with_two_names_counts_once(tmp_
 
 def test_the_user_is_told_which_images_stay():
     assert kept_images(0, 0) == ""
-    assert "3 that no registry confirms, as with a private one" in kept_images(3, 0)
+    assert "3 that no registry confirms, as when it is down or this node has no login" in kept_images(3, 0)
     assert kept_images(0, 2) == "; images that stay: 2 held for the cluster's services and rollbacks"
 
 
