@@ -5,6 +5,12 @@ import { make } from "./elements.js";
 
 const dialog = document.getElementById("dialog");
 
+// A question is about one view and one login, and must not outlive them.
+export function dismiss() {
+  dialog.close();
+  dialog.replaceChildren();
+}
+
 // Ask, and do it when the user agrees. `sentences` is a promise of what would happen.
 async function confirm(title, sentences, act) {
   const list = make("ul", {}, make("li", {}, "Previewing the change …"));

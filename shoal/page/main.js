@@ -1,5 +1,6 @@
 // Which view is shown, and the overview that all of them are made of.
 
+import { dismiss } from "./actions.js";
 import { forgetToken, get, hasToken, useToken } from "./api.js";
 import { make } from "./elements.js";
 import { History } from "./history.js";
@@ -23,6 +24,7 @@ let caller = null;
 function go() {
   const [, name = "", ...which] = location.hash.split("/");
   const words = which.map(decodeURIComponent);
+  dismiss();
   view?.close?.();
   view = new (VIEWS[name] ?? Overview)(...words);
   main.replaceChildren(view.element);
@@ -85,6 +87,7 @@ async function look() {
 }
 
 function askForToken(why) {
+  dismiss();
   const input = make("input", { type: "password", autocomplete: "off", "aria-label": "Token", required: true, size: 50 });
   const enter = (event) => {
     event.preventDefault();

@@ -180,10 +180,11 @@ export class Service {
     this.absent = make("p");
     this.why = make("ul", { class: "problems", "aria-label": "Why", hidden: true });
     this.tasks = new Table(TASKS);
-    this.replicas = make("input", { type: "number", min: 0, max: 10000, "aria-label": "Replicas", size: 5 });
+    this.replicas = make("input", { type: "number", min: 0, max: 10000, required: true, "aria-label": "Replicas", size: 5 });
     const act = (action) => () => action().catch((error) => alert(error.message));
     const button = (text, action) => make("button", { type: "button", onclick: act(action) }, text);
-    this.scaling = make("span", {}, this.replicas, " ", button("Scale", () => scale(this.row, Number(this.replicas.value))));
+    const scaled = async () => this.replicas.reportValidity() && scale(this.row, this.replicas.valueAsNumber);
+    this.scaling = make("span", {}, this.replicas, " ", button("Scale", scaled));
     const actions = [this.scaling, button("Restart", () => restart(this.row)), button("Roll back", () => rollBack(this.row))];
     this.actions = make("div", { class: "actions", "data-needs": "deploy" }, actions);
     this.load = make("p", { "aria-label": "Load" });

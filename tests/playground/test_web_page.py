@@ -67,12 +67,18 @@ def test_from_a_fault_to_its_cause_and_its_cure(cluster: Cluster, page: tuple[Ch
     eventually("the service is shown", lambda: "web: 2 of 2 run" in text(driver, "h1"))
     number = driver.find_element(By.CSS_SELECTOR, "input[type=number]")
     number.clear()
+    press(driver, "Scale")
+    assert not driver.find_elements(By.CSS_SELECTOR, "dialog[open]"), "an empty field does not mean 0"
     number.send_keys("3")
     press(driver, "Scale")
     eventually("the plan is shown", lambda: "1 task would start" in text(driver, "dialog"))
     assert len(cluster.tasks("web", **{"desired-state": "running"})) == 2  # nothing is done before one agrees
     press(driver, "Apply")
     cluster.running("web", 3)
+    press(driver, "Restart")
+    eventually("it asks", lambda: "Restart the tasks" in text(driver, "dialog"))
+    driver.get(f"{address}#/")
+    eventually("the question goes with its view", lambda: not text(driver, "dialog"))
     assert not [line for line in driver.get_log("browser") if line["level"] == "SEVERE"]
 
 
