@@ -28,7 +28,7 @@ NEEDED = tuple(need.packages["apt"][0] for need in needs() if need.level is Leve
 """What `shoal install` would ask for: the machines have no way to the package servers."""
 TOOLS = (
     *("qemu-guest-agent", "nftables", "firewalld", "ufw", "make", "git", "sudo", "openssh-server"),
-    *("python3-apt", "tini", "rsync", "btrfs-progs"),
+    *("python3-apt", "tini", "rsync", "btrfs-progs", "drbd-utils", "e2fsprogs", "restic"),
 )
 """What drives the machine, the firewalls that are turned on, and what readers and Ansible have."""
 DOCKER = "/srv/docker"
