@@ -29,10 +29,11 @@ async def restore_stack(proxy: ManagerProxy, state: View, stack: str, say: Calla
         present = {each.get("Spec", each)["Name"]: each.get("ID") or each["Id"] for each in listed}
         objects: list[Any] = list(state.all(kind))
         for old in objects:
-            newest = (old.spec.labels or {}).get(OF)
-            if old.id in present.values() or (old.id not in used and (newest or stack_of(old) != stack)):
+            name, newest = old.spec.name, (old.spec.labels or {}).get(OF)
+            # The id alone won't do: a secret that was rotated since keeps it, as an old version.
+            if present.get(name) == old.id or (old.id not in used and (newest or stack_of(old) != stack)):
                 continue
-            if (name := old.spec.name) not in present:
+            if name not in present:
                 created = await proxy.call("POST", f"{path}/create", spec_json(old.spec))
                 present[name] = created.get("ID") or created["Id"]
                 say(f"created {old.kind} {name}")

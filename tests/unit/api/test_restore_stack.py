@@ -1,0 +1,49 @@
+"""A restored stack uses the present content of its secrets and configs."""
+
+from typing import Any, cast
+
+import pytest
+
+from shoal.daemon.backup.restore_stack import restore_stack
+from shoal.daemon.manager.proxy import ManagerProxy
+from tests.unit.api.manager import Api
+
+
+class Proxy:
+    """Sends a restore's requests to the test's manager."""
+
+    def __init__(self, api: Api) -> None:
+        self._client = api.client
+
+    async def call(self, method: str, path: str, body: Any = None, headers: Any = None) -> Any:
+        response = await self._client.request(method, path, json=body, headers=headers)
+        assert response.ok, await response.text()
+        return await response.json()
+
+    ask = call
+
+
+@pytest.mark.parametrize("kind", ["Secret", "Config"])
+@pytest.mark.parametrize("rotated", [True, False])
+async def test_a_restore_does_not_undo_a_rotation(api: Api, kind: str, rotated: bool) -> None:
+    proxy, path = Proxy(api), f"/{kind.lower()}s"
+    labels = {"com.docker.stack.namespace": "shop"}
+    made = await proxy.call("POST", f"{path}/create", {"Name": "key", "Data": "b25l", "Labels": labels})
+    file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o444}
+    container = {"Image": "db", f"{kind}s": [{f"{kind}ID": made["ID"], f"{kind}Name": "key", "File": file}]}
+    task = {"ContainerSpec": container, "Placement": {}}
+    spec = {"Name": "shop_db", "Labels": labels, "TaskTemplate": task}
+    await proxy.call("POST", "/services/create", spec)
+    backed_up = api.manager.store.view()
+    if rotated:
+        await proxy.call("POST", f"/shoal{path}/{made['ID']}/versions", {"Data": "dHdv"})
+
+    said: list[str] = []
+    await restore_stack(cast(ManagerProxy, proxy), backed_up, "shop", said.append)
+
+    present = {each["Spec"]["Name"]: each["ID"] for each in await proxy.call("GET", path)}
+    assert present.keys() == ({"key", "key.1"} if rotated else {"key"})
+    service = await proxy.call("GET", "/services/shop_db")
+    assert service["Spec"]["TaskTemplate"]["ContainerSpec"][f"{kind}s"][0][f"{kind}ID"] == present["key"]
+    told = f"{kind.lower()} key was replaced since the backup, and keeps its present content"
+    assert said == ([told] if rotated else [])
