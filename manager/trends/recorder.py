@@ -13,7 +13,7 @@ from cluster.protocol.usage import NodeUsage
 from cluster.seams import SECOND, Clock
 from manager.store import Store
 from manager.trends.day import STEP, Day
-from manager.trends.samples import INTERVAL, Reading, samples
+from manager.trends.samples import INTERVAL, Reading, first_restarts, samples
 
 log = logging.getLogger("shoal.trends")
 
@@ -43,6 +43,7 @@ class Recorder:
         self._poll = poll
         self._of_leader = of_leader
         self._before: Reading | None = None
+        self._counted_until = clock.now()
 
     async def run(self) -> None:
         """Record until cancelled, and then save."""
@@ -67,6 +68,7 @@ class Recorder:
             self._before = None
             if saves:
                 await self._copy()
+        self._counted_until = self._clock.now()
         if saves:
             await asyncio.to_thread(self._save, self.day.copy())
 
@@ -77,6 +79,8 @@ class Recorder:
         found = await asyncio.to_thread(samples, before, now, time)
         self.day.keep({each.id for each in (*now.view.all(Node), *now.view.all(Service))})
         self.day.add(time, found)
+        if before is None:  # a reboot restarts tasks before the first reading
+            self.day.add(time, await asyncio.to_thread(first_restarts, now.view, self._counted_until))
 
     async def _copy(self) -> None:
         try:

@@ -49,6 +49,18 @@ def samples(before: Reading | None, now: Reading, time: int) -> dict[str, Sample
     return found | services
 
 
+def first_restarts(view: View, since: int) -> dict[str, Sample]:
+    """Return the restarts from `since` (Unix time, ns) to a leader's first reading, by service and node."""
+    found: Counter[str] = Counter()
+    earlier = _latest(task for task in view.all(Task) if task.created_at < since)
+    for slot, task in _latest(view.all(Task)).items():
+        old = earlier.get(slot)
+        # Without the earlier task, only the last restart is known to be new.
+        count = _added(old, task) if old else min(1, task.restarts.count)
+        found.update({task.service_id: count, (old or task).node_id: count})
+    return {id: Sample(restarts=count) for id, count in found.items() if id and count}
+
+
 def _runs(view: View, service_id: str) -> bool:
     tasks = view.tasks_of_service(service_id)
     return any(task.status.state is TaskState.RUNNING and task.one_off is None for task in tasks)
@@ -95,17 +107,22 @@ def _restarts(before: View, now: View) -> Counter[str]:
     found: Counter[str] = Counter()
     if before.table(Task.kind) is now.table(Task.kind):
         return found
-    earlier = _latest(before)
-    for slot, task in _latest(now).items():
-        old, count = earlier.get(slot), task.restarts.count
-        if old is not None and old.spec == task.spec:  # another spec counts from zero
-            count = max(0, count - old.restarts.count)
+    earlier = _latest(before.all(Task))
+    for slot, task in _latest(now.all(Task)).items():
+        old = earlier.get(slot)
+        count = _added(old, task)
         found[task.service_id] += count
         found[(old or task).node_id] += count
     return found
 
 
-def _latest(view: View) -> dict[tuple[str, int | str], Task]:
+def _added(old: Task | None, new: Task) -> int:
+    if old is None or old.spec != new.spec:  # another spec counts from zero
+        return new.restarts.count
+    return max(0, new.restarts.count - old.restarts.count)
+
+
+def _latest(tasks: Iterable[Task]) -> dict[tuple[str, int | str], Task]:
     """Return the newest task of each slot; a global service has a slot on each node."""
-    tasks = sorted(view.all(Task), key=lambda task: (task.created_at, task.restarts.count))
+    tasks = sorted(tasks, key=lambda task: (task.created_at, task.restarts.count))
     return {(task.service_id, task.slot or task.node_id): task for task in tasks if task.one_off is None}

@@ -2,6 +2,7 @@
 
 import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -99,6 +100,17 @@ async def test_the_first_requests_and_cpu_time_of_a_service_count(api: Api) -> N
     for before in (None, Reading(view, {})):  # a new leader; a node that has not answered before
         assert samples(before, now, created + 20 * SECOND)["web"].requests == 10
         assert samples(before, now, created + 2 * STEP)["web"].requests is None
+
+
+async def test_restarts_before_the_first_reading_count(api: Api, tmp_path: Path) -> None:  # noqa: F811
+    old = replace(TASK, restarts=RestartHistory(count=3))
+    await api.put(Node(id="n"), Service(id="web"), old, replace(old, id="steady", slot=2))
+    store, clock = api.manager.store, api.manager.clock
+    recorder = Recorder(store, clock, tmp_path / "day", lambda: True, dict, AsyncMock())
+    await api.put(replace(TASK, id="t2", restarts=RestartHistory(count=5)))
+    for _ in range(2):
+        await recorder._sample()
+        assert [recorder.day.copy([id]).total(clock.now()).restarts[-1] for id in ("web", "n")] == [2, 2]
 
 
 async def test_a_follower_copies_the_day_and_has_it_after_a_restart(api: Api, tmp_path: Path) -> None:  # noqa: F811
