@@ -100,5 +100,6 @@ async def _check_here(proxy: ManagerProxy, settings: BackupSettings, node_id: st
         node = (await proxy.call("GET", "/shoal/backup"))["Node"]
         raise FailedPrecondition(
             f"the backups are in the folder {settings.store.repository} of manager {node}: ask that manager, "
-            "or name the repository if it is here now"
+            "or name the repository if it is here now, as after a restore: "
+            "`shoal backup setup FOLDER --passphrase-file FILE`, which also resumes paused backups"
         )
