@@ -39,6 +39,9 @@ class Wanted(NamedTuple):
     labels: tuple[tuple[str, str], ...] = ()
     max_age: int = 0
     plain: bool = False
+    size: int = 0
+    """Only a sync volume has a size, in bytes."""
+    rebuild_after: int = 0
 
 
 def options(given: Mapping[str, str] | None) -> Wanted:
@@ -232,6 +235,8 @@ class Duties(msgspec.Struct, frozen=True):
     duties: tuple[Duty, ...] = ()
     owned: dict[str, int] = {}
     names: tuple[str, ...] = ()
+    sync: tuple[str, ...] = ()
+    """The node is to report on these sync volumes; `duties` and `owned` leave them out."""
 
 
 class Verdict(msgspec.Struct, frozen=True):
