@@ -110,6 +110,18 @@ class Mirror(Record, frozen=True):
     keys: dict[str, str] = {}
     """This maps node ids to the public keys of their tunnels."""
     verification: Verification | None = None
+    rooms: dict[str, int] = {}
+    """This maps node ids to the size that their files are large enough for."""
+    unusable: tuple[str, ...] = ()
+    """These nodes last reported a copy that is missing, failed or inconsistent."""
+    wanted_by: str = ""
+    """This task is being prepared on another node than the primary, which makes that node the secondary."""
+    failover_by: str = ""
+    """This user has asked the secondary, which is in sync, to take over."""
+    cluster_generation: int = 0
+    """The record was last checked in this `Cluster.generation`; in a later one it may be from a backup."""
+    unheard: tuple[str, ...] = ()
+    """The record may be out of date, and nothing is ordered until these nodes have reported."""
 
 
 class ReplicatedVolume(StoreObject, frozen=True):

@@ -177,6 +177,10 @@ class Answer(msgspec.Struct, frozen=True):
     """Where `source` takes connections ("ip:port"); empty: only through the leader."""
     has_copies: bool = False
     """It was used before, so a node that has nothing has lost the data."""
+    sync: bool = False
+    """It is a sync volume, whatever the task's options say."""
+    pending: bool = False
+    """What `wait` says will pass: the task does not fail, and the node asks again."""
 
 
 class Storage(msgspec.Struct, frozen=True):
@@ -311,6 +315,7 @@ class Mounted(msgspec.Struct, frozen=True):
     empty: bool = False
     has_copies: bool = False
     plain: bool = False
+    sync: bool = False
 
 
 class Peer(msgspec.Struct, frozen=True):

@@ -21,6 +21,10 @@ class Report(msgspec.Struct, frozen=True):
     """This is the highest epoch that the node has obeyed, which it stores."""
     was_primary: bool = False
     """That order made the node the primary."""
+    twin: str = ""
+    """That order named this node as the twin."""
+    minor: int = 0
+    """That order named this device number."""
     key: str = ""
     """The node's tunnel has this public key."""
     disk: Disk = "missing"
