@@ -24,6 +24,7 @@ from cluster.validation.handover import claims
 from cluster.validation.network_options import check_endpoint_options
 from cluster.validation.specs import check_service, check_service_update
 from cluster.volumes.replicated import follows
+from manager.admission import sync_volumes
 from manager.admission.affinity import check_affinity
 from manager.admission.images import check_images
 from manager.admission.mutators import mutated
@@ -84,6 +85,11 @@ _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     (_MANUAL, lambda tx, old, new: check_privileges(tx, old.spec if old else None, new.spec)),
     (_MANUAL, lambda tx, old, new: check_affinity(tx, old.spec if old else None, new.spec)),
     (_MANUAL, lambda tx, old, new: _check_replicated_volumes(tx, old, new.spec)),
+    (Origin.USER, lambda tx, old, new: sync_volumes.check_service(unscoped(tx), old, new, shrinking=False)),
+    (
+        Origin.ROLLBACK,
+        lambda tx, old, new: sync_volumes.check_service(unscoped(tx), old, new, shrinking=True),
+    ),
     (_MANUAL, lambda tx, old, new: check_images(tx, old.spec if old else None, new.spec)),
     (Origin.USER, lambda _, old, new: check_trial(old, new)),
     # A rollback does not follow the update's order, and a rotation has not chosen it.

@@ -182,6 +182,11 @@ def replaced(
 ) -> tuple[ReplicatedVolume | None, Replaced]:
     """Let a node put a user's data in the volume's place. Raises Conflict, InvalidArgument."""
     nodes = view.by_id(Node)
+    if options(asked.options).size or (volume is not None and exists(volume) and volume.sync is not None):
+        raise Conflict(
+            f"the data of volume {asked.volume} can't be replaced or converted with replication=sync: "
+            "copy the files with a container"
+        )
     if volume is None or not exists(volume):
         new = created(volume, Folder(asked.volume, options=asked.options, labels=asked.labels), node_id, now)
         if volume is not None and node_id in volume.folders:
@@ -232,6 +237,10 @@ def _node_for(view: View, asked: Locate) -> str:
     volume = volume if exists(volume) else None
     local = [node for node in view.all(Node) if name in node.description.local_volumes]
     hosts = ", ".join(sorted(host(nodes, node.id) for node in local))
+    if volume is not None and volume.sync is not None:
+        raise Conflict(
+            f"volume {name} has replication=sync: to {asked.action} it, copy its files with a container"
+        )
     if asked.action == "convert":
         if asked.node:
             return _named(view, asked.node)

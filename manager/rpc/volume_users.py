@@ -17,7 +17,9 @@ from cluster.volumes.replicated import (
     Replaced,
     Status,
     Storage,
+    options,
 )
+from manager.admission.sync_volumes import check_possible, check_replication, check_size
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.replicated_volumes import operations
@@ -35,7 +37,12 @@ async def mount(request: web.Request) -> web.Response:
     view = await access.confirmed()
     volume = view.get(ReplicatedVolume, asked.volume)
     if volume is not None and operations.exists(volume):
+        if asked.options and not asked.create:  # a user's; with `create` they may be a folder's old ones
+            check_replication(volume, wanted := options(asked.options))
+            check_size(volume, wanted.size)
         return answer(operations.mounted(view, volume, node_id))
+    if asked.options and options(asked.options).size:
+        check_possible(view, asked.volume, node_id=node_id)
     if not asked.create or records.older_managers(view):
         return answer(Mounted())
     check_allows(view, REPLICATED_VOLUMES)

@@ -11,7 +11,7 @@ import msgspec
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.protocol.codec import UNREADABLE
 from cluster.spec import Mount
-from cluster.volumes.replicated import DRIVER, Disown, Mounted, Mounting, OlderManagers, options
+from cluster.volumes.replicated import DRIVER, REPLICATION, Disown, Mounted, Mounting, OlderManagers, options
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes, blocking
@@ -122,9 +122,10 @@ class Ownership:
         try:
             if self._managers.present:
                 # First without the lock, which a copy may hold for long.
-                said = await self._ask(
-                    Mounting(name), START_TIMEOUT_SECONDS if known else ASK_TIMEOUT_SECONDS
+                first = Mounting(
+                    name, options=dict(given) if driver == DRIVER and REPLICATION in given else {}
                 )
+                said = await self._ask(first, START_TIMEOUT_SECONDS if known else ASK_TIMEOUT_SECONDS)
                 if said.refusal or not (said.exists or replicated):
                     return said.refusal
                 async with self._local.lock(name):
@@ -136,6 +137,10 @@ class Ownership:
             if name in self.names and not here:
                 return f"volume {name} is replicated, and its data is on another node"
         if driver == DRIVER and not self._local.driver(name):
+            if options(given).size:
+                raise Unavailable(
+                    f"volume {name}: replication=sync needs a cluster of two nodes whose managers answer"
+                )
             async with self._local.lock(name):
                 await self._local.create(name, labels, given)
                 if not options(given).plain:
