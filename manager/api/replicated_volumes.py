@@ -11,7 +11,7 @@ from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import NotFound
 from cluster.objects import Node, Service, Task
-from cluster.objects.replicated_volume import Failover, ReplicatedVolume
+from cluster.objects.replicated_volume import Failover, Mirror, ReplicatedVolume
 from cluster.rbac import UserRole
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import max_age
@@ -128,10 +128,7 @@ def _volume_json(view: View, volume: ReplicatedVolume, services: Sequence[Servic
         "Error": printable(volume.errors.get(volume.node_id, "")),
         "Services": sorted(service.spec.name for service in services),
         "TaskID": volume.task_id if uses else "",
-        "WantedCopies": volume.most_copies,
-        "Every": volume.every,
-        "MaxAge": max_age(volume),
-        "Copies": _copies_json(view, volume, now),
+        **(_sync_json(view, volume, volume.sync, now) if volume.sync else _async_json(view, volume, now)),
         "Failovers": [_failover_json(each) for each in volume.failovers],
         "SetAside": [
             {
@@ -149,6 +146,53 @@ def _volume_json(view: View, volume: ReplicatedVolume, services: Sequence[Servic
             {"Kind": each.kind, "Message": each.text, "Advice": each.advice}
             for each in problems(view, [volume], now)
         ],
+    }
+
+
+def _async_json(view: View, volume: ReplicatedVolume, now: int) -> Json:
+    return {
+        "Replication": "async",
+        "WantedCopies": volume.most_copies,
+        "Every": volume.every,
+        "MaxAge": max_age(volume),
+        "Copies": _copies_json(view, volume, now),
+    }
+
+
+def _sync_json(view: View, volume: ReplicatedVolume, mirror: Mirror, now: int) -> Json:
+    """Return the mirror's state. The secondary is among `Copies` too, which earlier clients read."""
+    from manager.replicated_volumes.sync_status import capacity, percent, state
+
+    last = mirror.verification
+    at = now if mirror.in_sync else mirror.outdated_at
+    secondary = {
+        "Node": hostname(view, mirror.secondary),
+        "NodeID": mirror.secondary,
+        "Time": rfc3339(at) if at else None,
+        "Age": max(0, now - at) if at else None,
+        "Error": printable(volume.errors.get(mirror.secondary, "")),
+    }
+    return {
+        "Replication": "sync",
+        "Copies": [secondary] if mirror.secondary else [],
+        "Sync": {
+            "Secondary": secondary["Node"],
+            "State": state(view.by_id(Node), mirror),
+            "InSync": mirror.in_sync,
+            "Percent": percent(mirror),
+            "ToCopy": mirror.to_copy,
+            "OutdatedSince": rfc3339(mirror.outdated_at) if mirror.outdated_at else None,
+            "Capacity": capacity(mirror),
+            "WantedCapacity": mirror.size,
+            "RebuildAfter": mirror.rebuild_after,
+            "Verification": last
+            and {
+                "AskedAt": rfc3339(last.asked_at),
+                "EndedAt": rfc3339(last.ended_at) if last.ended_at else None,
+                "Different": last.different,
+                "Error": printable(last.error),
+            },
+        },
     }
 
 

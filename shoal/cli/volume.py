@@ -102,7 +102,15 @@ def _row(found: Json) -> Record:
         "SetAside": ", ".join(each["ID"] for each in found["SetAside"]),
         "Status": ", ".join(dict.fromkeys(each["Kind"] for each in found["Problems"])) or "ok",
     }
+    if sync := found.get("Sync"):
+        fields["Size"] = f"{size(found['Size'])} / {size(sync['Capacity'])}"
+        fields["Copies"] = _secondary(sync)
     return Record(fields)
+
+
+def _secondary(sync: Json) -> str:
+    done = f" {sync['Percent']}%" if sync["State"] == "syncing" and sync["Percent"] is not None else ""
+    return f"{sync['Secondary']} ({sync['State']}{done})" if sync["Secondary"] else "none"
 
 
 def _copy(copy: Json) -> str:
@@ -127,10 +135,12 @@ def _readable(found: Json) -> Json:
     """Return the object with its durations and sizes in words."""
     shown = dict(found)
     for key, value in found.items():
-        if key in ("Age", "Every", "MaxAge", "Missing") and value is not None:
+        if key in ("Age", "Every", "MaxAge", "Missing", "RebuildAfter") and value is not None:
             shown[key] = duration_text(value // SECOND * SECOND)
-        elif key == "Size":
+        elif key in ("Size", "Capacity", "WantedCapacity", "ToCopy", "Different"):
             shown[key] = size(value)
+        elif key in ("Sync", "Verification") and value is not None:
+            shown[key] = _readable(value)
         elif key in ("Copies", "Failovers", "SetAside"):
             shown[key] = [_readable(each) for each in value]
     return shown
