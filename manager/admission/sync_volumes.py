@@ -3,16 +3,14 @@
 A volume never changes its replication in silence, and never shrinks. Pure.
 """
 
-from collections.abc import Iterable
-
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument
 from cluster.objects import SYNC_VOLUMES, Node, ReplicatedVolume, Service
 from cluster.objects.formats import SYNC_REPLICATION
-from cluster.spec import Mount, TaskSpec
-from cluster.volumes.replicated import ASYNC, REPLICATION, SIZE, SYNC, Wanted, mounts, options, size_option
+from cluster.spec import TaskSpec
+from cluster.volumes.replicated import ASYNC, REPLICATION, SIZE, SYNC, Wanted, size_option
 from manager.constraint.enforcer import unfit
 from manager.replicated_volumes.nodes import able
-from manager.replicated_volumes.users import volume_names
+from manager.replicated_volumes.users import wanted_volumes
 from manager.store import View
 from manager.store.format import check_allows
 
@@ -25,8 +23,8 @@ def check_service(view: View, old: Service | None, new: Service, *, shrinking: b
 
     With `shrinking`, a size may be less than the volume's, which then stays: a rollback brings such a size.
     """
-    before = dict(_asked(old)) if old is not None else {}
-    for name, wanted in _asked(new):
+    before = wanted_volumes(old) if old is not None else {}
+    for name, wanted in wanted_volumes(new).items():
         volume = _existing(view, name)
         if volume is not None:
             check_replication(volume, wanted)
@@ -92,14 +90,3 @@ def _fault(node: Node, task: TaskSpec | None) -> str:
 def _existing(view: View, name: str) -> ReplicatedVolume | None:
     volume = view.get(ReplicatedVolume, name)
     return volume if volume is not None and not volume.removed and volume.node_id else None
-
-
-def _asked(service: Service) -> Iterable[tuple[str, Wanted]]:
-    replicated = list(mounts(service.spec.task_template.container_spec))
-    named = volume_names(service.id, service.spec) if replicated else {}
-    return ((name, _wanted(mount)) for name, mount in named.items() if mount in replicated)
-
-
-def _wanted(mount: Mount) -> Wanted:
-    driver = mount.volume_options.driver_config if mount.volume_options else None
-    return options(driver.options if driver else None)

@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from cluster.objects.replicated_volume import Failover, ReplicatedVolume
+from cluster.objects.replicated_volume import Failover, Mirror, ReplicatedVolume
 from cluster.seams import SECOND
 from cluster.values.quantities import duration_text
+from cluster.volumes.replicated import ASYNC, SYNC, size_option
 
 
 def missing(failover: Failover) -> int:
@@ -55,6 +56,19 @@ def audited(old: ReplicatedVolume, new: ReplicatedVolume) -> Iterator[str]:
         yield f"data set aside as {id} ({after[id].reason})"
     for id in sorted(before.keys() - after.keys()):
         yield f"data {id} is no longer set aside"
+    if not (old.removed or new.removed):
+        yield from _asked_of_mirror(old.sync, new.sync)
+
+
+def _asked_of_mirror(old: Mirror | None, new: Mirror | None) -> Iterator[str]:
+    if old is None or new is None:
+        if old is not new:
+            yield f"converted to replication={ASYNC if new is None else SYNC}"
+        return
+    if old.size != new.size:
+        yield f"size: {size_option(old.size)} → {size_option(new.size)}"
+    if new.verification and new.verification.asked_at != (old.verification and old.verification.asked_at):
+        yield "asked to compare its two copies"
 
 
 def _rounded_up(nanoseconds: int) -> int:

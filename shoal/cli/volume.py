@@ -233,6 +233,27 @@ def acknowledge(session: Session, names: tuple[str, ...]) -> None:
 
 @volume.command()
 @click.argument("name", metavar="VOLUME")
+@click.argument("wanted", metavar="SIZE")
+@pass_session
+def resize(session: Session, name: str, wanted: str) -> None:
+    """Grow the sync volume VOLUME to SIZE, such as 20g, while it is in use."""
+    answer = session.engine.post(_path(name, "resize"), {"Size": wanted})
+    print_line(name)
+    say(f"it grows to {size(answer['Size'])} once both nodes have room: see `shoal volume inspect {name}`")
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@pass_session
+def verify(session: Session, name: str) -> None:
+    """Compare the two copies of the sync volume VOLUME block by block, while it is in use."""
+    session.engine.post(_path(name, "verify"))
+    print_line(name)
+    say(f"its copies are being compared: `shoal volume inspect {name}` shows the result")
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
 @click.argument("id")
 @flag("-f --force", "Go on although the volume's node is down; its machine must be off")
 @pass_session

@@ -3,14 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
-from cluster.errors import Conflict, FailedPrecondition, InvalidArgument
-from cluster.objects import SYNC_VOLUMES, ReplicatedVolume, Service
+from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgument
+from cluster.objects import SYNC_VOLUMES, Quota, ReplicatedVolume, Service
 from cluster.objects.replicated_volume import Mirror
 from cluster.seams import SECOND
 from cluster.spec import Placement
 from cluster.states import NodeState
 from cluster.volumes.replicated import options, options_of
 from manager.admission.sync_volumes import check_possible, check_service
+from manager.rbac.quotas import _check_sync_sizes
 from tests.fakes.world import World
 from tests.unit.replicated_volumes.volumes import KNOWS, node, service
 
@@ -99,3 +100,11 @@ def test_a_volume_never_shrinks_but_a_service_may_keep_the_size_that_it_had():
     check_service(view, db("2g"), db("1g"), shrinking=True)
     with pytest.raises(InvalidArgument, match="has size=2g, and can't shrink to 1g"):
         check_service(view, db("2g"), db("1g"), shrinking=False)
+
+
+def test_the_whole_size_counts_for_a_stacks_quota():
+    quota = Quota(stack="shop", volume_bytes=3 * GIB)
+    view = view_of(replace(MIRRORED, id="data", labels=(("com.docker.stack.namespace", "shop"),)))
+    _check_sync_sizes(view, quota, db(), db("3g"))
+    with pytest.raises(Forbidden, match="volume size: 2GiB more, 1GiB of 3GiB left"):
+        _check_sync_sizes(view, quota, db(), db("4g"))
