@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgument
 from cluster.objects import SYNC_VOLUMES, Quota, ReplicatedVolume, Service
 from cluster.objects.replicated_volume import Mirror
+from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import Placement
 from cluster.states import NodeState
@@ -104,7 +105,8 @@ def test_a_volume_never_shrinks_but_a_service_may_keep_the_size_that_it_had():
 
 def test_the_whole_size_counts_for_a_stacks_quota():
     quota = Quota(stack="shop", volume_bytes=3 * GIB)
-    view = view_of(replace(MIRRORED, id="data", labels=(("com.docker.stack.namespace", "shop"),)))
+    of_shop = Service(id="db", spec=replace(db().spec, labels={STACK: "shop"}))
+    view = view_of(of_shop, replace(MIRRORED, service_name="db"))
     _check_sync_sizes(view, quota, db(), db("3g"))
     with pytest.raises(Forbidden, match="volume size: 2GiB more, 1GiB of 3GiB left"):
         _check_sync_sizes(view, quota, db(), db("4g"))
