@@ -1,7 +1,7 @@
 """A node decides what to report of a sync volume, and which step brings its copy nearer to an order.
 
-A round is: `report`, get an order, `obey` it, and take `next_step` until there is none or one comes again.
-An order's `alone` must not be used once another report was sent.
+A round is: take each `urgent_step`, `report`, get an order, `obey` it, and take `next_step` until there is
+none or one comes again. An order's `alone` must not be used once another report was sent.
 """
 
 from typing import Literal
@@ -142,12 +142,24 @@ def usable(order: Order | None, seen: Seen) -> bool:
     return serving and seen.promoted and seen.mounted and seen.disk != "failed"
 
 
+def urgent_step(seen: Seen) -> Step | None:
+    """Return the step that needs no order, and comes before any report.
+
+    DRBD does not suspend a primary whose disk has failed a write, so that one could acknowledge writes alone.
+    """
+    if seen.promoted and seen.disk in ("inconsistent", "failed") and seen.writers:
+        return "kill"
+    return "detach" if seen.promoted and seen.disk == "inconsistent" else None
+
+
 def next_step(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
     """Return the next step for an order that `obey` has accepted; None if there is nothing to do for now."""
+    if step := urgent_step(seen):
+        return step
+    if seen.promoted and (order.role != "primary" or seen.disk == "failed"):
+        return _depose(seen)
     if order.role == "primary":
         return _as_primary(obeyed, order, seen)
-    if seen.promoted:
-        return _depose(seen)
     if order.role == "secondary":
         return _as_secondary(obeyed, order, seen)
     if seen.up:
@@ -206,7 +218,7 @@ def _as_primary(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
         return _promotion(obeyed, order, seen)
     if seen.suspended and order.alone and seen.link != "connected":
         return "resume"
-    if seen.disk == "uptodate" and (step := _link(obeyed, order, seen)):
+    if step := _link(obeyed, order, seen):
         return step
     if seen.suspended or seen.busy:
         return None
