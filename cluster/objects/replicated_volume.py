@@ -189,6 +189,10 @@ class ReplicatedVolume(StoreObject, frozen=True):
     """A user has removed the volume; the record is deleted when no node has a folder of it."""
     sync: Mirror | None = None
     """The volume is replicated synchronously, and has neither periodic copies nor leases."""
+    unfinished: str = ""
+    """The volume is being filled from the set-aside data with this id; nobody may use it meanwhile."""
+    mirror_ended: int = 0
+    """A conversion ended the volume's mirror in this epoch: nodes delete their files of earlier ones."""
 
     def owned_by(self, node_id: str) -> "ReplicatedVolume":
         """Return the record with another owner, in the next generation."""

@@ -393,6 +393,7 @@ class Locate(msgspec.Struct, frozen=True):
     action: str
     set_aside: str = ""
     node: str = ""
+    options: dict[str, str] = {}
 
 
 class Located(msgspec.Struct, frozen=True):
@@ -403,6 +404,8 @@ class Located(msgspec.Struct, frozen=True):
     hostname: str
     address: str = ""
     ticket: str = ""
+    sync: bool = False
+    """The volume is a sync volume, is to become one, or has not finished ceasing to be one."""
 
 
 class Replace(msgspec.Struct, frozen=True):

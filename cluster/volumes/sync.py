@@ -7,6 +7,8 @@ from typing import Literal
 
 import msgspec
 
+from cluster.rbac import SHOAL, Caller
+
 Disk = Literal["missing", "failed", "inconsistent", "outdated", "consistent", "uptodate", "unknown"]
 """A copy is in one of DRBD's disk states. `missing`: the node has no files; `unknown`: it can't be seen."""
 Role = Literal["primary", "secondary", "keep", "none"]
@@ -85,3 +87,34 @@ class Order(msgspec.Struct, frozen=True):
     verify: int = 0
     """The primary is to run the verification that was asked for at this time."""
     labels: tuple[tuple[str, str], ...] = ()
+
+
+class Refill(msgspec.Struct, frozen=True):
+    """A node asks at …/refill to fill a volume from its set-aside data `source`, for a user.
+
+    `check` changes nothing. From `begin` to `end` nobody may use the volume. `options` are those of a new
+    volume, or with `convert` those that the volume gets.
+    """
+
+    volume: str
+    ticket: str
+    step: Literal["check", "begin", "end"] = "check"
+    source: str = ""
+    convert: bool = False
+    user: Caller = SHOAL
+    options: dict[str, str] = {}
+    labels: dict[str, str] = {}
+
+
+class Refilling(msgspec.Struct, frozen=True):
+    """The managers answer a `Refill` with the volume as it is after `begin`, and the next step's ticket."""
+
+    ticket: str = ""
+    generation: int = 0
+    size: int = 0
+    """A sync volume has this many bytes; 0: the volume is async."""
+    plain: bool = False
+    was_sync: bool = False
+    """It was a sync volume before this step."""
+    unfinished: str = ""
+    """It was being filled from this set-aside data before this step."""
