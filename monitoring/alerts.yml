@@ -162,7 +162,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Sync volume {{ $labels.volume }} is nearly full
-          description: "Raise its option `size`. `shoal volume ls` shows how much is used."
+          description: "Type `shoal volume ls` to see how much is used. `shoal volume resize` grows it."
 
       - alert: ShoalVolumeDataSetAside
         expr: shoal_volume_problems{kind="set-aside"} > 0

@@ -43,7 +43,7 @@ def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
             f"{size_text(capacity(mirror))} are used",
             f"It grows to {size_text(mirror.size)} once both of its nodes are up and have the room"
             if mirror.size > capacity(mirror)
-            else "Raise its option `size` in the service, or delete files",
+            else f"Grow it with `shoal volume resize {volume.id} SIZE`, or delete files",
         )
 
 

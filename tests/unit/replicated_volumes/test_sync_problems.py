@@ -46,7 +46,7 @@ def state(down: str = "", used: int = GIB, errors: dict[str, str] | None = None,
         ({"errors": {"b": "no room"}}, "secondary", "on b: no room"),
         ({"verification": Verification(asked_at=1, ended_at=2, different=4096)}, "verification", "4KiB"),
         ({"verification": Verification(asked_at=1, error="link lost")}, "verification", "link lost"),
-        ({"used": 7 * GIB // 2}, "nearly-full", "Raise its option `size`"),
+        ({"used": 7 * GIB // 2}, "nearly-full", "`shoal volume resize db SIZE`"),
         ({"used": GIB, "grown": GIB}, "nearly-full", "It grows to 4GiB"),
     ],
 )
