@@ -91,7 +91,9 @@ def tools(machine: Machine) -> Iterator[Finding]:
 
 def sync_volumes(machine: Machine) -> Iterator[Finding]:
     """Check what sync volumes need beyond their programs, whose absence `tools` reports."""
-    if machine.sync_volumes is None or any(_SYNC_PROGRAMS.intersection(need.names) for need in machine.missing):
+    if machine.sync_volumes is None or any(
+        _SYNC_PROGRAMS.intersection(need.names) for need in machine.missing
+    ):
         return
     if not machine.sync_volumes:
         yield Finding("tools", "DRBD", Level.OK)
