@@ -139,8 +139,7 @@ class Drbd:
             if seen.disk != "failed":
                 return
             await self.down()
-        if trouble := await asyncio.to_thread(needs.unsafe_helper):
-            raise DrbdFailed(trouble)
+        await asyncio.to_thread(needs.disable_helper)
         await _setup("new-resource", self.resource, "--on-no-data-accessible=io-error")
         try:
             await _setup("new-minor", self.resource, self._minor, 0)

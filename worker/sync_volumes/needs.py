@@ -1,10 +1,10 @@
 """This module finds what a node lacks for sync volumes. It runs at each start, so it imports little."""
 
-import os
 import subprocess
 from contextlib import suppress
 from pathlib import Path
 
+from cluster.errors import Unavailable
 from worker.runtime.spawn import ENVIRONMENT, find
 
 _PROGRAMS = {
@@ -13,8 +13,7 @@ _PROGRAMS = {
     "mkfs.ext4": "e2fsprogs",
     "resize2fs": "e2fsprogs",
 }
-_RELEASING = range(3, 8)
-"""With these exit codes of its fence-peer helper, DRBD takes the peer for fenced and lets writes go on."""
+_HELPER, _DISABLED = "sys/module/drbd/parameters/usermode_helper", "disabled"
 _TIMEOUT_SECONDS = 10
 
 
@@ -30,39 +29,44 @@ def lacking(root: Path = Path("/")) -> str:
         return "the kernel has no loop devices: `modprobe loop`"
     status = root / "proc/drbd"
     if not status.exists() and (modprobe := find("modprobe")):
-        _exit_code(modprobe, "drbd")
+        _output(modprobe, "drbd")
     try:
         version = status.read_text().removeprefix("version: ").partition(" ")[0]
     except OSError:
         return "the kernel has no DRBD: install the package with its extra modules, and `modprobe drbd`"
     if not version.startswith("8.4."):
         return f"the kernel's module is DRBD {version}, and Shoal drives only 8.4, which comes with Linux"
-    return unsafe_helper(root)
+    return _helper_in_use(root)
 
 
-def unsafe_helper(root: Path = Path("/")) -> str:
-    """Say why a primary here might go on writing unasked when it loses its peer; "" if it would wait.
+def disable_helper(root: Path = Path("/")) -> None:
+    """Have the kernel call no helper for DRBD's events. Raises Unavailable if others need it, and OSError.
 
-    The kernel then calls a helper, which has to fail. One of the administrator's own is not tried out,
-    because it may switch a machine off.
+    Without a configuration `drbdadm` fails before each resync, which ends the connection. And if a helper
+    said that a lost peer is fenced, the primary would write alone unasked; with none, it waits.
     """
+    if reason := _helper_in_use(root):
+        raise Unavailable(reason)
+    if (root / _HELPER).read_text().strip() != _DISABLED:
+        (root / _HELPER).write_text(_DISABLED)
+
+
+def _helper_in_use(root: Path) -> str:
     try:
-        helper = (root / "sys/module/drbd/parameters/usermode_helper").read_text().strip()
+        helper = (root / _HELPER).read_text().strip()
     except OSError as error:
         return f"DRBD's parameter usermode_helper can't be read: {error.strerror}"
-    if not os.path.isabs(helper) or not os.path.exists(helper):
+    if helper == _DISABLED:
         return ""
-    if os.path.basename(helper) != "drbdadm":
-        return f"DRBD's parameter usermode_helper is {helper}: set it to drbdadm's path, or to `disabled`"
-    if (code := _exit_code(helper, "fence-peer", "shoal-probe")) in _RELEASING:
-        return (
-            f"`drbdadm fence-peer` ends with code {code} for an unknown resource, which would let one copy "
-            "be written alone: check /etc/drbd.conf, or set DRBD's parameter usermode_helper to `disabled`"
-        )
+    advice = f"sync volumes need the drbd module's parameter usermode_helper={_DISABLED}"
+    if Path(helper).name != "drbdadm":
+        return f"DRBD calls the helper {helper}, and {advice}"
+    if _output(helper, "sh-resources").strip():
+        return f"/etc/drbd.conf has resources, whose handlers need DRBD's helper, and {advice}"
     return ""
 
 
-def _exit_code(*command: str) -> int | None:
+def _output(*command: str) -> bytes:
     with suppress(OSError, subprocess.TimeoutExpired):
         return subprocess.run(
             command,
@@ -71,5 +75,5 @@ def _exit_code(*command: str) -> int | None:
             env=ENVIRONMENT,
             timeout=_TIMEOUT_SECONDS,
             check=False,
-        ).returncode
-    return None
+        ).stdout
+    return b""
