@@ -74,6 +74,13 @@ async def fail_over(request: web.Request) -> web.Response:
     def write(tx: Transaction) -> Failover:
         volume = _found(tx.get(ReplicatedVolume, name), name)
         node_id = find_node(tx, wanted.node).id if wanted.node else ""
+        if volume.sync is not None:
+            from manager.sync_volumes import failover
+
+            user, now = who.name or "a user", clock.now()
+            changed, made = failover.by_hand(tx, volume, node_id, user, now, force=wanted.force)
+            tx.update(changed)
+            return made
         changed = by_hand(tx, volume, node_id, who.name or "a user", clock.now(), force=wanted.force)
         tx.update(changed)
         return changed.failovers[-1]

@@ -44,10 +44,24 @@ def newly_acknowledged(old: ReplicatedVolume, new: ReplicatedVolume) -> list[Fai
     return [each for each in new.failovers if each.acknowledged_at and each.generation not in known]
 
 
+def taken_over(old: ReplicatedVolume, new: ReplicatedVolume) -> bool:
+    """Tell whether a change is a sync volume's failover without loss, which leaves no `Failover`."""
+    was, now = old.sync, new.sync
+    if was is None or now is None or was.unheard or now.unheard or new_failovers(old, new):
+        return False
+    return was.in_sync and not now.in_sync and new.node_id == was.secondary
+
+
 def audited(old: ReplicatedVolume, new: ReplicatedVolume) -> Iterator[str]:
     """Yield what the audit log records of a change; nothing of routine copies and moves."""
     if new.removed and not old.removed:
         yield "removed, with its copies"
+    if old.sync is not None and taken_over(old, new):
+        by = f", as {old.sync.failover_by} asked" if old.sync.failover_by else ""
+        yield (
+            f"failed over from {old.hostname or old.node_id} to its secondary {new.hostname or new.node_id}"
+            f"{by}: no acknowledged write is missing"
+        )
     yield from map(failover_text, new_failovers(old, new))
     for failover in newly_acknowledged(old, new):
         yield f"acknowledged that it {failover_text(failover)}"

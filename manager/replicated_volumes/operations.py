@@ -32,6 +32,9 @@ def created(volume: ReplicatedVolume | None, folder: Folder, node_id: str, now: 
 
 def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str) -> ReplicatedVolume:
     """Note that a node has a folder of the volume, what that is, and what the node has set aside."""
+    if volume.sync is not None:  # its node reports all else at …/sync
+        listed = folder.set_aside or node_id in volume.folders
+        return _with_set_aside(volume, folder, node_id) if listed and not volume.removed else volume
     unseen = any(begin <= folder.owned < end for begin, end in volume.skipped)
     if unseen:
         volume = replace(volume, obsolete=tuple(each for each in volume.obsolete if each != node_id))
@@ -54,11 +57,15 @@ def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str)
         ahead[node_id] = folder.owned
         if not reached(view.by_id(Node), volume.node_id):
             volume = replace(decide.ownerless(volume), address="")
+    return _with_set_aside(replace(volume, ahead=ahead), folder, node_id)
+
+
+def _with_set_aside(volume: ReplicatedVolume, folder: Folder, node_id: str) -> ReplicatedVolume:
     own = [replace(each, node_id=node_id) for each in folder.set_aside[-MAX_SET_ASIDE:]]
     ids = {(each.id, each.at) for each in own}
     others = (each for each in volume.set_aside if each.node_id != node_id and (each.id, each.at) not in ids)
     listed = sorted((*others, *own), key=lambda each: (each.at, each.id))
-    return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed), ahead=ahead)
+    return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed))
 
 
 def _inherited(volume: ReplicatedVolume, folder: Folder, old_id: str, node_id: str) -> ReplicatedVolume:
@@ -124,7 +131,8 @@ def _same(view: View, one: str, other: str) -> bool:
 
 def _holders(volume: ReplicatedVolume) -> set[str]:
     """Return the nodes that the managers have given the data."""
-    return {*_having(volume), *volume.receivers, *volume.overtaken}
+    secondary = (volume.sync.secondary,) if volume.sync is not None else ()
+    return {*_having(volume), *volume.receivers, *volume.overtaken, *secondary}
 
 
 def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:
@@ -139,6 +147,8 @@ def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:
         return Mounted(exists=True, refusal=why)
     if task is not None and task.node_id != node_id:
         return Mounted(exists=True, refusal=f"volume {name} is moving to {host(nodes, task.node_id)}")
+    if volume.sync is not None:
+        return Mounted(True, blocked(nodes, volume), volume.generation, sync=True)
     return Mounted(True, generation=volume.generation, has_copies=volume.had_data, plain=volume.plain)
 
 

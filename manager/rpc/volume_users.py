@@ -46,6 +46,10 @@ async def mount(request: web.Request) -> web.Response:
     if not asked.create or records.older_managers(view):
         return answer(Mounted())
     check_allows(view, REPLICATED_VOLUMES)
+    if options(asked.options).size or (volume is not None and volume.sync is not None):
+        from manager.rpc import sync_volumes
+
+        return answer(await sync_volumes.create(access, node_id, asked))
 
     def create(tx: Transaction) -> Mounted:
         before = tx.get(ReplicatedVolume, asked.volume)
