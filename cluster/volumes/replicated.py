@@ -132,6 +132,13 @@ def mounts(container: ContainerSpec | None) -> Iterator[Mount]:
             yield mount
 
 
+def is_sync(mount: Mount) -> bool:
+    """Return whether a mount of a replicated volume asks for synchronous replication."""
+    driver = mount.volume_options.driver_config if mount.volume_options else None
+    given = (driver.options if driver else None) or {}
+    return given.get(REPLICATION, ASYNC).strip().lower() == SYNC
+
+
 def follows(spec: ServiceSpec) -> bool:
     """Return whether a service has replicated volumes."""
     return any(True for _ in mounts(spec.task_template.container_spec))

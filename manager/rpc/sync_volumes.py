@@ -4,15 +4,16 @@ from collections.abc import Callable
 
 from cluster.errors import Conflict
 from cluster.objects import ReplicatedVolume, Task
-from cluster.objects.formats import REPLICATED_VOLUMES
+from cluster.objects.formats import SYNC_REPLICATION
 from cluster.rbac import SHOAL
 from cluster.volumes.replicated import Answer, Mounted, Mounting, Use, options, volumes_of
 from cluster.volumes.sync import Order, Report
+from manager.admission.sync_volumes import check_possible
 from manager.api.access import Access
 from manager.replicated_volumes import operations
 from manager.rpc import volume_records
 from manager.store import Transaction, View
-from manager.store.format import allows
+from manager.store.format import allows, check_allows
 from manager.sync_volumes import records, restored, tasks
 from manager.sync_volumes.orders import no_order
 from manager.sync_volumes.reports import reported
@@ -58,8 +59,7 @@ async def create(access: Access, node_id: str, asked: Mounting) -> Order | Answe
     def decide(view: View, volume: ReplicatedVolume | None) -> Decision:
         if volume is None:
             _check_managers(view)
-            if why := records.unsupported(view, asked.volume, node_id):
-                raise Conflict(why)
+            check_possible(view, asked.volume, node_id=node_id)
             wants = options(asked.options)._replace(labels=tuple(sorted(asked.labels.items())))
             volume = records.created(view, asked.volume, wants, node_id, access.clock.now())
         elif not operations.exists(volume):
@@ -90,8 +90,9 @@ async def _decided(
 
 
 def _may_create(view: View) -> bool:
-    return allows(view, REPLICATED_VOLUMES) and not volume_records.older_managers(view)
+    return allows(view, SYNC_REPLICATION) and not volume_records.older_managers(view)
 
 
 def _check_managers(view: View) -> None:
+    check_allows(view, SYNC_REPLICATION)
     volume_records.check_managers(view)

@@ -65,7 +65,7 @@ def created(view: View, name: str, asked: Wanted, node_id: str, now: int) -> Rep
 
 
 def wanted(volume: ReplicatedVolume, asked: Wanted) -> ReplicatedVolume:
-    """Return the record with a task's options, if it has any. A rollback to a smaller size keeps the larger."""
+    """Return the record with a task's options, if it has any. The size never falls."""
     if not asked.size:
         return volume
     sync = mirror(volume)

@@ -23,7 +23,8 @@ def admitted(
         why = f"a removed volume {name} is still being deleted on {hosts or 'its nodes'}"
         return Answer(wait=why, sync=bool(wants.size), pending=bool(wants.size))
     if volume is not None and volume.sync is None:
-        return Answer(wait=f"volume {name} exists, and is replicated asynchronously", sync=True)
+        why = f"volume {name} has replication=async: `shoal volume convert {name}` changes that"
+        return Answer(wait=why, sync=True)
     if why := records.unsupported(view, name, task.node_id):
         return Answer(wait=why, sync=True)
     if volume is not None:
