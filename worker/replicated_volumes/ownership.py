@@ -81,7 +81,9 @@ class Ownership:
         """Return the files of a volume whose owner this node is. Raises ShoalError, OSError."""
         if self._local.driver(name) != DRIVER:
             raise _gone(name)
-        if self._local.contents(name).state.role != "present":
+        if self._local.is_sync(name):
+            await self._local.mirrors.mounted(name)
+        elif self._local.contents(name).state.role != "present":
             await self.confirm(name)
         return await self._local.open(name)
 
@@ -159,6 +161,14 @@ class Ownership:
             for name in sorted({name for name in names if self._local.driver(name) == DRIVER}):
                 if name not in own:
                     await stack.enter_async_context(self._local.lock(name))
+                if self._local.is_sync(name):
+                    if name not in own and self._managers.present:
+                        with suppress(Unavailable, TimeoutError):  # only the primary has it mounted
+                            if why := (await self._ask(Mounting(name), START_TIMEOUT_SECONDS)).refusal:
+                                raise Conflict(why)
+                    await stack.enter_async_context(self._local.mirrors.serving(name))
+                    stack.callback(self._local.starts.update, [name])
+                    continue
                 stack.enter_context(self._leases.starting(name))
                 await self._local.open(name)
                 if self._managers.present:
@@ -195,7 +205,12 @@ class Ownership:
     async def _obey(self, asked: Mounting, said: Mounted) -> str:
         """Own the volume if the managers say so; else return their refusal."""
         name = asked.volume
-        if said.exists and not said.refusal:
+        if said.exists and not said.refusal and said.sync:
+            self._local.mirrors.folder(name, asked.labels.items())
+            await self._local.mirrors.mounted(name)
+        elif said.exists and not said.refusal:
+            if self._local.is_sync(name):
+                return f"this node still has a sync volume of the name {name}"
             if said.has_copies and not self._local.driver(name):
                 raise await self._disown(Disown(name, said.generation))
             contents = await self._local.create(name, asked.labels, asked.options)

@@ -233,6 +233,11 @@ class Storage:
 def _copy_into_subvolume(source: Path, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     disk.btrfs("subvolume", "create", target)
+    copy_files(source, target)
+
+
+def copy_files(source: Path, target: Path) -> None:
+    """Copy a folder's files with all their attributes. Raises CopyFailed."""
     command = ("cp", "--archive", "--preserve=xattr", "--no-target-directory", str(source), str(target))
     done = subprocess.run(command, capture_output=True, env=ENVIRONMENT, errors="replace", check=False)
     if done.returncode:

@@ -49,6 +49,8 @@ class Obeyed(msgspec.Struct, frozen=True):
     twin: str = ""
     minor: int = 0
     formatted: bool = False
+    unwanted: bool = False
+    """The order was to keep nothing, so the folder goes once nothing else needs it."""
     linked: Twin | None = None
     """The device was last told to connect to this node."""
     grown: int = 0
@@ -91,6 +93,7 @@ def obey(obeyed: Obeyed, order: Order) -> Obeyed | None:
         primary=order.role == "primary",
         twin=order.twin.node_id if order.twin else "",
         minor=order.minor or obeyed.minor,
+        unwanted=order.role == "none",
         formatted=obeyed.formatted or order.formatted,
     )
 

@@ -28,6 +28,8 @@ from shoal.daemon.swarm.node import SwarmNode
 from worker.api.images import image_users
 from worker.engine import Engine
 from worker.replicated_volumes.live_migration import LiveMigrations
+from worker.replicated_volumes.local import LocalVolumes
+from worker.replicated_volumes.mirrors import Mirrors
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.replicated_volumes.watchdog import ProcessWatchdog
 
@@ -42,7 +44,15 @@ class SwarmParts:
         managers = VolumeManagers(store, self.membership, clock)
         watchdog = ProcessWatchdog(run / "watchdog")
         names = engine.data_root / "replicated-volumes.json"
-        self.volumes = ReplicatedVolumes(engine.volumes, engine.runtime, managers, clock, watchdog, names)
+
+        def mirrors(local: LocalVolumes) -> Mirrors:
+            from worker.sync_volumes.volumes import SyncVolumes
+
+            return SyncVolumes(local, managers, self._tunnel_place, self.volumes.changed, clock)
+
+        self.volumes: ReplicatedVolumes = ReplicatedVolumes(
+            engine.volumes, engine.runtime, managers, clock, watchdog, names, mirrors
+        )
         engine = replace(engine, volume_gate=self.volumes.gate)
         self.ports = {
             number: NodePort(number, store, self.membership, clock, engine.network.description_changed.set)
@@ -83,6 +93,10 @@ class SwarmParts:
     def membership(self) -> Membership | None:
         """Return the node's membership, or None outside of a cluster."""
         return self.node.membership
+
+    def _tunnel_place(self) -> tuple[str, int] | None:
+        membership = self.membership()
+        return (membership.node_id, membership.data_path_port) if membership else None
 
     def _cluster_id(self) -> str:
         membership = self.membership()

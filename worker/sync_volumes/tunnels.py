@@ -1,0 +1,47 @@
+"""This module keeps the tunnels of sync volumes for whichever id the node has at present."""
+
+from collections.abc import Callable
+
+from cluster.errors import Unavailable
+from cluster.volumes.sync import Twin
+from netplane.encryption.volume_tunnels import Ends, VolumeTunnels
+from worker.replicated_volumes.local import blocking
+
+Place = Callable[[], tuple[str, int] | None]
+"""This returns the node's id and the cluster's data path port; None outside of a cluster."""
+
+
+class Tunnels:
+    """Tunnels has a device from the first use until `close`. Methods raise ShoalError."""
+
+    def __init__(self, place: Place) -> None:
+        self._place = place
+        self._made: tuple[tuple[str, int], VolumeTunnels] | None = None
+
+    async def _present(self) -> VolumeTunnels:
+        if (place := self._place()) is None:
+            raise Unavailable("this node is in no cluster")
+        if self._made is not None and self._made[0] != place:
+            await self.close()
+        if self._made is None:
+            self._made = place, VolumeTunnels(*place)
+        return self._made[1]
+
+    async def key(self) -> str:
+        """Return the node's public key."""
+        return await blocking((await self._present()).key)
+
+    async def open(self, minor: int, twin: Twin) -> Ends:
+        """Make or repair a volume's tunnel."""
+        return await blocking((await self._present()).open, minor, twin)
+
+    async def drop(self, minor: int) -> None:
+        """Remove a volume's tunnel."""
+        if self._made is not None:
+            await blocking(self._made[1].drop, minor)
+
+    async def close(self) -> None:
+        """Remove the device."""
+        made, self._made = self._made, None
+        if made is not None:
+            await blocking(made[1].close)
