@@ -10,7 +10,7 @@ from typing import ParamSpec, TypeVar
 
 from cluster.cancellation import whole
 from cluster.errors import Conflict, NotFound, ShoalError
-from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, Named, OlderManagers, Storage
+from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SYNC, Named, OlderManagers, Storage
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.managers import Managers
@@ -73,7 +73,7 @@ class LocalVolumes:
         """Tell whether this node's folder of that name is a sync volume's."""
         if self.driver(name) != DRIVER:
             return False
-        return self.store.get(name).options.get(REPLICATION, "").strip().lower() == "sync"
+        return self.store.get(name).options.get(REPLICATION, "").strip().lower() == SYNC
 
     def all(self) -> list[Volume]:
         """Return the replicated volumes that have a folder here."""

@@ -37,7 +37,7 @@ log = logging.getLogger("shoal.volumes")
 
 ASK_EVERY = 60 * SECOND
 """A node polls the managers for its duties at this interval, unless it is notified sooner."""
-_PENDING = SECOND // 2
+_PENDING = SECOND
 _ATTEMPTS = 6
 """Of the last copy, while nobody has the volume."""
 
@@ -127,15 +127,16 @@ class ReplicatedVolumes:
 
     async def _ask(self, path: str, use: Use) -> Answer:
         """Ask until the managers have an answer. Raises CopyFailed if the task can't have the volume."""
-        while True:
-            answer = await self.managers.ask(path, use, Answer)
-            if answer.sync:
-                self._local.mirrors.follow([use.volume])
-            if not answer.wait:
-                return answer
-            if not answer.pending:
-                raise CopyFailed(answer.wait)
+        answer = await self.managers.ask(path, use, Answer)
+        if answer.sync and (answer.pending or not answer.wait):
+            self._local.mirrors.follow([use.volume])
+        while answer.wait and answer.pending:
             await self._clock.sleep(_PENDING)
+            with suppress(Unavailable):
+                answer = await self.managers.ask(path, use, Answer)
+        if answer.wait:
+            raise CopyFailed(answer.wait)
+        return answer
 
     def fenced(self, task: Task) -> str:
         """Say why a task was killed, if that was for one of its volumes; else ""."""

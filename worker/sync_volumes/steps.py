@@ -34,8 +34,6 @@ Step = Literal[
     "set-aside",
     "delete",
 ]
-WRITING: frozenset[Step] = frozenset({"format", "mount", "grow", "unmount"})
-"""These steps block while the device is suspended, so rounds go on beside them."""
 MAX_REFUSALS = 3
 """After this many, an outdated copy counts as too old for DRBD to relate it to the primary's."""
 _WHOLE = ("consistent", "uptodate")
@@ -72,8 +70,6 @@ class Seen(msgspec.Struct, frozen=True):
     peer_promoted: bool = False
     suspended: bool = False
     mounted: bool = False
-    busy: bool = False
-    """One of the steps in `WRITING` has not ended."""
     used: bool = False
     """A container runs on the volume, or is being started."""
     writers: bool = False
@@ -185,7 +181,7 @@ def _depose(seen: Seen) -> Step | None:
         if seen.link != "standalone":
             return "disconnect"
         return "resume" if seen.disk == "failed" else "detach"
-    if seen.used or seen.busy:
+    if seen.used:
         return None
     return "unmount" if seen.mounted else "demote"
 
@@ -223,7 +219,7 @@ def _as_primary(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
         return "resume"
     if step := _link(obeyed, order, seen):
         return step
-    if seen.suspended or seen.busy:
+    if seen.suspended:
         return None
     if order.release:
         return None if seen.used else "unmount" if seen.mounted else "demote"

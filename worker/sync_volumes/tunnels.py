@@ -1,6 +1,7 @@
 """This module keeps the tunnels of sync volumes for whichever id the node has at present."""
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import Awaitable, Callable
 
 from cluster.errors import Unavailable
 from cluster.volumes.sync import Twin
@@ -14,8 +15,10 @@ Place = Callable[[], tuple[str, int] | None]
 class Tunnels:
     """Tunnels has a device from the first use until `close`. Methods raise ShoalError."""
 
-    def __init__(self, place: Place) -> None:
-        self._place = place
+    def __init__(self, place: Place, carry: Callable[[bool], Awaitable[None]]) -> None:
+        """`carry` tells the network plane whether the tunnels' port is in use."""
+        self._place, self._carry = place, carry
+        self._lock = asyncio.Lock()
         self._made: tuple[tuple[str, int], VolumeTunnels] | None = None
 
     async def _present(self) -> VolumeTunnels:
@@ -23,9 +26,11 @@ class Tunnels:
             raise Unavailable("this node is in no cluster")
         if self._made is not None and self._made[0] != place:
             await self.close()
-        if self._made is None:
-            self._made = place, VolumeTunnels(*place)
-        return self._made[1]
+        async with self._lock:
+            if self._made is None:
+                await self._carry(True)
+                self._made = place, VolumeTunnels(*place)
+            return self._made[1]
 
     async def key(self) -> str:
         """Return the node's public key."""
@@ -42,6 +47,8 @@ class Tunnels:
 
     async def close(self) -> None:
         """Remove the device."""
-        made, self._made = self._made, None
-        if made is not None:
-            await blocking(made[1].close)
+        async with self._lock:
+            made, self._made = self._made, None
+            if made is not None:
+                await blocking(made[1].close)
+                await self._carry(False)

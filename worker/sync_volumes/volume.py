@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import Conflict, ShoalError
 from cluster.seams import SECOND, Clock
-from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SIZE, size_option, volume_size
+from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SIZE, SYNC, size_option, volume_size
 from cluster.volumes.sync import Order, Report
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers
@@ -50,7 +50,7 @@ class SyncVolume:
         self.copy = Copy(name, local, tunnels, clock)
         self.wake, self.progress = asyncio.Event(), asyncio.Event()
         """`progress` is set when a round has ended."""
-        self.error = ""
+        self.error = self._no_key = ""
         self._order: Order | None = None
         self._seen = Seen()
         self._turn = asyncio.Lock()
@@ -66,12 +66,14 @@ class SyncVolume:
     def folder(self, labels: dict[str, str], size: int) -> None:
         """Make the volume's folder, or take over an empty one. Raises Conflict, OSError."""
         name, store = self.name, self._local.store
-        options = {REPLICATION: "sync", SIZE: size_option(size)}
+        options = {REPLICATION: SYNC, SIZE: size_option(size)}
         if not self._local.driver(name):
             store.create(name, driver=DRIVER, labels=labels, options=options)
         elif not self._local.is_sync(name):
             contents = self._local.contents(name) if self._local.driver(name) == DRIVER else None
-            if not (contents and contents.storage == FOLDER and contents.is_empty()) or self._local.running(name):
+            if not (contents and contents.storage == FOLDER and contents.is_empty()) or self._local.running(
+                name
+            ):
                 raise Conflict(f"this node has another volume of the name {name}: remove that first")
             store.convert(name, options)
         elif size > volume_size(store.get(name).options[SIZE]):
@@ -137,7 +139,8 @@ class SyncVolume:
             self.error = said
             return UNSETTLED
         self.error = ""
-        if report != self._described(report.key):
+        later = self._described(report.key)
+        if report != replace(later, used=report.used, to_copy=report.to_copy):
             return 0
         if self.copy.home is None and (not order.epoch or order.role in ("none", "keep")):
             return None
@@ -170,11 +173,11 @@ class SyncVolume:
             log.warning("the events of volume %s are not heard: %s", self.name, error)
 
     async def _report(self) -> Report:
-        key = ""
+        key = self._no_key = ""
         try:
             key = await self._tunnels.key()
         except ShoalError as error:  # a primary must still be able to ask for its permission
-            self.error = str(error)
+            self._no_key = str(error)
         return self._described(key)
 
     def _described(self, key: str) -> Report:
@@ -183,9 +186,9 @@ class SyncVolume:
         return replace(
             steps.report(name, self.copy.obeyed, self._order, self._seen),
             key=key,
-            used=self.copy.observed.used >> 20 << 20 if self._seen.mounted else -1,
+            used=self.copy.observed.used,
             in_use=bool(plain) and bool(self.copy.holds or plain.intersection(local.running(name))),
-            error=self.error,
+            error=self.error or self._no_key,
         )
 
     async def _ask(self, report: Report) -> Order | None:

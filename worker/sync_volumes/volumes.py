@@ -14,7 +14,7 @@ from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.managers import Managers
 from worker.runtime.spawn import ENVIRONMENT, find
 from worker.sync_volumes.devices import Files
-from worker.sync_volumes.tunnels import Place, Tunnels
+from worker.sync_volumes.tunnels import Tunnels
 from worker.sync_volumes.volume import SyncVolume
 
 log = logging.getLogger("shoal.volumes")
@@ -29,10 +29,15 @@ class SyncVolumes:
     """This class implements `worker.replicated_volumes.mirrors.Mirrors`."""
 
     def __init__(
-        self, local: LocalVolumes, managers: Managers, place: Place, changed: Callable[[], None], clock: Clock
+        self,
+        local: LocalVolumes,
+        managers: Managers,
+        tunnels: Tunnels,
+        changed: Callable[[], None],
+        clock: Clock,
     ) -> None:
         self._local, self._managers, self._changed, self._clock = local, managers, changed, clock
-        self._tunnels = Tunnels(place)
+        self._tunnels = tunnels
         self._volumes: dict[str, SyncVolume] = {}
         self._new: asyncio.Queue[SyncVolume] = asyncio.Queue()
 

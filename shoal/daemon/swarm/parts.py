@@ -46,9 +46,11 @@ class SwarmParts:
         names = engine.data_root / "replicated-volumes.json"
 
         def mirrors(local: LocalVolumes) -> Mirrors:
+            from worker.sync_volumes.tunnels import Tunnels
             from worker.sync_volumes.volumes import SyncVolumes
 
-            return SyncVolumes(local, managers, self._tunnel_place, self.volumes.changed, clock)
+            tunnels = Tunnels(self._tunnel_place, engine.network.carry_volumes)
+            return SyncVolumes(local, managers, tunnels, self.volumes.changed, clock)
 
         self.volumes: ReplicatedVolumes = ReplicatedVolumes(
             engine.volumes, engine.runtime, managers, clock, watchdog, names, mirrors
@@ -114,6 +116,7 @@ class SwarmParts:
         """Pass reloaded settings on to the node, its manager and its agent."""
         self.node.usual_address = config.swarm_default_advertise_addr
         await self._member.log_as(config.level, config.log_format)
+        await self.agents.check_sync_volumes()
         await self.agents.redescribe()
 
     def loops(self) -> list[Awaitable[None]]:
