@@ -49,7 +49,8 @@ class SyncVolumes:
                     volume = await self._new.get()
                     group.create_task(self._keep(volume), name=f"sync volume {volume.name}")
         finally:
-            if self._volumes and await asyncio.to_thread(_machine_stops):
+            stops = await asyncio.to_thread(_machine_stops)
+            if stops:
                 await asyncio.gather(*map(self._shut_down, self._volumes.values()))
 
     async def _keep(self, volume: SyncVolume) -> None:

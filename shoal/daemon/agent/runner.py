@@ -16,7 +16,6 @@ from cluster.protocol.usage import NodeUsage
 from cluster.rbac import STACK
 from cluster.seams import Clock, Random
 from cluster.states import TaskState
-from netplane.encryption.wireguard import find_method
 from netplane.plane import NetPlane
 from shoal.daemon.agent.diagnosis import NodeExaminer
 from shoal.daemon.agent.log_limit import LogLimit
@@ -212,7 +211,11 @@ class AgentRunner:
 
     async def check_sync_volumes(self) -> None:
         """Find out whether this node has all that sync volumes need."""
-        self._keeps_sync = await asyncio.to_thread(lambda: not needs.lacking() and not find_method()[1])
+        self._keeps_sync = not await asyncio.to_thread(needs.lacking)
+        if self._keeps_sync:
+            from netplane.encryption.wireguard import find_method
+
+            self._keeps_sync = not (await asyncio.to_thread(find_method))[1]
 
     async def redescribe(self) -> None:
         """Send the node's changed description to the managers."""
