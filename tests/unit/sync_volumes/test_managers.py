@@ -289,4 +289,4 @@ async def test_a_task_prefers_the_secondary_and_avoids_nodes_without_drbd(m):
     drained = replace(node("a"), spec=replace(node("a").spec, availability=Availability.DRAIN))
     table = NodeTable([drained, node("b"), node("c")], replicated=[volume])
     assert [each.node_id for each in schedule(table, [task], 0).placements] == ["c"]
-    assert not schedule(NodeTable([volumes.node("b")]), [task], 0).placements
+    assert "sync volumes not possible on 1 node" in repr(schedule(NodeTable([volumes.node("b")]), [task], 0))
