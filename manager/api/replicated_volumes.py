@@ -65,13 +65,14 @@ async def inspect_volume(request: web.Request) -> web.Response:
 async def fail_over(request: web.Request) -> web.Response:
     """Fail a volume over to a copy.
 
-    The response describes the failover, with the span of time that is missing.
+    The response describes the failover, with the span of time that is missing. With `Lossless`, nothing is
+    missing: a sync volume's secondary was asked to take over.
     """
     who, name, clock = caller(request), request.match_info["name"], request.app[ACCESS].clock
     who.require(UserRole.OPERATOR)
     wanted = await body(request, _FailoverRequest)
 
-    def write(tx: Transaction) -> Failover:
+    def write(tx: Transaction) -> Json:
         volume = _found(tx.get(ReplicatedVolume, name), name)
         node_id = find_node(tx, wanted.node).id if wanted.node else ""
         if volume.sync is not None:
@@ -80,12 +81,12 @@ async def fail_over(request: web.Request) -> web.Response:
             user, now = who.name or "a user", clock.now()
             changed, made = failover.by_hand(tx, volume, node_id, user, now, force=wanted.force)
             tx.update(changed)
-            return made
+            return _failover_json(made) if made in changed.failovers else _lossless_json(made)
         changed = by_hand(tx, volume, node_id, who.name or "a user", clock.now(), force=wanted.force)
         tx.update(changed)
-        return changed.failovers[-1]
+        return _failover_json(changed.failovers[-1])
 
-    return answer(_failover_json(await writes(request).update_retrying(write)))
+    return answer(await writes(request).update_retrying(write))
 
 
 @documented(returns=Json)
@@ -217,6 +218,11 @@ def _copies_json(view: View, volume: ReplicatedVolume, now: int) -> list[Json]:
         }
         for node_id in sorted(nodes, key=lambda node_id: (-times.get(node_id, 0), node_id))
     ]
+
+
+def _lossless_json(failover: Failover) -> Json:
+    text = f"is failing over from {failover.from_host} to {failover.to_host}: no synced write is missing"
+    return _failover_json(failover) | {"Lossless": True, "Message": printable(text)}
 
 
 def _failover_json(failover: Failover) -> Json:

@@ -32,7 +32,7 @@ def status(view: View, volume: ReplicatedVolume, now: int) -> dict[str, str]:
         from manager.replicated_volumes import sync_status
 
         found |= sync_status.status(view.by_id(Node), volume, volume.sync)
-    elif why := blocked(view.by_id(Node), volume):
+    if why := blocked(view.by_id(Node), volume):
         found["waits"] = why
     return found
 

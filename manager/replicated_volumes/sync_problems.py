@@ -7,7 +7,8 @@ from cluster.objects.replicated_volume import Mirror, ReplicatedVolume
 from cluster.quotas.measures import size_text
 from manager.audit.volumes import utc
 from manager.replicated_volumes.nodes import Nodes, host, reached
-from manager.replicated_volumes.sync_status import capacity, outage, progress, state
+from manager.replicated_volumes.outage import blocked
+from manager.replicated_volumes.sync_status import capacity, progress, state
 
 NEARLY_FULL_PERCENT = 80
 """The file system's own structures take part of a device, so it is full well before 100%."""
@@ -20,12 +21,12 @@ _Found = tuple[
 
 
 def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Iterator[_Found]:
-    """Yield each problem's kind, text and advice."""
+    """Yield each problem's kind, text and advice; the text of an outage includes its advice."""
     if not volume.node_id:
         return
-    if why := outage(nodes, volume, mirror):
-        yield "unavailable", *why
-    else:
+    if why := blocked(nodes, volume):
+        yield "unavailable", why, ""
+    elif reached(nodes, volume.node_id):
         yield from _of_secondary(nodes, volume, mirror)
     for node_id, error in sorted(volume.errors.items()):
         if error and reached(nodes, node_id):

@@ -4,7 +4,7 @@ from typing import Literal
 
 from cluster.objects.replicated_volume import Mirror, ReplicatedVolume
 from cluster.quotas.measures import size_text
-from manager.replicated_volumes.nodes import Nodes, host, owner_host, reached
+from manager.replicated_volumes.nodes import Nodes, host, reached
 
 State = Literal["in sync", "syncing", "down", "none"]
 """The secondary is in one of these states. Only `in sync` means that writes reach two nodes."""
@@ -48,40 +48,10 @@ def secondary_text(nodes: Nodes, mirror: Mirror) -> str:
     return f"{host(nodes, mirror.secondary)} ({found}{detail and f': {detail}'})"
 
 
-def outage(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> tuple[str, str] | None:
-    """Say why nobody can have the data now, and what to do; None if the primary is up."""
-    if not volume.node_id or reached(nodes, volume.node_id):
-        return None
-    name, primary, secondary = volume.id, owner_host(nodes, volume), host(nodes, mirror.secondary)
-    down = f"the primary of volume {name}, {primary}, is down"
-    restore = f"Bring {primary} back, or restore a backup"
-    match state(nodes, mirror):
-        case "none":
-            return f"{down}, and there is no secondary", restore
-        case "down" if mirror.in_sync:
-            return f"{down}, and so is its secondary, {secondary}", "Bring either back: both have all data"
-        case "down":
-            return f"{down}, and so is its secondary, {secondary}, whose copy is outdated", restore
-        case "syncing":
-            return (
-                f"{down}, and the copy on {secondary} is outdated, so it does not take over",
-                f"Bring {primary} back. If it is off for good, `shoal volume failover --force {name}` "
-                "accepts the loss of what the copy lacks; after an unfinished resync, restore a backup",
-            )
-        case "in sync":
-            return (
-                f"{down}; {secondary} has all data, and takes over when a task needs the volume",
-                f"Bring {primary} back; if the task does not start, `shoal service explain` says why",
-            )
-
-
 def status(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> dict[str, str]:
     """Return the lines of `docker volume inspect` that only sync volumes have."""
-    found = {
+    return {
         "replication": "sync",
         "secondary": secondary_text(nodes, mirror),
         "size": f"{size_text(volume.size)} of {size_text(capacity(mirror))} used",
     }
-    if why := outage(nodes, volume, mirror):
-        found["waits"] = ". ".join(why)
-    return found

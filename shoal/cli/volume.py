@@ -212,7 +212,8 @@ def failover(session: Session, name: str, node: str, force: bool) -> None:
     """
     done = session.engine.post(_path(name, "failover"), {"Node": _node(session, node), "Force": force})
     print_line(f"Volume {name} {done['Message']}.")
-    say(f"it counts as a problem until `shoal volume acknowledge {name}`")
+    if not done.get("Lossless"):
+        say(f"it counts as a problem until `shoal volume acknowledge {name}`")
 
 
 @volume.command()

@@ -63,6 +63,14 @@ async def test_a_sync_volume_is_shown_with_its_secondary(api: Api) -> None:
     assert [(each["Node"], each["Age"]) for each in shown["Copies"]] == [("host3", None)]
 
 
+async def test_a_failover_to_a_secondary_in_sync_reports_no_loss(api: Api) -> None:
+    sync = Mirror(size=400, minor=1, rebuild_after=SECOND, secondary="n3", in_sync=True, unusable=("n2",))
+    await shop(api, sync=sync)
+    done = await api.ok("POST", f"{PATH}/failover", {})
+    assert done["Lossless"]
+    assert done["Message"].endswith("to host3: no synced write is missing")
+
+
 async def test_users_of_single_stacks_see_their_own_and_change_none(api: Api) -> None:
     await shop(api, failovers=(FAILOVER,))
     assert [each["Name"] for each in await api.ok("GET", "/shoal/volumes", **ANN)] == ["shop_db"]

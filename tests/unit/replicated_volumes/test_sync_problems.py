@@ -37,11 +37,12 @@ def state(down: str = "", used: int = GIB, errors: dict[str, str] | None = None,
         ({"down": "b"}, "one-copy", "its secondary, b, is down"),
         ({"in_sync": False}, "resync", "until b is in sync. "),
         ({"in_sync": False, "to_copy": GIB}, "resync", "(75%, 1GiB to copy)"),
-        ({"down": "a"}, "unavailable", "b has all data"),
-        ({"down": "ab"}, "unavailable", "Bring either back"),
-        ({"down": "ab", "in_sync": False}, "unavailable", "Bring a back"),
-        ({"down": "a", "in_sync": False}, "unavailable", "`shoal volume failover --force db`"),
-        ({"down": "a", "secondary": "", "in_sync": False}, "unavailable", "there is no secondary"),
+        ({"down": "a"}, "unavailable", "the secondary b takes over"),
+        ({"unusable": ("a",)}, "unavailable", "whose copy has failed"),
+        ({"unheard": ("b",)}, "unavailable", "b has not reported"),
+        ({"down": "ab"}, "unavailable", "bring one of them back"),
+        ({"down": "a", "in_sync": False, "outdated_at": 1}, "unavailable", "volume failover --force db"),
+        ({"down": "a", "in_sync": False}, "unavailable", "restore a backup"),
         ({"errors": {"a": "disk\x1bfailed"}}, "owner", "on a: disk failed"),
         ({"errors": {"b": "no room"}}, "secondary", "on b: no room"),
         ({"verification": Verification(asked_at=1, ended_at=2, different=4096)}, "verification", "4KiB"),
@@ -55,7 +56,7 @@ def test_each_fault_is_one_problem_with_a_cure(changes: dict[str, Any], kind: st
     (problem,) = problems(view, view.all(ReplicatedVolume), NOW)
     assert problem.kind == kind
     assert words in str(problem)
-    assert problem.advice
+    assert problem.advice or kind == "unavailable"
 
 
 def test_a_volume_in_sync_has_no_problem() -> None:
