@@ -116,11 +116,10 @@ def loop_device(path: Path) -> Iterator[str]:
         os.close(descriptor)
 
 
-def reread_sizes(minor: int) -> None:
-    """Have the loop devices under a DRBD device take on the sizes of their files."""
-    for below in Path(f"/sys/block/drbd{minor}/slaves").glob("loop*"):
-        with open(f"/dev/{below.name}", "rb", buffering=0) as device:
-            fcntl.ioctl(device, _LOOP_SET_CAPACITY)
+def reread_size(loop: str) -> None:
+    """Have a loop device take on the size of its file."""
+    with open(loop, "rb", buffering=0) as device:
+        fcntl.ioctl(device, _LOOP_SET_CAPACITY)
 
 
 def refuse_discards(minor: int) -> None:

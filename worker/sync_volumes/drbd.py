@@ -118,7 +118,7 @@ class Drbd:
     async def make_room(self, size: int) -> None:
         """Extend the files. A copy that is smaller than its peer's device can't connect."""
         await whole(asyncio.to_thread(self.files.extend, size))
-        await whole(asyncio.to_thread(devices.reread_sizes, self._minor))
+        await self._reread_sizes()
 
     async def set_aside(self, record: SetAside) -> None:
         """Take the device down and keep its data apart, so that the copy is `missing`."""
@@ -236,6 +236,10 @@ class Drbd:
 
     async def _ends(self) -> tuple[Endpoint, Endpoint] | None:
         return status.parse_ends(await _setup("show", self.resource))
+
+    async def _reread_sizes(self) -> None:
+        for loop in status.parse_loops(await _setup("show", self.resource)):
+            await whole(asyncio.to_thread(devices.reread_size, loop))
 
     async def _is_blank(self) -> bool:
         return status.never_written(await _setup("get-gi", self._minor))

@@ -100,6 +100,11 @@ def parse_ends(shown: str) -> tuple[Endpoint, Endpoint] | None:
     return (found["this"], found["remote"]) if len(found) == 2 else None
 
 
+def parse_loops(shown: str) -> list[str]:
+    """Read the loop devices under a device from the output of `drbdsetup show RESOURCE`."""
+    return re.findall(r'disk\s+"(/dev/loop[0-9]+)"', shown)
+
+
 def never_written(generations: str) -> bool:
     """Tell from the output of `drbdsetup get-gi` whether a copy is still as it was created."""
     return generations.startswith(f"{_JUST_CREATED:016X}:")
