@@ -87,6 +87,8 @@ class Order(msgspec.Struct, frozen=True):
     verify: int = 0
     """The primary is to run the verification that was asked for at this time."""
     labels: tuple[tuple[str, str], ...] = ()
+    converted: bool = False
+    """With `none`: the volume has become an async one, whose folder the node keeps."""
 
 
 class Refill(msgspec.Struct, frozen=True):

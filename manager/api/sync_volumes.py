@@ -11,11 +11,11 @@ from cluster.errors import Conflict, NotFound
 from cluster.objects.replicated_volume import Mirror, ReplicatedVolume, Verification
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import volume_size
-from manager.admission.sync_volumes import check_size
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import writes
 from manager.api.reads import confirm
+from manager.replicated_volumes.sync_admission import check_size
 from manager.store import Transaction, View
 
 

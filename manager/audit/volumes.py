@@ -70,6 +70,8 @@ def audited(old: ReplicatedVolume, new: ReplicatedVolume) -> Iterator[str]:
         yield f"data set aside as {id} ({after[id].reason})"
     for id in sorted(before.keys() - after.keys()):
         yield f"data {id} is no longer set aside"
+    if old.unfinished and not (new.unfinished or new.removed):
+        yield f"filled from the data {old.unfinished}"
     if not (old.removed or new.removed):
         yield from _asked_of_mirror(old.sync, new.sync)
 

@@ -12,7 +12,7 @@ from cluster.seams import SECOND
 from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.replicated import Answer, Disown, Duty, Verdict, Wanted, volumes_of
 from manager.replicated_volumes.nodes import address, host, knows_leases, reached
-from manager.replicated_volumes.outage import blocked
+from manager.replicated_volumes.outage import blocked, unfinished
 from manager.replicated_volumes.users import using
 from manager.store import View
 
@@ -32,7 +32,7 @@ def take(
         return volume, Answer(
             wait=f"volume {volume.id} is in use by task {user.name} on {host(nodes, user.node_id)}"
         )
-    if why := blocked(nodes, volume):
+    if why := unfinished(volume) or blocked(nodes, volume):
         return volume, Answer(wait=why)
     emptied, claimed = volume.removed and node_id in volume.folders, volume.task_id == task.id
     volume = replace(with_folder(volume, node_id), task_id=task.id, service_name=task.service_name)
@@ -126,6 +126,7 @@ def removed(volume: ReplicatedVolume) -> ReplicatedVolume:
         overtaken=(),
         failovers=(),
         set_aside=(),
+        unfinished="",
     )
 
 

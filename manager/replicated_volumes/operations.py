@@ -5,13 +5,23 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound
-from cluster.objects import LeftBehind, Node, ReplicatedVolume
+from cluster.objects import SYNC_VOLUMES, LeftBehind, Node, ReplicatedVolume
 from cluster.objects.replicated_volume import UNKNOWN_OWNER
 from cluster.states import Role, TaskState
-from cluster.volumes.replicated import Folder, Locate, Located, Mounted, Replace, Replaced, options
+from cluster.volumes.replicated import (
+    REPLICATION,
+    SYNC,
+    Folder,
+    Locate,
+    Located,
+    Mounted,
+    Replace,
+    Replaced,
+    options,
+)
 from manager.replicated_volumes import decide
 from manager.replicated_volumes.nodes import able, address, host, knows_leases, owner_host, reached
-from manager.replicated_volumes.outage import blocked
+from manager.replicated_volumes.outage import blocked, unfinished
 from manager.replicated_volumes.users import services_naming, using
 from manager.store import View
 
@@ -139,6 +149,8 @@ def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:
     """Say whether a container on a node may have the volume: only beside the present data, while that
     stays."""
     nodes, name, task = view.by_id(Node), volume.id, using(view, volume)
+    if volume.unfinished:
+        return Mounted(exists=True, refusal=unfinished(volume))
     if volume.node_id != node_id:
         why = blocked(nodes, volume) or (
             f"the data of replicated volume {name} is on {owner_host(nodes, volume)}, not on this node: "
@@ -193,10 +205,7 @@ def replaced(
     """Let a node put a user's data in the volume's place. Raises Conflict, InvalidArgument."""
     nodes = view.by_id(Node)
     if options(asked.options).size or (volume is not None and exists(volume) and volume.sync is not None):
-        raise Conflict(
-            f"the data of volume {asked.volume} can't be replaced or converted with replication=sync: "
-            "copy the files with a container"
-        )
+        raise Conflict(f"volume {asked.volume} has just got {REPLICATION}={SYNC}: try again")
     if volume is None or not exists(volume):
         new = created(volume, Folder(asked.volume, options=asked.options, labels=asked.labels), node_id, now)
         if volume is not None and node_id in volume.folders:
@@ -233,7 +242,15 @@ def located(view: View, asked: Locate) -> Located:
         raise Conflict(f"that data of volume {asked.volume} is on {host(nodes, node_id)}, which is away")
     if not knows_leases(nodes, node_id):
         raise Conflict(f"volume {asked.volume} is on {host(nodes, node_id)}: upgrade Shoal there first")
-    return Located(node_id, host(nodes, node_id), address(nodes, node_id))
+    sync = _is_sync(view.get(ReplicatedVolume, asked.volume), asked)
+    return Located(node_id, host(nodes, node_id), address(nodes, node_id), sync=sync)
+
+
+def _is_sync(volume: ReplicatedVolume | None, asked: Locate) -> bool:
+    if volume is None or not exists(volume):
+        return bool(options(asked.options).size)
+    becomes = asked.action == "convert" and options(asked.options).size
+    return volume.sync is not None or bool(volume.unfinished or becomes)
 
 
 def is_manager(view: View, node_id: str) -> bool:
@@ -247,10 +264,8 @@ def _node_for(view: View, asked: Locate) -> str:
     volume = volume if exists(volume) else None
     local = [node for node in view.all(Node) if name in node.description.local_volumes]
     hosts = ", ".join(sorted(host(nodes, node.id) for node in local))
-    if volume is not None and volume.sync is not None:
-        raise Conflict(
-            f"volume {name} has replication=sync: to {asked.action} it, copy its files with a container"
-        )
+    if _is_sync(volume, asked) and (found := _node_for_sync(view, volume, asked, local)):
+        return found
     if asked.action == "convert":
         if asked.node:
             return _named(view, asked.node)
@@ -275,6 +290,32 @@ def _node_for(view: View, asked: Locate) -> str:
     raise NotFound(
         f"volume {name} has no set-aside data {asked.set_aside}: see `shoal volume inspect {name}`"
     )
+
+
+def _node_for_sync(view: View, volume: ReplicatedVolume | None, asked: Locate, local: list[Node]) -> str:
+    """Return the node for an order about a sync volume; "" if it is found as for any other."""
+    name = asked.volume
+    if volume is None:
+        if local or asked.action == "convert":
+            raise Conflict(
+                f"{name} is no replicated volume: make it one with `shoal volume convert {name}`, and "
+                f"then convert that to {REPLICATION}={SYNC}"
+            )
+        lacking = [node for node in view.all(Node) if SYNC_VOLUMES not in node.description.engine.knows]
+        return _free_node(view, None, lacking if len(lacking) < view.count(Node) else [])
+    if asked.set_aside:
+        if asked.action == "discard" and asked.set_aside == volume.unfinished:
+            raise Conflict(unfinished(volume))
+        listed = any(each.id == asked.set_aside for each in volume.set_aside)
+        return volume.node_id if asked.set_aside == volume.unfinished and not listed else ""
+    if asked.action == "export" and volume.unfinished:
+        raise Conflict(unfinished(volume))
+    if not reached(nodes := view.by_id(Node), volume.node_id):
+        raise Conflict(
+            f"volume {name} is on {owner_host(nodes, volume)}, which is away: wait for it, or first run "
+            f"`shoal volume failover {name}`"
+        )
+    return volume.node_id
 
 
 def _free_node(view: View, volume: ReplicatedVolume | None, taken: list[Node]) -> str:

@@ -67,6 +67,14 @@ def blocked(nodes: Nodes, volume: ReplicatedVolume) -> str:
     )
 
 
+def unfinished(volume: ReplicatedVolume) -> str:
+    """Say why nobody may use a volume that is being filled; "" if it is not."""
+    return volume.unfinished and (
+        f"volume {volume.id} is being filled: if that was interrupted, "
+        f"`shoal volume restore {volume.id} {volume.unfinished}` finishes it"
+    )
+
+
 def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str:
     name, owner, there = volume.id, owner_host(nodes, volume), host(nodes, sync.secondary)
     force = f"`shoal volume failover --force {name}`"

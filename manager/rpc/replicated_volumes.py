@@ -76,6 +76,7 @@ def routes(
         "/survey": volume_users.surveyed,
         "/locate": volume_users.locate,
         "/replace": volume_users.replace_data,
+        "/refill": volume_users.refill,
     }
     for path, handler in handlers.items():
         there = on_the_leader(handler)

@@ -8,14 +8,15 @@ from cluster.objects.formats import SYNC_REPLICATION
 from cluster.rbac import SHOAL
 from cluster.volumes.replicated import Answer, Mounted, Mounting, Use, options, volumes_of
 from cluster.volumes.sync import Order, Report
-from manager.admission.sync_volumes import check_possible
 from manager.api.access import Access
 from manager.replicated_volumes import operations
+from manager.replicated_volumes.sync_admission import check_possible
 from manager.rpc import volume_records
 from manager.store import Transaction, View
 from manager.store.format import allows, check_allows
 from manager.sync_volumes import records, restored, tasks
 from manager.sync_volumes.orders import no_order
+from manager.sync_volumes.refill import after_conversion
 from manager.sync_volumes.reports import reported
 
 Decision = tuple[ReplicatedVolume | None, Order | Answer | Mounted]
@@ -28,8 +29,10 @@ async def report(access: Access, node_id: str, said: Report) -> Order | Answer |
         now = access.clock.now()
         if volume is None and _may_create(view) and not records.unsupported(view, said.volume, node_id):
             volume = restored.found(view, node_id, said, now)
-        if volume is None or volume.sync is None:
+        if volume is None:
             return volume, no_order(said.volume)
+        if volume.sync is None:
+            return volume, after_conversion(volume, said)
         return reported(view, volume, node_id, said, now)
 
     return await _decided(access, said.volume, decide)

@@ -19,12 +19,13 @@ from cluster.volumes.replicated import (
     Storage,
     options,
 )
-from manager.admission.sync_volumes import check_possible, check_replication, check_size
+from cluster.volumes.sync import Refill, Refilling
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.replicated_volumes import operations
 from manager.replicated_volumes.status import status
 from manager.replicated_volumes.survey import survey
+from manager.replicated_volumes.sync_admission import check_possible, check_replication, check_size
 from manager.replicated_volumes.tickets import check_ticket, ticket
 from manager.rpc import volume_records as records
 from manager.store import Transaction
@@ -102,6 +103,24 @@ async def replace_data(request: web.Request) -> web.Response:
         if after is not None:
             records.put(tx, before, after, by=asked.user if asked.commit else None)
         return said
+
+    return answer(await access.store.update_retrying(write))
+
+
+async def refill(request: web.Request) -> web.Response:
+    """Let the node that got a manager's ticket fill a sync volume, or convert a volume (POST …/refill)."""
+    from manager.sync_volumes.refill import refilled
+
+    asked, node_id, access = await body(request, Refill), request.match_info["node_id"], request.app[ACCESS]
+    await access.confirmed()
+
+    def write(tx: Transaction) -> Refilling:
+        before, now = tx.get(ReplicatedVolume, asked.volume), access.clock.now()
+        check_ticket(tx, asked.ticket, asked.volume, node_id, now)
+        after, said = refilled(tx, before, asked, node_id, now)
+        if asked.step != "check":
+            records.put(tx, before, after, by=asked.user)
+        return replace(said, ticket=ticket(tx, asked.volume, node_id, now))
 
     return answer(await access.store.update_retrying(write))
 

@@ -6,7 +6,7 @@ from cluster.objects import Node, ReplicatedVolume, Task
 from cluster.volumes.replicated import Answer, Wanted
 from manager.replicated_volumes.decide import hides_data
 from manager.replicated_volumes.nodes import host, reached
-from manager.replicated_volumes.outage import blocked
+from manager.replicated_volumes.outage import blocked, unfinished
 from manager.replicated_volumes.users import using
 from manager.store import View
 from manager.sync_volumes import records, restored
@@ -38,10 +38,11 @@ def find(view: View, volume: ReplicatedVolume, task: Task, now: int) -> tuple[Re
     """Answer a task that is being prepared: it waits until its node has all of the data."""
     volume, nodes = restored.doubted(view, volume), view.by_id(Node)
     sync = mirror(volume)
-    if not (sync.formatted or sync.unheard or reached(nodes, volume.node_id)):  # no task has had it yet
+    unused = not (sync.formatted or sync.unheard or volume.unfinished)
+    if unused and not reached(nodes, volume.node_id):
         moved = records.paired(records.overtaken(volume, volume.node_id), task.node_id, "")
         volume = records.next_epoch(moved, now, in_sync=False)
-    if why := blocked(nodes, volume):
+    if why := unfinished(volume) or blocked(nodes, volume):
         return volume, _pending(why)
     sync = mirror(volume)
     if task.node_id != volume.node_id:

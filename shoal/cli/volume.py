@@ -184,12 +184,16 @@ def import_(session: Session, name: str, file: str, force: bool) -> None:
 @volume.command()
 @click.argument("name", metavar="VOLUME")
 @click.option("--node", default="", help="The node whose local volume has the data, if several have one.")
-@many("-o --opt", "An option of the driver shoal: copies=2, every=30s, max-age=1h or storage=folder")
+@many(
+    "-o --opt",
+    "An option of the driver shoal: copies=2, storage=folder, replication=sync, size=10g",
+)
 @pass_session
 def convert(session: Session, name: str, node: str, opt: tuple[str, ...]) -> None:
     """Make the local volume VOLUME a replicated one, with its data.
 
-    A replicated volume in a plain folder moves into a disk image.
+    A replicated volume in a plain folder moves into a disk image. With the option replication, a replicated
+    volume becomes a sync or an async one, and a copy of its data is set aside.
     """
     options = {}
     for given in opt:

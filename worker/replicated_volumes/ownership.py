@@ -70,6 +70,10 @@ class Ownership:
         await blocking(contents.own, generation)
         await self._leases.acquire(name)
 
+    def forget(self, name: str) -> None:
+        """Drop the lease of a volume that has become a sync volume, which needs none."""
+        self._leases.forget(name)
+
     async def _disown(self, said: Disown) -> ShoalError:
         """Tell the managers that the present data is not here; return the error for whoever wanted it."""
         with suppress(OlderManagers):

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from pathlib import Path
+from typing import Protocol
 
 from cluster.errors import Conflict, Forbidden, ShoalError, Unavailable
 from cluster.objects import Task
@@ -31,7 +32,7 @@ from worker.runtime.oci import OCIRuntime
 from worker.runtime.stopping import KILL
 from worker.volumes.store import VolumeStore
 
-__all__ = ["Managers", "ReplicatedVolumes", "next_copy"]
+__all__ = ["Managers", "ReplicatedVolumes", "UserOrders", "next_copy"]
 
 log = logging.getLogger("shoal.volumes")
 
@@ -40,6 +41,25 @@ ASK_EVERY = 60 * SECOND
 _PENDING = SECOND
 _ATTEMPTS = 6
 """Of the last copy, while nobody has the volume."""
+
+
+class UserOrders(Protocol):
+    """These operations are carried out for users, in one way for each kind of replication."""
+
+    async def export(self, link: Link, name: str, order: Order) -> Done:
+        """Send a tar of the data."""
+
+    async def import_(self, link: Link, name: str, order: Order) -> Done:
+        """Put the files of a tar in the volume's place."""
+
+    async def restore(self, link: Link, name: str, order: Order) -> Done:
+        """Put data that was set aside in the volume's place."""
+
+    async def discard(self, link: Link, name: str, order: Order) -> Done:
+        """Remove data that was set aside."""
+
+    async def convert(self, link: Link, name: str, order: Order) -> Done:
+        """Change how the volume is kept."""
 
 
 class ReplicatedVolumes:
@@ -67,6 +87,9 @@ class ReplicatedVolumes:
         self._giving = CopySender(local, self.gate, self._leases, self._moments, clock)
         self._taking = CopyReceiver(local, managers, clock, self.changed)
         self._orders = Orders(local, managers, self.gate, self._moments, clock)
+        self.sync_orders: Callable[..., UserOrders] | None = None
+        """This makes the orders of sync volumes when first needed, from `Orders`' arguments and `changed`."""
+        self._sync_orders: UserOrders | None = None
         self._duties = VolumeDuties(local, managers, self._taking, clock)
         self.promise = self._duties.promise
         self._changed, self._owns = asyncio.Event(), asyncio.Event()
@@ -292,12 +315,13 @@ class ReplicatedVolumes:
         from worker.replicated_volumes.local_backups import LocalBackups
 
         backups = LocalBackups(self._local, self._moments, self._clock)
+        users = self._for_sync() if order.sync else self._orders
         orders: dict[str, Callable[[Link, str, Order], Awaitable[Done]]] = {
-            "export": self._orders.export,
-            "import": self._orders.import_,
-            "restore": self._orders.restore,
-            "discard": self._orders.discard,
-            "convert": self._orders.convert,
+            "export": users.export,
+            "import": users.import_,
+            "restore": users.restore,
+            "discard": users.discard,
+            "convert": users.convert,
             "list-local": backups.list_,
             "read-local": backups.read,
             "write-local": backups.write,
@@ -310,6 +334,14 @@ class ReplicatedVolumes:
             with suppress(ShoalError):
                 await self._fetch()  # the managers list what was set aside before the user looks
             await link.say(done)
+
+    def _for_sync(self) -> UserOrders:
+        if self._sync_orders is None:
+            if self.sync_orders is None:
+                raise Conflict("this node keeps no sync volumes")
+            parts = self._local, self.managers, self.gate, self._moments, self._clock
+            self._sync_orders = self.sync_orders(*parts, self.changed)
+        return self._sync_orders
 
     # --- users --------------------------------------------------------------------------------------------
 

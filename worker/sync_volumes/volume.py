@@ -13,12 +13,22 @@ from msgspec.structs import replace
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import Conflict, ShoalError
 from cluster.seams import SECOND, Clock
-from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SIZE, SYNC, size_option, volume_size
+from cluster.volumes.replicated import (
+    DRIVER,
+    FOLDER,
+    MIN_SIZE,
+    REPLICATION,
+    SIZE,
+    SYNC,
+    size_option,
+    volume_size,
+)
 from cluster.volumes.sync import Order, Report
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers
+from worker.replicated_volumes.state import State
 from worker.runtime.copy_up import MIRROR
-from worker.sync_volumes import set_aside, steps
+from worker.sync_volumes import folders, set_aside, steps
 from worker.sync_volumes.copy import Copy
 from worker.sync_volumes.drbd import Drbd
 from worker.sync_volumes.steps import Seen, Step
@@ -203,6 +213,8 @@ class SyncVolume:
         copy = self.copy
         if steps.obey(copy.obeyed, order) is None:
             return
+        if not order.converted:
+            await self._leave_async(order)
         if order.role in ("primary", "secondary"):
             if self._seen.disk != "missing" and order.minor != copy.obeyed.minor and copy.obeyed.epoch:
                 await self._stop()
@@ -213,6 +225,29 @@ class SyncVolume:
         await self._follow(order)
         if order.twin is not None and self._seen.link != "standalone":
             await self._tunnels.open(order.minor, order.twin)  # a firewall's reload may have harmed it
+        if order.converted:
+            await self._become_async()
+
+    async def _leave_async(self, order: Order) -> None:
+        """Clear and take over the folder that the volume had here before it was converted."""
+        local, name = self._local, self.name
+        if local.driver(name) != DRIVER or local.is_sync(name):
+            return
+        if local.running(name) or local.lock(name).locked():
+            raise Conflict("its former folder on this node is still in use")
+        async with local.lock(name):
+            await folders.drop_async(local.contents(name), self._clock.now())
+            self.folder(dict(order.labels), order.size or MIN_SIZE)
+        self._changed()
+
+    async def _become_async(self) -> None:
+        """Hand the folder over, once the device and its files are gone."""
+        if (home := self.copy.home) is not None and self._seen.disk == "missing" and not self._seen.up:
+            await blocking(self._local.contents(self.name).note, State("blank"))
+            (home / MIRROR).unlink(missing_ok=True)
+            self._local.store.convert(self.name, {})
+            self.copy = Copy(self.name, self._local, self._tunnels, self._clock)
+            self._changed()
 
     async def _follow(self, order: Order) -> None:
         """Take each step at most once, so that one without effect is reported and not repeated."""

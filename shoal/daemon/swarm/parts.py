@@ -3,6 +3,7 @@
 from collections.abc import Awaitable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from cluster.objects.user import team_stacks
 from cluster.seams import Clock, Random
@@ -30,7 +31,7 @@ from worker.engine import Engine
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.mirrors import Mirrors
-from worker.replicated_volumes.volumes import ReplicatedVolumes
+from worker.replicated_volumes.volumes import ReplicatedVolumes, UserOrders
 from worker.replicated_volumes.watchdog import ProcessWatchdog
 
 
@@ -55,6 +56,7 @@ class SwarmParts:
         self.volumes: ReplicatedVolumes = ReplicatedVolumes(
             engine.volumes, engine.runtime, managers, clock, watchdog, names, mirrors
         )
+        self.volumes.sync_orders = _sync_orders
         engine = replace(engine, volume_gate=self.volumes.gate)
         self.ports = {
             number: NodePort(number, store, self.membership, clock, engine.network.description_changed.set)
@@ -142,3 +144,9 @@ def _manager_flags(config: DaemonConfig, traces: str) -> list[str]:
         "acme-ca": config.acme_ca and text_file.read(config.acme_ca),
     }
     return [f"--{name}={text}" for name, text in given.items() if text]
+
+
+def _sync_orders(*parts: Any) -> UserOrders:
+    from worker.sync_volumes.orders import SyncOrders
+
+    return SyncOrders(*parts)

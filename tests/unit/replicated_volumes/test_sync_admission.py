@@ -4,35 +4,16 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgument
-from cluster.objects import SYNC_VOLUMES, Quota, ReplicatedVolume, Service
-from cluster.objects.replicated_volume import Mirror
+from cluster.objects import Quota, Service
 from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import Placement
 from cluster.states import NodeState
 from cluster.volumes.replicated import options, options_of
-from manager.admission.sync_volumes import check_possible, check_service
 from manager.rbac.quotas import _check_sync_sizes
-from tests.fakes.world import World
-from tests.unit.replicated_volumes.volumes import KNOWS, node, service
-
-GIB = 1 << 30
-MIRRORED = ReplicatedVolume(
-    id="data", node_id="a", sync=Mirror(size=2 * GIB, minor=1, rebuild_after=SECOND * 90)
-)
-
-
-def capable(name, state=NodeState.READY):
-    plain = node(name, state)
-    engine = replace(plain.description.engine, knows=(*KNOWS, SYNC_VOLUMES))
-    return replace(plain, description=replace(plain.description, engine=engine))
-
-
-def view_of(*objects):
-    world = World()
-    for each in objects:
-        world.put(each)
-    return world.view
+from manager.replicated_volumes.sync_admission import check_possible, check_service
+from tests.unit.replicated_volumes.sync_volumes import GIB, MIRRORED, capable, view_of
+from tests.unit.replicated_volumes.volumes import node, service
 
 
 def db(size="2g"):
