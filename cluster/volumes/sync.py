@@ -103,6 +103,7 @@ class Refill(msgspec.Struct, frozen=True):
     step: Literal["check", "begin", "end"] = "check"
     source: str = ""
     convert: bool = False
+    force: bool = False
     user: Caller = SHOAL
     options: dict[str, str] = {}
     labels: dict[str, str] = {}

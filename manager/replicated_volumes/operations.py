@@ -301,8 +301,7 @@ def _node_for_sync(view: View, volume: ReplicatedVolume | None, asked: Locate, l
                 f"{name} is no replicated volume: make it one with `shoal volume convert {name}`, and "
                 f"then convert that to {REPLICATION}={SYNC}"
             )
-        lacking = [node for node in view.all(Node) if SYNC_VOLUMES not in node.description.engine.knows]
-        return _free_node(view, None, lacking if len(lacking) < view.count(Node) else [])
+        return _free_node(view, None, _without_drbd(view))
     if asked.set_aside:
         if asked.action == "discard" and asked.set_aside == volume.unfinished:
             raise Conflict(unfinished(volume))
@@ -311,11 +310,19 @@ def _node_for_sync(view: View, volume: ReplicatedVolume | None, asked: Locate, l
     if asked.action == "export" and volume.unfinished:
         raise Conflict(unfinished(volume))
     if not reached(nodes := view.by_id(Node), volume.node_id):
+        if asked.action == "import" and volume.sync is not None:
+            return _free_node(view, volume, [*local, *_without_drbd(view)])
         raise Conflict(
             f"volume {name} is on {owner_host(nodes, volume)}, which is away: wait for it, or first run "
             f"`shoal volume failover {name}`"
         )
     return volume.node_id
+
+
+def _without_drbd(view: View) -> list[Node]:
+    """Return the nodes that can't keep a sync volume; none if no node can, so that the refusal says why."""
+    lacking = [node for node in view.all(Node) if SYNC_VOLUMES not in node.description.engine.knows]
+    return lacking if any(able(node) for node in view.all(Node) if node not in lacking) else []
 
 
 def _free_node(view: View, volume: ReplicatedVolume | None, taken: list[Node]) -> str:

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.objects import Node, ReplicatedVolume
-from cluster.volumes.replicated import ASYNC, REPLICATION, SYNC, options
+from cluster.volumes.replicated import ASYNC, REPLICATION, SYNC, Wanted, options
 from cluster.volumes.sync import Order, Refill, Refilling, Report
 from manager.replicated_volumes import decide
-from manager.replicated_volumes.nodes import host, owner_host
+from manager.replicated_volumes.nodes import host, owner_host, reached
 from manager.replicated_volumes.operations import exists
 from manager.replicated_volumes.sync_admission import check_possible
 from manager.replicated_volumes.users import using
@@ -27,6 +27,9 @@ def refilled(
     """Return the record after a step; after `check`, as `begin` would make it. Raises ShoalError."""
     if volume is None or not exists(volume):
         after = _new(view, volume, asked, node_id, now)
+        return after, _answer(after)
+    if asked.step != "end" and not asked.convert and _lost(view, volume):
+        after = _renewed(view, volume, asked, node_id, now)
         return after, _answer(after)
     _check_owner(view, volume, node_id)
     if asked.step == "end":
@@ -55,6 +58,33 @@ def _new(
         raise Conflict(f"volume {asked.volume} is being removed: try again when that is done")
     check_possible(view, asked.volume, node_id=node_id)
     return replace(records.created(view, asked.volume, wanted, node_id, now), unfinished=asked.source)
+
+
+def _lost(view: View, volume: ReplicatedVolume) -> bool:
+    """Tell whether a sync volume's primary is away, or has no usable copy."""
+    sync = volume.sync
+    return sync is not None and (
+        not reached(view.by_id(Node), volume.node_id) or volume.node_id in sync.unusable
+    )
+
+
+def _renewed(view: View, volume: ReplicatedVolume, asked: Refill, node_id: str, now: int) -> ReplicatedVolume:
+    """Begin a volume anew on a node. All that have files of it set them aside."""
+    if not asked.force:
+        raise Conflict(
+            f"{owner_host(view.by_id(Node), volume)}, the primary of volume {volume.id}, is away or has lost "
+            "its copy. Make sure that nothing writes there, then add --force"
+        )
+    check_possible(view, volume.id, node_id=node_id)
+    old = records.mirror(volume)
+    wanted = Wanted(size=old.size, rebuild_after=old.rebuild_after)
+    new = records.mirror(records.created(view, volume.id, wanted, node_id, now))
+    sync = replace(new, epoch=max(new.epoch, old.epoch + 1))
+    after = decide.with_folder(volume, node_id).outranking(now).owned_by(node_id)
+    after = records.overtaken(after, *volume.folders)
+    return replace(
+        after, sync=sync, removed_in=sync.epoch - 1, left_behind=(), task_id="", unfinished=asked.source
+    )
 
 
 def _check_owner(view: View, volume: ReplicatedVolume, node_id: str) -> None:

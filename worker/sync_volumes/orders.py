@@ -178,7 +178,7 @@ class SyncOrders:
             raise Conflict(
                 f"volume {name} is in use by container {running[0][:12]}: stop it, or scale its service to 0"
             )
-        asked = replace(asked, user=order.user, options=order.options, labels=order.labels)
+        asked = replace(asked, force=order.force, user=order.user, options=order.options, labels=order.labels)
         return await self._managers.ask("/refill", asked, Refilling)
 
     @asynccontextmanager

@@ -221,6 +221,8 @@ class SyncVolume:
                 if self._seen.up:
                     raise Conflict("its device has another number now, and the former one is still in use")
             self.folder(dict(order.labels), order.size)
+            if self._seen.disk == "missing" and order.minor != copy.obeyed.minor:  # an import begins it anew
+                await copy.store(replace(copy.obeyed, formatted=False, grown=0))
         await copy.store(steps.obey(copy.obeyed, order) or copy.obeyed)
         await self._follow(order)
         if order.twin is not None and self._seen.link != "standalone":

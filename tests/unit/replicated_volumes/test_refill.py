@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument
 from cluster.objects import ReplicatedVolume, VolumeCopy
 from cluster.seams import SECOND
+from cluster.states import NodeState
 from cluster.volumes.replicated import Locate
 from cluster.volumes.sync import Refill, Report
 from manager.replicated_volumes import decide, operations
@@ -71,3 +72,14 @@ def test_half_a_volume_is_not_exported_and_its_source_not_deleted(asked):
 def test_a_backup_of_a_sync_volume_is_restored_on_a_node_with_drbd():
     found = operations.located(view_of(node("0"), *PAIR), Locate("data", "import", options=TO_SYNC.options))
     assert (found.node_id, found.sync) == ("a", True)
+
+
+def test_a_backup_takes_the_place_of_a_volume_whose_nodes_are_lost():
+    lost = replace(MIRRORED, node_id="z", folders=("z",))
+    view, asked = view_of(capable("z", NodeState.DOWN), *PAIR, lost), Refill("data", "", "begin", "x")
+    assert operations.located(view, Locate("data", "import")).node_id == "a"
+    with pytest.raises(Conflict, match="add --force"):
+        refilled(view, lost, asked, "a", NOW)
+    anew, said = refilled(view, lost, replace(asked, force=True), "a", NOW)
+    assert (anew.node_id, anew.overtaken, anew.unfinished, said.size) == ("a", ("z",), "x", lost.sync.size)
+    assert anew.sync.epoch > lost.sync.epoch
