@@ -164,7 +164,7 @@ def next_step(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
     if seen.up:
         return _stop(seen)
     if order.role == "none":
-        return "delete"
+        return "delete" if seen.disk != "missing" or obeyed.formatted else None
     return "set-aside" if order.set_aside and seen.disk != "missing" else None
 
 

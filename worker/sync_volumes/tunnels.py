@@ -13,11 +13,12 @@ Place = Callable[[], tuple[str, int] | None]
 
 
 class Tunnels:
-    """Tunnels has a device from the first use until `close`. Methods raise ShoalError."""
+    """Tunnels has a device while any volume needs it. Methods raise ShoalError."""
 
     def __init__(self, place: Place, carry: Callable[[bool], Awaitable[None]]) -> None:
         """`carry` tells the network plane whether the tunnels' port is in use."""
         self._place, self._carry = place, carry
+        self._users: set[str] = set()
         self._lock = asyncio.Lock()
         self._made: tuple[tuple[str, int], VolumeTunnels] | None = None
 
@@ -25,15 +26,16 @@ class Tunnels:
         if (place := self._place()) is None:
             raise Unavailable("this node is in no cluster")
         if self._made is not None and self._made[0] != place:
-            await self.close()
+            await self._close()
         async with self._lock:
             if self._made is None:
                 await self._carry(True)
                 self._made = place, VolumeTunnels(*place)
             return self._made[1]
 
-    async def key(self) -> str:
-        """Return the node's public key."""
+    async def key(self, volume: str) -> str:
+        """Return the node's public key, which lasts until all volumes that asked are released."""
+        self._users.add(volume)
         return await blocking((await self._present()).key)
 
     async def open(self, minor: int, twin: Twin) -> Ends:
@@ -45,7 +47,13 @@ class Tunnels:
         if self._made is not None:
             await blocking(self._made[1].drop, minor)
 
-    async def close(self) -> None:
+    async def release(self, volume: str) -> None:
+        """Remove the device if no other volume needs it."""
+        self._users.discard(volume)
+        if not self._users:
+            await self._close()
+
+    async def _close(self) -> None:
         """Remove the device."""
         async with self._lock:
             made, self._made = self._made, None

@@ -134,7 +134,7 @@ class SyncVolume:
         try:
             if not self._managers.present:
                 await self._stop()
-                await self._tunnels.close()
+                await self._tunnels.release(self.name)
                 return UNSETTLED if self._seen.up else SETTLED if self.copy.home else None
             await self._look()
             report = await self._report()
@@ -167,7 +167,7 @@ class SyncVolume:
                 await self._take(step, Order(self.name, "keep"))
 
     async def _keep_watching(self) -> None:
-        drbd = self.copy.drbd
+        drbd = None if self.copy.obeyed.unwanted else self.copy.drbd
         if self._watch is not None and (self._watch[0] is not drbd or self._watch[1].done()):
             await cancel_and_wait(self._watch[1])
             self._watch = None
@@ -185,7 +185,10 @@ class SyncVolume:
     async def _report(self) -> Report:
         key = self._no_key = ""
         try:
-            key = await self._tunnels.key()
+            if self._seen.disk == "missing":
+                await self._tunnels.release(self.name)
+            else:
+                key = await self._tunnels.key(self.name)
         except ShoalError as error:  # a primary must still be able to ask for its permission
             self._no_key = str(error)
         return self._described(key)

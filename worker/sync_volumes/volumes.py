@@ -56,11 +56,6 @@ class SyncVolumes:
     async def _keep(self, volume: SyncVolume) -> None:
         await volume.run()
         del self._volumes[volume.name]
-        if not self._volumes:
-            try:
-                await self._tunnels.close()
-            except ShoalError as error:
-                log.warning("the tunnels of sync volumes are not removed: %s", error)
 
     async def _shut_down(self, volume: SyncVolume) -> None:
         """Stop a device while there is a network: without one, unmounting it would hang."""
