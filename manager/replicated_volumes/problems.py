@@ -128,11 +128,11 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
         advice = f"{_way_back(view, volume, failover, own)}`shoal volume acknowledge {name}` accepts the loss"
         yield Problem(name, "failover", f"volume {name} {failover_text(failover)}", advice, str(failover.at))
     for data in sorted(waiting, key=lambda each: -each.modified):
-        why = (
-            "it is not the present data"
-            if data.reason == "overtaken"
-            else "the node found it where the volume was to go"
-        )
+        why = {
+            "overtaken": "it is not the present data",
+            "failover": "it is not the present data",
+            "convert": "it is the data from before a conversion",
+        }.get(data.reason, "the node found it where the volume was to go")
         if data.modified:
             why += f"; it was last written at {utc(data.modified)}"
         yield Problem(
