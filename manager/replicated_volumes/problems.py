@@ -19,6 +19,11 @@ Kind = Literal[
     "newer-data",
     "failover",
     "owner",
+    "verification",
+    "secondary",
+    "one-copy",
+    "resync",
+    "nearly-full",
     "copy-failing",
     "copy-missing",
     "copy-old",
@@ -75,7 +80,11 @@ def printable(text: str) -> str:
 
 def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Problem]:
     name = volume.id
-    if volume.node_id and (why := blocked(view.by_id(Node), volume)):
+    if volume.sync is not None:
+        from manager.replicated_volumes.sync_problems import sync_problems
+
+        yield from (Problem(name, *each) for each in sync_problems(view.by_id(Node), volume, volume.sync))
+    elif volume.node_id and (why := blocked(view.by_id(Node), volume)):
         yield Problem(name, "unavailable", why)
     for node_id in sorted(volume.ahead):
         yield Problem(
@@ -94,7 +103,12 @@ def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Probl
                 f"volume {name} is replicated, and {there} has a local volume of that name with other data",
                 f"Save what you need of it, then `docker volume rm {name}` on {there}",
             )
-    owner = view.get(Node, volume.node_id)
+    if volume.sync is None:
+        yield from _of_async(view, volume, now)
+
+
+def _of_async(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Problem]:
+    name, owner = volume.id, view.get(Node, volume.node_id)
     if owner is None or owner.status.state is not NodeState.READY:
         return  # no copy can be made, for a reason that is told already
     if error := volume.errors.get(owner.id):
@@ -114,11 +128,11 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
         advice = f"{_way_back(view, volume, failover, own)}`shoal volume acknowledge {name}` accepts the loss"
         yield Problem(name, "failover", f"volume {name} {failover_text(failover)}", advice, str(failover.at))
     for data in sorted(waiting, key=lambda each: -each.modified):
-        why = (
-            "it is not the present data"
-            if data.reason == "overtaken"
-            else "the node found it where the volume was to go"
-        )
+        why = {
+            "overtaken": "it is not the present data",
+            "failover": "it is not the present data",
+            "convert": "it is the data from before a conversion",
+        }.get(data.reason, "the node found it where the volume was to go")
         if data.modified:
             why += f"; it was last written at {utc(data.modified)}"
         yield Problem(

@@ -32,6 +32,8 @@ def nearness(table: NodeTable, task: Task) -> dict[str, int]:
             continue
         for copy in volume.copies:
             found[copy.node_id] = found.get(copy.node_id, 0) + _COPY
+        if volume.sync is not None:  # also if it is outdated: it lacks only what has changed
+            found[volume.sync.secondary] = found.get(volume.sync.secondary, 0) + _COPY
         found[volume.node_id] = found.get(volume.node_id, 0) + _CONTENT
     return {node_id: near for node_id, near in found.items() if table.get(node_id) is not None}
 

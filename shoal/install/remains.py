@@ -20,10 +20,10 @@ from shoal.playground import cgroups
 from worker import syscalls
 from worker.docker_root import DockerRoot
 
-_LINKS = re.compile(r"sh[bdopvwx][0-9a-f]{10}[0-9a-fp]*|shs[0-9a-f]{6}e[0-9]{1,5}")
+_LINKS = re.compile(r"sh[bdopvwx][0-9a-f]{10}[0-9a-fp]*|shs[0-9a-f]{6}(?:e[0-9]{1,5}|v)")
 """Names that netplane makes up: the kind, and a digest of the network or sandbox."""
 _ALIAS = "shoal:"
-_TABLES = re.compile(r"table (\w+ (?:shoal|shoal_encryption))$", re.MULTILINE)
+_TABLES = re.compile(r"table (\w+ (?:shoal|shoal_encryption|shoal_volumes))$", re.MULTILINE)
 
 
 def running(config: DaemonConfig) -> bool:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Collection
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
@@ -79,13 +79,27 @@ class PointInTimeViews:
             async with self.of(name, contents, stamped=False) as moment:
                 yield moment.folder
             return
+        async with self.copied(name, contents, nullcontext()) as place:
+            yield place
+
+    @asynccontextmanager
+    async def copied(
+        self, name: str, contents: Contents, reading: AbstractAsyncContextManager[None]
+    ) -> AsyncIterator[Path]:
+        """Yield a copy of one moment; containers are frozen for what changed while most of it was made.
+
+        The volume's own folder is read only within `reading`.
+        """
         async with self._turn(name), snapshot.place_for(contents.data) as place:
-            await blocking(contents.check_room, await blocking(contents.size))
-            before = await self.live(contents)
-            await rsync.mirror(contents.data, place, changing=True)
-            async with self.of(name, contents, stamped=True) as moment:
-                await blocking(stamps.outdate, place, before.stamps, moment.stamps)
-                await rsync.mirror(moment.folder, place, changing=False)
+            async with reading:
+                await blocking(contents.check_room, await blocking(contents.size))
+                before = await self.live(contents)
+                await rsync.mirror(contents.data, place, changing=True)
+                since = await self._synced(contents)
+                async with self._frozen(name):
+                    now = await self._stamps(contents, contents.data, since)
+                    await blocking(stamps.outdate, place, before.stamps, now)
+                    await rsync.mirror(contents.data, place, changing=False)
             yield place
 
     @asynccontextmanager
@@ -144,9 +158,11 @@ class PointInTimeViews:
             ):
                 yield writers
         except TimeoutError as error:
+            cure = f"in a disk image they are not, see `shoal volume convert {name}`"
+            if self._local.store.get(name).path.is_mount():
+                cure = "back it up by a dump, or while less is written"
             raise CopyFailed(
-                f"its containers would be frozen for more than {freezer.MAX_FREEZE_SECONDS:.0f} s: in a disk "
-                f"image they are not, see `shoal volume convert {name}`"
+                f"its containers would be frozen for more than {freezer.MAX_FREEZE_SECONDS:.0f} s: {cure}"
             ) from error
         await writers.check()
         if self._local.starts[name] != starts:

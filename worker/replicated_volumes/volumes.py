@@ -2,9 +2,10 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from pathlib import Path
+from typing import Protocol
 
 from cluster.errors import Conflict, Forbidden, ShoalError, Unavailable
 from cluster.objects import Task
@@ -17,6 +18,7 @@ from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers, Nothing
+from worker.replicated_volumes.mirrors import Mirrors
 from worker.replicated_volumes.orders import Orders
 from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.pipes import CopyFailed, Stream
@@ -30,14 +32,34 @@ from worker.runtime.oci import OCIRuntime
 from worker.runtime.stopping import KILL
 from worker.volumes.store import VolumeStore
 
-__all__ = ["Managers", "ReplicatedVolumes", "next_copy"]
+__all__ = ["Managers", "ReplicatedVolumes", "UserOrders", "next_copy"]
 
 log = logging.getLogger("shoal.volumes")
 
 ASK_EVERY = 60 * SECOND
 """A node polls the managers for its duties at this interval, unless it is notified sooner."""
+_PENDING = SECOND
 _ATTEMPTS = 6
 """Of the last copy, while nobody has the volume."""
+
+
+class UserOrders(Protocol):
+    """These operations are carried out for users, in one way for each kind of replication."""
+
+    async def export(self, link: Link, name: str, order: Order) -> Done:
+        """Send a tar of the data."""
+
+    async def import_(self, link: Link, name: str, order: Order) -> Done:
+        """Put the files of a tar in the volume's place."""
+
+    async def restore(self, link: Link, name: str, order: Order) -> Done:
+        """Put data that was set aside in the volume's place."""
+
+    async def discard(self, link: Link, name: str, order: Order) -> Done:
+        """Remove data that was set aside."""
+
+    async def convert(self, link: Link, name: str, order: Order) -> Done:
+        """Change how the volume is kept."""
 
 
 class ReplicatedVolumes:
@@ -51,10 +73,13 @@ class ReplicatedVolumes:
         clock: Clock,
         watchdog: Watchdog,
         names: Path | None = None,
+        mirrors: Callable[[LocalVolumes], Mirrors] | None = None,
     ) -> None:
-        """`names` is the file that stores the names of the cluster's replicated volumes."""
+        """`names` is the file that stores the names of the cluster's replicated volumes. `mirrors` loads
+        the keeper of sync volumes."""
         self.managers, self._clock = managers, clock
         local = self._local = LocalVolumes(store, runtime, managers)
+        local.load_mirrors = mirrors
         self._leases = VolumeLeases(local, managers, watchdog, clock)
         self._leases.on_read_only = self.changed
         self.gate = Ownership(local, managers, self._leases, names)
@@ -62,6 +87,9 @@ class ReplicatedVolumes:
         self._giving = CopySender(local, self.gate, self._leases, self._moments, clock)
         self._taking = CopyReceiver(local, managers, clock, self.changed)
         self._orders = Orders(local, managers, self.gate, self._moments, clock)
+        self.sync_orders: Callable[..., UserOrders] | None = None
+        """This makes the orders of sync volumes when first needed, from `Orders`' arguments and `changed`."""
+        self._sync_orders: UserOrders | None = None
         self._duties = VolumeDuties(local, managers, self._taking, clock)
         self.promise = self._duties.promise
         self._changed, self._owns = asyncio.Event(), asyncio.Event()
@@ -80,9 +108,10 @@ class ReplicatedVolumes:
         """Make a task's folders, and copy what is on another node while the old task may still run there.
         Raises ShoalError, OSError."""
         for name, wanted in volumes_of(task).items():
-            answer = await self.managers.ask("/find", Use(task.id, name), Answer)
-            if answer.wait:
-                raise CopyFailed(answer.wait)
+            answer = await self._ask("/find", Use(task.id, name))
+            if answer.sync:
+                self._local.mirrors.folder(name, wanted.labels)
+                continue
             async with self._local.lock(name):
                 contents = await self._local.create(name, dict(wanted.labels))
                 if answer.source:
@@ -103,9 +132,10 @@ class ReplicatedVolumes:
     async def _take(self, task: Task, name: str, wanted: Wanted) -> None:
         copied = failures = 0
         while True:
-            answer = await self.managers.ask("/take", Use(task.id, name, copied), Answer)
-            if answer.wait:
-                raise CopyFailed(answer.wait)
+            answer = await self._ask("/take", Use(task.id, name, copied))
+            if answer.sync:
+                await self._local.mirrors.mounted(name)
+                return
             if not answer.source:
                 await self.gate.own(name, answer.generation, empty=answer.empty, has_copies=answer.has_copies)
                 return
@@ -118,9 +148,24 @@ class ReplicatedVolumes:
                     raise
                 await self._clock.sleep(RETRY)
 
+    async def _ask(self, path: str, use: Use) -> Answer:
+        """Ask until the managers have an answer. Raises CopyFailed if the task can't have the volume."""
+        answer = await self.managers.ask(path, use, Answer)
+        if answer.sync and (answer.pending or not answer.wait):
+            self._local.mirrors.follow([use.volume])
+        while answer.wait and answer.pending:
+            await self._clock.sleep(_PENDING)
+            with suppress(Unavailable):
+                answer = await self.managers.ask(path, use, Answer)
+        if answer.wait:
+            raise CopyFailed(answer.wait)
+        return answer
+
     def fenced(self, task: Task) -> str:
         """Say why a task was killed, if that was for one of its volumes; else ""."""
         for name in volumes_of(task):
+            if self._local.is_sync(name) and (why := self._local.mirrors.fenced(name, container_id(task.id))):
+                return why
             if container_id(task.id) in self._remounted.get(name, ()):
                 del self._remounted[name]
                 return f"killed, since volume {name} was read-only after a write error, as on a full disk"
@@ -137,7 +182,11 @@ class ReplicatedVolumes:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._leases.run(), name="volume leases")
+                group.create_task(self._keep_mirrors(), name="sync volumes")
+                self._follow_mirrors()
                 for volume in self._local.all():
+                    if self._local.is_sync(volume.name):
+                        continue
                     let_go(volume.path)
                     await self._tried(volume.name, self._local.recover(volume.name))
                 group.create_task(self._mind_owned(), name="owned volumes")
@@ -147,8 +196,17 @@ class ReplicatedVolumes:
                 task.cancel()
             await asyncio.gather(self._duties.stop(), *self._serving, return_exceptions=True)
 
+    async def _keep_mirrors(self) -> None:
+        await self._local.has_mirrors.wait()
+        await self._local.mirrors.run()
+
+    def _follow_mirrors(self, named: Collection[str] = ()) -> None:
+        if names := {*named, *(each.name for each in self._local.all() if self._local.is_sync(each.name))}:
+            self._local.mirrors.follow(names)
+
     def changed(self) -> None:
         """Fetch this node's duties from the managers again."""
+        self._follow_mirrors()
         self._changed.set()
 
     def reconnected(self) -> None:
@@ -172,6 +230,7 @@ class ReplicatedVolumes:
     async def _fetch(self) -> None:
         answer = await self._duties.fetch()
         self.gate.learn(answer.names)
+        self._follow_mirrors(answer.sync)
         self._owned = answer.owned
         self._owns.set()
 
@@ -185,6 +244,8 @@ class ReplicatedVolumes:
 
     async def _mind(self, name: str, generation: int) -> None:
         if self._local.driver(name) not in ("", DRIVER) or self._local.lock(name).locked():
+            return
+        if self._local.is_sync(name):
             return
         if not self._local.driver(name):
             await self.gate.confirm(name)  # the managers learn that the data is not here
@@ -254,12 +315,13 @@ class ReplicatedVolumes:
         from worker.replicated_volumes.local_backups import LocalBackups
 
         backups = LocalBackups(self._local, self._moments, self._clock)
+        users = self._for_sync() if order.sync else self._orders
         orders: dict[str, Callable[[Link, str, Order], Awaitable[Done]]] = {
-            "export": self._orders.export,
-            "import": self._orders.import_,
-            "restore": self._orders.restore,
-            "discard": self._orders.discard,
-            "convert": self._orders.convert,
+            "export": users.export,
+            "import": users.import_,
+            "restore": users.restore,
+            "discard": users.discard,
+            "convert": users.convert,
             "list-local": backups.list_,
             "read-local": backups.read,
             "write-local": backups.write,
@@ -272,6 +334,14 @@ class ReplicatedVolumes:
             with suppress(ShoalError):
                 await self._fetch()  # the managers list what was set aside before the user looks
             await link.say(done)
+
+    def _for_sync(self) -> UserOrders:
+        if self._sync_orders is None:
+            if self.sync_orders is None:
+                raise Conflict("this node keeps no sync volumes")
+            parts = self._local, self.managers, self.gate, self._moments, self._clock
+            self._sync_orders = self.sync_orders(*parts, self.changed)
+        return self._sync_orders
 
     # --- users --------------------------------------------------------------------------------------------
 
@@ -297,7 +367,7 @@ class ReplicatedVolumes:
                     await self._local.remove(name)
                     return True
                 with suppress(Conflict):  # an ended task's container had it: the folder goes with that
-                    await self._duties.remove(name)
+                    await (self._local if self._local.is_sync(name) else self._duties).remove(name)
         return known
 
     async def status(self, name: str) -> dict[str, str]:

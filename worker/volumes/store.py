@@ -154,6 +154,8 @@ class VolumeStore:
                 check_local_options(options or {}) if driver == "local" else replicated.options(options)
             except InvalidArgument as error:
                 raise InvalidArgument(f"create {name}: {error}") from error
+            if not name and driver != "local" and replicated.options(options).size:
+                raise InvalidArgument("a volume with replication=sync needs a name")
         kept = dict(labels or {})
         if name:
             owner = ""  # who names a volume keeps it

@@ -1,0 +1,119 @@
+"""A node's report on a sync volume changes the record, and is answered with an order. Pure.
+
+The caller must have committed the record before it sends the order.
+"""
+
+from msgspec.structs import replace
+
+from cluster.objects import Mirror, ReplicatedVolume
+from cluster.volumes.sync import Order, Report
+from manager.replicated_volumes.controller import with_owner_state
+from manager.replicated_volumes.decide import MAX_ERROR, gone, with_folder
+from manager.store import View
+from manager.sync_volumes import failover, records, restored
+from manager.sync_volumes.orders import hands_over, order
+from manager.sync_volumes.records import members, mirror
+
+STEP = 0.05
+"""Progress and usage are written when they have changed by this share of the volume's size."""
+MAX_KEY = 64
+_UNUSABLE = ("missing", "failed", "inconsistent")
+_WHOLE = ("uptodate", "consistent")
+
+
+def reported(
+    view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int
+) -> tuple[ReplicatedVolume, Order]:
+    """Return the record after a node's report, and the node's order."""
+    volume, alone = restored.heard(view, volume, node_id, report, now), False
+    volume = _with_files(volume, node_id, report)
+    if node_id in members(volume) and node_id not in volume.overtaken:
+        volume = _with_facts(volume, node_id, report, now)
+        if report.epoch == mirror(volume).epoch and not mirror(volume).unheard:
+            if node_id == volume.node_id:
+                volume, alone = _of_primary(view, volume, report, now)
+            else:
+                volume = _of_secondary(view, volume, report, now)
+    return volume, replace(order(view, volume, node_id), alone=alone)
+
+
+def _of_primary(
+    view: View, volume: ReplicatedVolume, report: Report, now: int
+) -> tuple[ReplicatedVolume, bool]:
+    """Return the record, and whether the primary may write alone."""
+    sync = mirror(volume)
+    new = not sync.formatted and report.disk == "inconsistent"
+    if not new and report.disk not in (*_WHOLE, "outdated"):
+        return volume, False  # the secondary may have the only good copy
+    if report.wants_alone:
+        if sync.failover_by and failover.due(view, volume):
+            return volume, False
+        return records.next_epoch(volume, now, in_sync=False), True
+    if not report.connected or not sync.secondary:
+        return volume, False
+    if report.disk == report.peer_disk == "uptodate":
+        if not sync.in_sync and sync.secondary not in volume.overtaken:
+            unusable = tuple(each for each in sync.unusable if each != sync.secondary)
+            volume = replace(volume, sync=replace(sync, unusable=unusable, to_copy=0))
+            volume = records.next_epoch(volume, now, in_sync=True)
+        elif report.ready and not report.promoted and hands_over(view, volume):
+            swapped = records.paired(volume, sync.secondary, volume.node_id)
+            volume = records.next_epoch(swapped, now, in_sync=True)
+    elif sync.in_sync and report.peer_disk in (*_UNUSABLE, "outdated"):
+        volume = records.next_epoch(volume, now, in_sync=False)
+    return volume, False
+
+
+def _of_secondary(view: View, volume: ReplicatedVolume, report: Report, now: int) -> ReplicatedVolume:
+    if mirror(volume).in_sync and report.disk in (*_UNUSABLE, "outdated"):
+        return records.next_epoch(volume, now, in_sync=False)
+    if report.ready and not report.connected and report.disk in _WHOLE and failover.due(view, volume):
+        return with_owner_state(view, failover.taken_over(volume, now), now)
+    return volume
+
+
+def _with_files(volume: ReplicatedVolume, node_id: str, report: Report) -> ReplicatedVolume:
+    """Note whether a node has files. Those that the managers did not give it are set aside, not deleted."""
+    if report.disk == "missing":
+        aside = not volume.removed and any(each.node_id == node_id for each in volume.set_aside)
+        return volume.without(node_id) if aside or node_id in members(volume) else gone(volume, node_id)
+    if volume.removed:
+        return with_folder(volume, node_id)
+    if node_id not in volume.folders or 0 < report.epoch <= volume.removed_in:
+        return records.overtaken(with_folder(volume, node_id), node_id)
+    return volume
+
+
+def _with_facts(volume: ReplicatedVolume, node_id: str, report: Report, now: int) -> ReplicatedVolume:
+    """Note what a report of the primary or the secondary says beside the roles."""
+    sync = mirror(volume)
+    if report.key and len(report.key) <= MAX_KEY:
+        sync = replace(sync, keys=sync.keys | {node_id: report.key})
+    errors = {id: text for id, text in volume.errors.items() if id != node_id}
+    if report.error:
+        errors[node_id] = " ".join(report.error[:MAX_ERROR].split())
+    volume = replace(volume, errors=errors)
+    if (
+        report.epoch == sync.epoch or report.disk == "missing" or sync.unheard
+    ):  # the epoch goes with the files
+        unusable = set(sync.unusable)
+        if report.disk in _UNUSABLE and sync.formatted:
+            unusable.add(node_id)
+        elif report.disk != "unknown":
+            unusable.discard(node_id)
+        sync = replace(sync, unusable=tuple(sorted(unusable)), rooms=sync.rooms | {node_id: report.room})
+    sync = replace(sync, formatted=sync.formatted or report.formatted)
+    if node_id == volume.node_id and report.epoch == sync.epoch:
+        moved = abs(report.used - volume.size) > STEP * sync.size or not volume.size
+        size = report.used if report.used >= 0 and moved else volume.size
+        volume, sync = replace(volume, size=size, in_use=report.in_use), _with_progress(sync, report, now)
+    return replace(volume, sync=sync)
+
+
+def _with_progress(sync: Mirror, report: Report, now: int) -> Mirror:
+    if abs(report.to_copy - sync.to_copy) > STEP * sync.size or bool(report.to_copy) != bool(sync.to_copy):
+        sync = replace(sync, to_copy=report.to_copy)
+    check = sync.verification
+    if check is not None and not check.ended_at and report.verified == check.asked_at:
+        check = replace(check, ended_at=now, different=report.different, error=report.error[:MAX_ERROR])
+    return replace(sync, grown=max(sync.grown, min(report.grown, sync.size)), verification=check)

@@ -1,0 +1,142 @@
+"""A copy of a sync volume is two preallocated files on loop devices: the data, and DRBD's metadata.
+
+All of this blocks, and raises OSError or CopyFailed.
+"""
+
+import fcntl
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+
+from cluster.files import sync_directory
+from cluster.objects.replicated_volume import SetAside
+from cluster.protocol.codec import UNREADABLE
+from worker.replicated_volumes import disk
+from worker.volumes.store import write_durably
+
+DATA, METADATA, ASIDE = "data.img", "metadata.img", "aside"
+_RECORD = "record.json"
+_BLOCK, _MIB = 4096, 1 << 20
+_BYTES_A_BITMAP_BYTE = 8 * _BLOCK
+_LOOP_SET_CAPACITY = 0x4C07  # loop(4)
+
+
+def data_size(size: int) -> int:
+    """Return a volume's size in whole blocks."""
+    return -(-size // _BLOCK) * _BLOCK
+
+
+def metadata_size(size: int) -> int:
+    """Return the bytes for a volume's bitmap, with a mebibyte for DRBD's superblock and activity log."""
+    return (1 + -(-size // (_BYTES_A_BITMAP_BYTE * _MIB))) * _MIB
+
+
+class Files:
+    """Files keeps one copy in a folder. The data file comes last, so a copy that has it is complete."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.data, self.metadata = folder / DATA, folder / METADATA
+        self._new = folder / f"{DATA}.new"
+
+    def room(self) -> int:
+        """Return the size that the files are large enough for; 0 if there are none."""
+        try:
+            return self.data.stat().st_size
+        except FileNotFoundError:
+            return 0
+
+    def begin(self, size: int) -> None:
+        """Allocate files of zeros, which count once `finish` is called."""
+        if self.data.exists():
+            raise FileExistsError(f"{self.data} exists, and is not overwritten")
+        self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.remove()
+        disk.check_room(self.folder, size + metadata_size(size))
+        _allocate(self.metadata, metadata_size(size))
+        _allocate(self._new, data_size(size))
+
+    def finish(self) -> None:
+        """Make the new files the copy, once the metadata is written."""
+        with self.metadata.open("rb") as file:
+            os.fsync(file.fileno())
+        self._new.rename(self.data)
+        sync_directory(self.folder)
+        sync_directory(self.folder.parent)
+
+    def extend(self, size: int) -> None:
+        """Make the files large enough for a size. They never shrink."""
+        if (more := size - self.data.stat().st_size) > 0:
+            disk.check_room(self.folder, more)
+            _allocate(self.metadata, metadata_size(size))
+            _allocate(self.data, data_size(size))
+
+    def set_aside(self, record: SetAside) -> None:
+        """Move the data, an image of ext4, to aside/ID, so that the node has no copy."""
+        place = self.folder / ASIDE / record.id
+        place.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if (place / DATA).exists():
+            raise FileExistsError(f"{place / DATA} exists, and is not overwritten")
+        found = self.data.stat()
+        record = msgspec.structs.replace(record, size=found.st_size, modified=found.st_mtime_ns)
+        write_durably(place / _RECORD, msgspec.json.encode(record))
+        self.data.rename(place / DATA)
+        for folder in (place, place.parent, self.folder):
+            sync_directory(folder)
+        self.remove()
+
+    def asides(self) -> tuple[SetAside, ...]:
+        """Return what was set aside, the oldest first."""
+        found = []
+        for data in self.folder.glob(f"{ASIDE}/*/{DATA}"):
+            try:
+                found.append(msgspec.json.decode(data.with_name(_RECORD).read_bytes(), type=SetAside))
+            except (FileNotFoundError, *UNREADABLE):  # data without a record is still somebody's data
+                found.append(SetAside(id=data.parent.name, reason="found"))
+        return tuple(sorted(found, key=lambda each: (each.at, each.id)))
+
+    def remove(self) -> None:
+        """Delete the copy. What was set aside stays."""
+        for path in (self.data, self._new, self.metadata):
+            path.unlink(missing_ok=True)
+
+
+@contextmanager
+def loop_device(path: Path) -> Iterator[str]:
+    """Put a file on a loop device, which goes by itself when its last user, here or in the kernel, does."""
+    with path.open("r+b", buffering=0) as file:
+        disk.lock(file.fileno(), path)
+        device, descriptor = disk.attach(file.fileno())
+    try:
+        yield device
+    finally:
+        os.close(descriptor)
+
+
+def reread_size(loop: str) -> None:
+    """Have a loop device take on the size of its file."""
+    with open(loop, "rb", buffering=0) as device:
+        fcntl.ioctl(device, _LOOP_SET_CAPACITY)
+
+
+def refuse_discards(minor: int) -> None:
+    """Keep `fstrim` from punching holes into the files of both nodes, which a full disk could not fill."""
+    Path(f"/sys/block/drbd{minor}/queue/discard_max_bytes").write_text("0")
+
+
+def _allocate(path: Path, size: int) -> None:
+    descriptor = os.open(path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
+    try:
+        if (before := os.fstat(descriptor).st_size) >= size:
+            return
+        try:
+            os.posix_fallocate(descriptor, before, size - before)
+        except OSError:
+            os.ftruncate(descriptor, before)  # a part of it would fill the disk, and count as room
+            raise
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
