@@ -51,6 +51,12 @@ class Trio(Group):
         self.wait_until_ready()
         self.run("sync")
 
+    def part(self, count: int, managers: int) -> "Trio":
+        """Return the first `count` machines, for a cluster of their own. It ends with this one."""
+        if not self._installed.exists():
+            self._install()
+        return Trio(self.machines[:count], self._installed, self._tree, managers)
+
     def wait_until_ready(self) -> None:
         """Wait until the managers say that all nodes are ready."""
         states = "docker node ls --format '{{.Status}}' 2>/dev/null || true"
