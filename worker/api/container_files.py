@@ -26,6 +26,7 @@ from worker.api.http import add_route, answer
 from worker.containers import archive
 from worker.containers.changes import changes
 from worker.containers.containers import Containers
+from worker.containers.lifecycle import Files
 from worker.engine import Engine
 from worker.model.container import ContainerConfig
 from worker.runtime.rootfs import Root
@@ -52,12 +53,12 @@ class _Handlers:
 
     async def stat(self, request: web.Request) -> web.Response:
         config, path = self._asked(request)
-        async with self._containers.still(config.id):
-            header = await asyncio.to_thread(self._stat, config.id, path)
+        async with self._containers.files(config.id) as files:
+            header = await asyncio.to_thread(self._stat, files, path)
         return web.Response(headers={"X-Docker-Container-Path-Stat": header})
 
-    def _stat(self, id: str, path: str) -> str:
-        with self._runtime.opened_root(id) as root:
+    def _stat(self, files: Files, path: str) -> str:
+        with files() as root:
             found = archive.path_stat(root, path)
         told = {
             "name": found.name,
@@ -72,39 +73,34 @@ class _Handlers:
         config, path = self._asked(request)
         if not self._runtime.get(config.id)[1].running:
             await self._engine.volume_gate.admit(_replicated_at(config, path))
-        async with self._containers.still(config.id):
-            header = await asyncio.to_thread(self._stat, config.id, path)
+        async with self._containers.files(config.id) as files:
+            header = await asyncio.to_thread(self._stat, files, path)
             self._engine.events.container("archive-path", config)
 
             def produce(root: Root, write: archive.Write) -> None:
                 archive.write_tar(root, path, write)
 
-            return await self._send(
-                request, config.id, produce, {"X-Docker-Container-Path-Stat": header}, mounts=True
-            )
+            return await self._send(request, files, produce, {"X-Docker-Container-Path-Stat": header})
 
     async def export(self, request: web.Request) -> web.StreamResponse:
         config, _ = self._containers.find(request.match_info["name"])
-        async with self._containers.still(config.id):
+        async with self._containers.files(config.id, mounts=False) as files:
             self._engine.events.container("export", config)
-            return await self._send(request, config.id, archive.write_tree, {}, mounts=False)
+            return await self._send(request, files, archive.write_tree, {})
 
     async def _send(
         self,
         request: web.Request,
-        id: str,
+        files: Files,
         produce: Callable[[Root, archive.Write], None],
         headers: dict[str, str],
-        *,
-        mounts: bool,
     ) -> web.StreamResponse:
         """Stream what `produce` writes in a thread, through a pipe: a slow client slows it down."""
         read_end, write_end = pipe.open_pipe()
         os.set_blocking(read_end, False)
 
         def work() -> None:
-            files = self._runtime.opened_root(id, mounts=mounts)
-            with suppress(BrokenPipeError), open(write_end, "wb", buffering=_CHUNK) as file, files as root:
+            with suppress(BrokenPipeError), open(write_end, "wb", buffering=_CHUNK) as file, files() as root:
                 produce(root, file.write)
 
         thread = ThreadPoolExecutor(1, "archive")
@@ -127,18 +123,18 @@ class _Handlers:
         keep = flag(request, "noOverwriteDirNonDir")
         own = flag(request, "copyUIDGID")
 
-        def work(read_end: int) -> None:
-            with open(read_end, "rb", buffering=0) as file, self._runtime.opened_root(config.id) as root:
+        def work(files: Files, read_end: int) -> None:
+            with open(read_end, "rb", buffering=0) as file, files() as root:
                 owner = self._owner(root, config) if own and config.user else None
                 archive.extract(root, path, _reader(file.read), archive.Extraction(keep, owner))
 
         stopped = not self._runtime.get(config.id)[1].running  # its replicated volumes may have moved on
         names = [point.volume_name for point in config.mounts if stopped]
-        async with self._containers.still(config.id), self._engine.volume_gate.starting(names):
+        async with self._containers.files(config.id) as files, self._engine.volume_gate.starting(names):
             thread = ThreadPoolExecutor(1, "archive")
             read_end, write_end = pipe.open_pipe()
             os.set_blocking(write_end, False)
-            working = asyncio.get_running_loop().run_in_executor(thread, work, read_end)
+            working = asyncio.get_running_loop().run_in_executor(thread, work, files, read_end)
             try:
                 await self._receive(request, write_end)
                 await working

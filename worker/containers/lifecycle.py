@@ -4,8 +4,15 @@ import asyncio
 import functools
 import logging
 from collections import defaultdict
-from collections.abc import AsyncIterator, Coroutine, Iterator, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from contextlib import (
+    AbstractContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from pathlib import Path
 from typing import Any
 
@@ -26,15 +33,22 @@ from worker.model.container import ContainerConfig, ContainerState, ContainerSta
 from worker.model.edits import Edits
 from worker.runtime.checkpoint import made_of
 from worker.runtime.launch import ContainerStartFailed
+from worker.runtime.rootfs import Root
 from worker.runtime.runtime import Change
 from worker.runtime.spawn import in_dockers_words
 from worker.runtime.stopping import parse_signal
+from worker.runtime.view import JustExited
 
 log = logging.getLogger("shoal.containers")
 
 _KILL = 9
 _DETACH_SECONDS = 2.0
 """An exit is reported after this long even if the managers have not yet released its addresses."""
+_EXIT_SECONDS = 10.0
+"""A copy waits so long for the runtime to notice that a container's process is gone."""
+
+Files = Callable[[], AbstractContextManager[Root]]
+"""This opens a container's files. It may block."""
 
 
 class Lifecycle:
@@ -65,13 +79,25 @@ class Lifecycle:
         return find(self._runtime, name)
 
     @asynccontextmanager
-    async def still(self, id: str) -> AsyncIterator[None]:
-        """Keep a stopped container from being started during this context."""
+    async def files(self, id: str, *, mounts: bool = True) -> AsyncIterator[Files]:
+        """Give access to a container's files, even if it exits meanwhile. A stopped one is not started."""
+        async with AsyncExitStack() as held:
+            root = self._running_root(id, mounts, held)
+            if root is None:
+                await held.enter_async_context(self._locks[id])
+                root = self._running_root(id, mounts, held)
+            if root is not None:
+                yield functools.partial(nullcontext, root)
+                return
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._runtime.wait(id), _EXIT_SECONDS)
+            yield functools.partial(self._runtime.opened_root, id, mounts=mounts)
+
+    def _running_root(self, id: str, mounts: bool, held: AsyncExitStack) -> Root | None:
         if self._runtime.get(id)[1].running:
-            yield
-            return
-        async with self._locks[id]:
-            yield
+            with suppress(JustExited):
+                return held.enter_context(self._runtime.opened_root(id, mounts=mounts))
+        return None
 
     def restarting(self, id: str) -> bool:
         """Return whether a container has exited and awaits its restart."""

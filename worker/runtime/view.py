@@ -3,12 +3,12 @@
 import os
 import stat
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
 
-from cluster.errors import InvalidArgument
+from cluster.errors import Conflict, InvalidArgument
 from worker import syscalls
 from worker.model.container import ContainerConfig, ContainerState, MountKind, MountPoint
 from worker.runtime import init_layer, mounting, rootfs
@@ -17,15 +17,19 @@ from worker.runtime.directory import Layout
 _numbers = count()
 
 
+class JustExited(Conflict):
+    """A container's process is gone, and its state does not say so yet."""
+
+
 @contextmanager
 def opened_root(
     layout: Layout, config: ContainerConfig, state: ContainerState, *, mounts: bool
 ) -> Iterator[rootfs.Root]:
     """Open a container's root file system, with its mounts unless `mounts` is False. This blocks, and nobody
-    may start the container meanwhile."""
+    may start the container meanwhile. Raises JustExited."""
     if state.running:
         path = Path(f"/proc/{state.pid}/root") if mounts else layout.of(config.id).rootfs
-        with rootfs.opened(path, config.ids) as root:
+        with _opened_running(path, config, state.pid) as root:
             yield root
         return
     paths = layout.of(config.id)
@@ -38,6 +42,19 @@ def opened_root(
             _bind_mounts(config, root)
         if config.read_only:
             _make_read_only(root, "/")
+        yield root
+
+
+@contextmanager
+def _opened_running(path: Path, config: ContainerConfig, pid: int) -> Iterator[rootfs.Root]:
+    """Keep the container's mount namespace, too: when that ends, the kernel takes the volumes off their
+    targets, and a copy that is under way would go on in the directories beneath them."""
+    with ExitStack() as held:
+        try:
+            root = held.enter_context(rootfs.opened(path, config.ids))
+            held.callback(os.close, os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY | os.O_CLOEXEC))
+        except (FileNotFoundError, ProcessLookupError) as error:
+            raise JustExited(f"the main process of container {config.id[:12]} has exited") from error
         yield root
 
 

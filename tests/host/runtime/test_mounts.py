@@ -219,6 +219,26 @@ async def test_what_copies_into_a_container_may_write_to(
                 copy(root, place)
 
 
+async def test_a_copy_stays_in_the_volume_when_the_container_exits_meanwhile(
+    runtime: OCIRuntime, config: MakeConfig, tmp_path: Path
+) -> None:
+    data = tmp_path / "data"
+    data.mkdir()
+    (data / "old").write_text("old")
+    made = config("sleep", "1000", mounts=(volume(data, "/volume"),))
+    await runtime.create(made)
+    await runtime.start_container(made.id)
+    sent = io.BytesIO()
+    with tarfile.open(fileobj=sent, mode="w") as packed:
+        packed.addfile(tarfile.TarInfo("new"))
+
+    with runtime.opened_root(made.id) as root:
+        await runtime.stop(made.id, 0)
+        archive.extract(root, "/volume", io.BytesIO(sent.getvalue()).read, archive.Extraction())
+        assert sorted(path.name for path in data.iterdir()) == ["new", "old"]
+        assert archive.path_stat(root, "/volume/old").size == 3
+
+
 @pytest.fixture
 def shared_mount(tmp_path: Path, mount_namespace: None) -> Iterator[Path]:
     """A directory that is a mount of its own, shared with other namespaces."""
