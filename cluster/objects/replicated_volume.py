@@ -79,8 +79,10 @@ class Verification(Record, frozen=True):
     asked_at: int
     ended_at: int = 0
     different: int = 0
-    """The copies differed in this many bytes."""
+    """The copies differed in this many bytes; until it has ended, in the verification before."""
     error: str = ""
+    repaired: str = ""
+    """A user has had this node's differing copy set aside, and made anew."""
 
 
 class Mirror(Record, frozen=True):
@@ -114,6 +116,10 @@ class Mirror(Record, frozen=True):
     """This maps node ids to the size that their files are large enough for."""
     unusable: tuple[str, ...] = ()
     """These nodes last reported a copy that is missing, failed or inconsistent."""
+    troubled_at: int = 0
+    """The secondary first reported an error at this time (ns), and has not been in sync without one since."""
+    refused: dict[str, int] = {}
+    """This maps the ids of former secondaries that could not keep a copy to when they were replaced (ns)."""
     wanted_by: str = ""
     """This task is being prepared on another node than the primary, which makes that node the secondary."""
     failover_by: str = ""

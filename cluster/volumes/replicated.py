@@ -213,11 +213,13 @@ class Use(msgspec.Struct, frozen=True):
     """A node sends this to …/find when a task is prepared, and to …/take when it is about to start.
 
     `copied`: the generation of which this node has the last copy, made after the old task had ended.
+    `spare`: the bytes that the node's disk has to spare; None if that is not known.
     """
 
     task_id: str
     volume: str
     copied: int = 0
+    spare: int | None = None
 
 
 class Answer(msgspec.Struct, frozen=True):

@@ -82,6 +82,8 @@ class Order(msgspec.Struct, frozen=True):
     """The primary is to unmount the volume, to demote the device, and to report `ready`."""
     set_aside: bool = False
     """The node's files may have writes that the volume lacks, so it keeps them apart and begins anew."""
+    repair: bool = False
+    """With `set_aside`: that is because the two copies differed."""
     grow_to: int = 0
     """Both nodes have room for this size, so the primary may grow the device."""
     verify: int = 0

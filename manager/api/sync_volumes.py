@@ -1,4 +1,4 @@
-"""/shoal/volumes/{name}/resize and …/verify record what the two nodes of a sync volume then carry out."""
+"""/shoal/volumes/{name}/resize, …/verify and …/repair record what a sync volume's nodes then carry out."""
 
 import msgspec
 from aiohttp import web
@@ -8,6 +8,7 @@ from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import Conflict, NotFound
+from cluster.objects import Node
 from cluster.objects.replicated_volume import Mirror, ReplicatedVolume, Verification
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import volume_size
@@ -15,6 +16,7 @@ from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import writes
 from manager.api.reads import confirm
+from manager.replicated_volumes.nodes import host, reached
 from manager.replicated_volumes.sync_admission import check_size
 from manager.store import Transaction, View
 
@@ -58,11 +60,36 @@ async def verify(request: web.Request) -> web.Response:
             raise Conflict(f"volume {volume.id} has no secondary in sync: try again when it has")
         if mirror.verification is not None and not mirror.verification.ended_at:
             return mirror.verification.asked_at
-        asked = Verification(asked_at=request.app[ACCESS].clock.now())
+        known = mirror.verification.different if mirror.verification else 0
+        asked = Verification(asked_at=request.app[ACCESS].clock.now(), different=known)
         tx.update(replace(volume, sync=replace(mirror, verification=asked)))
         return asked.asked_at
 
     return answer({"AskedAt": rfc3339(await writes(request).update_retrying(write))})
+
+
+@documented(returns=Json)
+async def repair(request: web.Request) -> web.Response:
+    """Replace the secondary's copy of a sync volume, which differs, by the primary's.
+
+    The former copy is set aside. The response names its node in `Secondary`.
+    """
+    from manager.sync_volumes.records import repaired
+
+    await confirm(request)
+
+    def write(tx: Transaction) -> str:
+        volume, mirror = _found(tx, request.match_info["name"], "has no copy that must equal it")
+        last, nodes = mirror.verification, tx.by_id(Node)
+        if last is None or not last.different or not last.ended_at:
+            raise Conflict(f"no finished `shoal volume verify {volume.id}` has found its copies to differ")
+        up = reached(nodes, volume.node_id) and reached(nodes, mirror.secondary)
+        if not (up and mirror.in_sync) or mirror.unusable or mirror.unheard:
+            raise Conflict(f"volume {volume.id} needs both nodes up and in sync: try again when they are")
+        tx.update(repaired(volume, request.app[ACCESS].clock.now()))
+        return host(nodes, mirror.secondary)
+
+    return answer({"Secondary": await writes(request).update_retrying(write)})
 
 
 def _reached(primary: str, mirror: Mirror) -> int:

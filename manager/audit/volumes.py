@@ -85,6 +85,8 @@ def _asked_of_mirror(old: Mirror | None, new: Mirror | None) -> Iterator[str]:
         yield f"size: {size_option(old.size)} → {size_option(new.size)}"
     if new.verification and new.verification.asked_at != (old.verification and old.verification.asked_at):
         yield "asked to compare its two copies"
+    if new.verification and new.verification.repaired and old.verification and old.verification.different:
+        yield "asked to set the secondary's differing copy aside, and to make it anew"
 
 
 def _rounded_up(nanoseconds: int) -> int:

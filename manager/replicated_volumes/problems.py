@@ -131,6 +131,7 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
         why = {
             "overtaken": "it is not the present data",
             "failover": "it is not the present data",
+            "repair": "it is the copy that differed from the primary's",
             "convert": "it is the data from before a conversion",
         }.get(data.reason, "the node found it where the volume was to go")
         if data.modified:

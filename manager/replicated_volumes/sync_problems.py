@@ -12,6 +12,7 @@ from manager.replicated_volumes.sync_status import capacity, progress, state
 
 NEARLY_FULL_PERCENT = 80
 """The file system's own structures take part of a device, so it is full well before 100%."""
+_REPLACED = ". If that lasts for `rebuild-after`, another node takes its place if one can"
 
 _Found = tuple[
     Literal["unavailable", "owner", "secondary", "one-copy", "resync", "verification", "nearly-full"],
@@ -34,7 +35,8 @@ def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
             yield (
                 "owner" if node_id == volume.node_id else "secondary",
                 f"volume {volume.id} on {there}: {error}",
-                f"Run `shoal doctor` on {there}, and look at its disk and its kernel's log",
+                f"Run `shoal doctor` on {there}, and look at its disk and its kernel's log"
+                + (_REPLACED if node_id == mirror.secondary else ""),
             )
     yield from _of_verification(volume.id, mirror)
     if volume.size and volume.size * 100 >= capacity(mirror) * NEARLY_FULL_PERCENT:
@@ -83,7 +85,8 @@ def _of_verification(name: str, mirror: Mirror) -> Iterator[_Found]:
         yield (
             "verification",
             f"the two copies of volume {name} differed in {size_text(last.different)} when last verified",
-            f"Check the disks and memory of both nodes, and the data; then run {again} again",
+            f"Check the disks and memory of both nodes, and the data. `shoal volume repair {name}` sets the "
+            f"secondary's copy aside and makes it anew from the primary's",
         )
     elif last.error:
         yield "verification", f"volume {name} could not be verified: {last.error}", f"Run {again} again"

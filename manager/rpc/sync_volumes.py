@@ -51,6 +51,8 @@ async def use(access: Access, node_id: str, asked: Use, *, starts: bool) -> Orde
         known = tasks.admitted(view, volume, asked.volume, wants, task, now)
         if isinstance(known, Answer):
             return volume, known
+        if why := tasks.no_room(view, known, task, asked.spare, new=volume is None):
+            return volume, Answer(wait=why, sync=True)
         return (tasks.take if starts else tasks.find)(view, known, task, now)
 
     return await _decided(access, asked.volume, decide)

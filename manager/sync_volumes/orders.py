@@ -1,5 +1,7 @@
 """These functions say what each node is to do about a sync volume. Pure."""
 
+from msgspec.structs import replace
+
 from cluster.objects import Node, ReplicatedVolume
 from cluster.volumes.sync import Order, Role, Twin
 from manager.replicated_volumes.users import using
@@ -17,7 +19,9 @@ def order(view: View, volume: ReplicatedVolume, node_id: str) -> Order:
     role = _role(volume, node_id)
     if role in ("keep", "none"):
         aside = node_id in volume.overtaken
-        return Order(volume.id, role, sync.epoch, volume.generation, sync.minor, set_aside=aside)
+        repair = aside and sync.verification is not None and sync.verification.repaired == node_id
+        stop = Order(volume.id, role, sync.epoch, volume.generation, sync.minor)
+        return replace(stop, set_aside=aside, repair=repair)
     primary, check = role == "primary", sync.verification
     room = all(sync.rooms.get(each, 0) >= sync.size for each in members(volume))
     return Order(

@@ -88,7 +88,15 @@ def paired(volume: ReplicatedVolume, primary: str, secondary: str) -> Replicated
     for node_id in filter(None, (primary, secondary)):
         volume = with_folder(volume, node_id)
     left = tuple(each for each in volume.left_behind if each.node_id != secondary)
-    return replace(volume, left_behind=left, sync=replace(mirror(volume), secondary=secondary))
+    return replace(volume, left_behind=left, sync=replace(mirror(volume), secondary=secondary, troubled_at=0))
+
+
+def repaired(volume: ReplicatedVolume, now: int) -> ReplicatedVolume:
+    """Return the record in which the secondary sets its copy aside, and gets the primary's anew."""
+    sync = mirror(volume)
+    assert sync.verification is not None
+    sync = replace(sync, verification=replace(sync.verification, different=0, repaired=sync.secondary))
+    return overtaken(next_epoch(replace(volume, sync=sync), now, in_sync=False), sync.secondary)
 
 
 def overtaken(volume: ReplicatedVolume, *node_ids: str) -> ReplicatedVolume:

@@ -5,7 +5,7 @@ The caller must have committed the record before it sends the order.
 
 from msgspec.structs import replace
 
-from cluster.objects import Mirror, ReplicatedVolume
+from cluster.objects import Mirror, Node, ReplicatedVolume
 from cluster.volumes.sync import Order, Report
 from manager.replicated_volumes.controller import with_owner_state
 from manager.replicated_volumes.decide import MAX_ERROR, gone, with_folder
@@ -28,7 +28,7 @@ def reported(
     volume, alone = restored.heard(view, volume, node_id, report, now), False
     volume = _with_files(volume, node_id, report)
     if node_id in members(volume) and node_id not in volume.overtaken:
-        volume = _with_facts(volume, node_id, report, now)
+        volume = _with_facts(view, volume, node_id, report, now)
         if report.epoch == mirror(volume).epoch and not mirror(volume).unheard:
             if node_id == volume.node_id:
                 volume, alone = _of_primary(view, volume, report, now)
@@ -43,12 +43,15 @@ def _of_primary(
     """Return the record, and whether the primary may write alone."""
     sync = mirror(volume)
     new = not sync.formatted and report.disk == "inconsistent"
-    if not new and report.disk not in (*_WHOLE, "outdated"):
+    if not new and (report.disk not in (*_WHOLE, "outdated") or volume.node_id in sync.unusable):
         return volume, False  # the secondary may have the only good copy
     if report.wants_alone:
         if sync.failover_by and failover.due(view, volume):
             return volume, False
         return records.next_epoch(volume, now, in_sync=False), True
+    if sync.in_sync and report.promoted and not report.connected:
+        # DRBD does not suspend at the loss of a secondary whose disk had failed.
+        return records.next_epoch(volume, now, in_sync=False), False
     if not report.connected or not sync.secondary:
         return volume, False
     if report.disk == report.peer_disk == "uptodate":
@@ -67,6 +70,8 @@ def _of_primary(
 def _of_secondary(view: View, volume: ReplicatedVolume, report: Report, now: int) -> ReplicatedVolume:
     if mirror(volume).in_sync and report.disk in (*_UNUSABLE, "outdated"):
         return records.next_epoch(volume, now, in_sync=False)
+    if (sync := mirror(volume)).in_sync and sync.formatted and report.peer_disk in _UNUSABLE:
+        volume = replace(volume, sync=replace(sync, unusable=tuple(sorted({*sync.unusable, volume.node_id}))))
     if report.ready and not report.connected and report.disk in _WHOLE and failover.due(view, volume):
         return with_owner_state(view, failover.taken_over(volume, now), now)
     return volume
@@ -84,7 +89,9 @@ def _with_files(volume: ReplicatedVolume, node_id: str, report: Report) -> Repli
     return volume
 
 
-def _with_facts(volume: ReplicatedVolume, node_id: str, report: Report, now: int) -> ReplicatedVolume:
+def _with_facts(
+    view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int
+) -> ReplicatedVolume:
     """Note what a report of the primary or the secondary says beside the roles."""
     sync = mirror(volume)
     if report.key and len(report.key) <= MAX_KEY:
@@ -99,15 +106,31 @@ def _with_facts(volume: ReplicatedVolume, node_id: str, report: Report, now: int
         unusable = set(sync.unusable)
         if report.disk in _UNUSABLE and sync.formatted:
             unusable.add(node_id)
-        elif report.disk != "unknown":
+        elif report.disk != "unknown" and not _may_lack_writes(view, volume, node_id, report):
             unusable.discard(node_id)
         sync = replace(sync, unusable=tuple(sorted(unusable)), rooms=sync.rooms | {node_id: report.room})
+    if node_id == sync.secondary:
+        sync = _with_trouble(sync, report, now)
     sync = replace(sync, formatted=sync.formatted or report.formatted)
     if node_id == volume.node_id and report.epoch == sync.epoch:
         moved = abs(report.used - volume.size) > STEP * sync.size or not volume.size
         size = report.used if report.used >= 0 and moved else volume.size
         volume, sync = replace(volume, size=size, in_use=report.in_use), _with_progress(sync, report, now)
     return replace(volume, sync=sync)
+
+
+def _may_lack_writes(view: View, volume: ReplicatedVolume, node_id: str, report: Report) -> bool:
+    """Tell whether a primary whose disk had failed may only look whole: the disk may have lost that mark."""
+    sync = mirror(volume)
+    better = sync.in_sync and not sync.unheard and view.get(Node, sync.secondary) is not None
+    return node_id == volume.node_id and better and not report.disk == report.peer_disk == "uptodate"
+
+
+def _with_trouble(sync: Mirror, report: Report, now: int) -> Mirror:
+    if report.error:
+        return replace(sync, troubled_at=sync.troubled_at or now)
+    well = sync.in_sync and report.room >= sync.size
+    return replace(sync, troubled_at=0, refused={}) if well else sync
 
 
 def _with_progress(sync: Mirror, report: Report, now: int) -> Mirror:

@@ -46,12 +46,29 @@ def waiting(view: View, volume: ReplicatedVolume) -> Task | None:
 
 
 def rebuild_at(view: View, volume: ReplicatedVolume) -> int | None:
-    """Return the time (ns) from which a secondary that is down is replaced; None if it is not down."""
+    """Return the time (ns) from which a secondary that is down or broken is replaced; else None."""
     sync = mirror(volume)
     node = view.get(Node, sync.secondary)
-    if node is None or node.status.state is not NodeState.DOWN:
+    if node is not None and node.status.state is NodeState.DOWN:
+        return node.status.down_at + sync.rebuild_after
+    if not _broken(volume):
         return None
-    return node.status.down_at + sync.rebuild_after
+    if not sync.in_sync and has_no_copy(volume) and not sync.refused.get(sync.secondary):
+        return sync.troubled_at
+    return sync.troubled_at + sync.rebuild_after
+
+
+def has_no_copy(volume: ReplicatedVolume) -> bool:
+    """Tell whether the secondary has failed to make its files."""
+    sync = mirror(volume)
+    return sync.secondary in volume.errors and bool(sync.troubled_at) and sync.rooms.get(sync.secondary) == 0
+
+
+def _broken(volume: ReplicatedVolume) -> bool:
+    """Tell whether an error keeps the secondary from being in sync, or the volume from growing."""
+    sync = mirror(volume)
+    small = sync.rooms.get(sync.secondary, sync.size) < sync.size <= sync.rooms.get(volume.node_id, 0)
+    return bool(sync.troubled_at) and sync.secondary in volume.errors and (small or not sync.in_sync)
 
 
 def _secondary(view: View, volume: ReplicatedVolume, now: int) -> str:
@@ -75,7 +92,7 @@ def _secondary(view: View, volume: ReplicatedVolume, now: int) -> str:
 def _best(view: View, volume: ReplicatedVolume) -> str:
     """Return a node where the service may run: the secondary of the task's other volumes, or else the one
     that keeps the fewest bytes; "" if there is none."""
-    service = service_of(view, volume)
+    service, sync = service_of(view, volume), mirror(volume)
     burden, shared = Counter[str](), set[str]()
     for other in view.all(ReplicatedVolume):
         if other.sync is not None and other.id != volume.id:
@@ -83,15 +100,22 @@ def _best(view: View, volume: ReplicatedVolume) -> str:
             if _same_task(volume, other):
                 shared.add(other.sync.secondary)
 
-    def rank(node: Node) -> tuple[bool, bool, bool, int, str]:
-        refused = service is not None and bool(unfit(service.spec.task_template, node))
-        return refused, node.id not in shared, bool(node.description.disk_full), burden[node.id], node.id
+    def rank(node: Node) -> tuple[int, bool, bool, bool, int, str]:
+        barred = service is not None and bool(unfit(service.spec.task_template, node))
+        full = bool(node.description.disk_full)
+        return sync.refused.get(node.id, 0), barred, full, node.id not in shared, burden[node.id], node.id
+
+    def worth_a_copy(node: Node) -> bool:
+        """A copy that is in sync is not given up for a node that is known to have no room."""
+        keeps = sync.in_sync and reached(view.by_id(Node), sync.secondary)
+        return not keeps or not (node.id in sync.refused or node.description.disk_full)
 
     found = (
         node
         for node in view.all(Node)
-        if node.id != volume.node_id
+        if node.id not in members(volume)
         and able(node)
+        and worth_a_copy(node)
         and SYNC_VOLUMES in node.description.engine.knows
         and volume.id not in node.description.local_volumes
     )
@@ -105,9 +129,17 @@ def _same_task(one: ReplicatedVolume, other: ReplicatedVolume) -> bool:
 
 def _with_secondary(volume: ReplicatedVolume, node_id: str, now: int) -> ReplicatedVolume:
     """Replace the secondary. Its copy, if whole, remains a last resort until the new one is in sync."""
-    volume = records.next_epoch(volume, now, in_sync=False)
-    sync = mirror(volume)
-    if sync.outdated_at and sync.secondary in volume.folders and sync.secondary not in sync.unusable:
+    refused = mirror(volume).refused
+    if _broken(volume) and not mirror(volume).in_sync:
+        refused = refused | {mirror(volume).secondary: now}
+    check = mirror(volume).verification
+    if check is not None and check.different and mirror(volume).secondary in volume.folders:
+        volume = records.repaired(volume, now)  # it may be the copy that is right
+    else:
+        volume = records.next_epoch(volume, now, in_sync=False)
+    sync = replace(mirror(volume), refused=refused)
+    whole = sync.secondary not in (*sync.unusable, *volume.overtaken)
+    if sync.outdated_at and sync.secondary in volume.folders and whole:
         left = LeftBehind(node_id=sync.secondary, at=sync.outdated_at)
         volume = replace(volume, left_behind=(*volume.left_behind, left))
     volume = replace(volume, sync=replace(sync, outdated_at=0, to_copy=0))

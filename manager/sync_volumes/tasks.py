@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.objects import Node, ReplicatedVolume, Task
+from cluster.quotas.measures import size_text
 from cluster.volumes.replicated import Answer, Wanted
 from manager.replicated_volumes.decide import hides_data
 from manager.replicated_volumes.nodes import host, reached
@@ -11,7 +12,7 @@ from manager.replicated_volumes.users import using
 from manager.store import View
 from manager.sync_volumes import records, restored
 from manager.sync_volumes.records import mirror
-from manager.sync_volumes.settle import waiting
+from manager.sync_volumes.settle import has_no_copy, waiting
 
 
 def admitted(
@@ -32,6 +33,20 @@ def admitted(
     if why := hides_data(view, name, task):
         return Answer(wait=why, sync=True)
     return replace(records.created(view, name, wants, task.node_id, now), service_name=task.service_name)
+
+
+def no_room(view: View, volume: ReplicatedVolume, task: Task, spare: int | None, *, new: bool) -> str:
+    """Say why a task's node, whose disk has `spare` bytes, can't get a copy; "" if it can or has one.
+
+    Such a task fails, so that it does not take the place of a secondary that works.
+    """
+    sync, there = mirror(volume), host(view.by_id(Node), task.node_id)
+    if task.node_id == sync.secondary and has_no_copy(volume):
+        return f"{there} can't keep volume {volume.id}: {volume.errors[task.node_id]}"
+    if spare is None or spare > sync.size or (task.node_id in volume.folders and not new):
+        return ""
+    free = size_text(max(0, spare))
+    return f"volume {volume.id} needs {size_text(sync.size)}, and the disk of {there} has {free} to spare"
 
 
 def find(view: View, volume: ReplicatedVolume, task: Task, now: int) -> tuple[ReplicatedVolume, Answer]:

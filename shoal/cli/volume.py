@@ -259,6 +259,16 @@ def verify(session: Session, name: str) -> None:
 
 @volume.command()
 @click.argument("name", metavar="VOLUME")
+@pass_session
+def repair(session: Session, name: str) -> None:
+    """Make the differing copies of the sync volume VOLUME equal: the secondary's is set aside and rebuilt."""
+    answer = session.engine.post(_path(name, "repair"))
+    print_line(name)
+    say(f"{answer['Secondary']} sets its copy aside and gets a new one: see `shoal volume inspect {name}`")
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
 @click.argument("id")
 @flag("-f --force", "Go on although the volume's node is down; its machine must be off")
 @pass_session

@@ -12,6 +12,7 @@ from cluster.objects import Task
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import DRIVER, Allowed, Answer, Named, Peer, Status, Use, Wanted, volumes_of
 from worker.model.task_ids import container_id
+from worker.replicated_volumes.disk import spare
 from worker.replicated_volumes.duties import RETRY, VolumeDuties, next_copy
 from worker.replicated_volumes.freezer import Freezer, let_go
 from worker.replicated_volumes.leases import VolumeLeases
@@ -108,7 +109,7 @@ class ReplicatedVolumes:
         """Make a task's folders, and copy what is on another node while the old task may still run there.
         Raises ShoalError, OSError."""
         for name, wanted in volumes_of(task).items():
-            answer = await self._ask("/find", Use(task.id, name))
+            answer = await self._ask("/find", Use(task.id, name, spare=spare(self._local.store.root)))
             if answer.sync:
                 self._local.mirrors.folder(name, wanted.labels)
                 continue

@@ -8,18 +8,19 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from cluster.errors import Conflict, NotFound
+from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock
 from cluster.volumes.sync import Order
 from worker.replicated_volumes.contents import new_set_aside
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.runtime.copy_up import MIRROR
-from worker.sync_volumes.drbd import Drbd
+from worker.sync_volumes import slots
+from worker.sync_volumes.drbd import BadMetadata, Drbd
+from worker.sync_volumes.health import Health
 from worker.sync_volumes.status import Observed
-from worker.sync_volumes.steps import Obeyed, Seen, Step
+from worker.sync_volumes.steps import MAX_REFUSALS, Obeyed, Seen, Step
 from worker.sync_volumes.tunnels import Tunnels
-from worker.volumes.store import write_durably
 
 log = logging.getLogger("shoal.volumes")
 
@@ -38,6 +39,7 @@ class Copy:
         self._drbd: tuple[int, Drbd] | None = None
         self._dialed = False
         self._refusals = 0
+        self._health = Health()
 
     @property
     def home(self) -> Path | None:
@@ -56,13 +58,13 @@ class Copy:
     def _load(self) -> Obeyed:
         with suppress(FileNotFoundError, *UNREADABLE):
             if home := self.home:
-                return msgspec.json.decode((home / MIRROR).read_bytes(), type=Obeyed)
+                return msgspec.json.decode(slots.read(home / MIRROR), type=Obeyed)
         return Obeyed()
 
     async def store(self, obeyed: Obeyed) -> None:
         """Store what the node has obeyed, durably if it has a folder."""
         if obeyed != self.obeyed and (home := self.home):
-            await blocking(write_durably, home / MIRROR, msgspec.json.encode(obeyed))
+            await blocking(slots.write, home / MIRROR, msgspec.json.encode(obeyed))
         self.obeyed = obeyed
 
     async def observe(self) -> Seen:
@@ -78,7 +80,7 @@ class Copy:
             await self._verified(now)
         running = self._running()
         return Seen(
-            disk=now.disk,
+            disk=self._health.disk(now),
             room=now.room,
             up=now.up,
             link=now.connection,
@@ -91,6 +93,9 @@ class Copy:
             writers=any(self.killed.get(id) != started for id, started in running.items()),
             refusals=self._refusals,
             to_copy=now.out_of_sync,
+            stalled=now.stalled,
+            resting=self._health.resting(self._clock.monotonic()),
+            damaged=now.damaged,
         )
 
     async def _verified(self, now: Observed) -> None:
@@ -116,7 +121,7 @@ class Copy:
             case "enlarge":
                 await drbd.make_room(order.size)
             case "up":
-                await drbd.up()
+                await self._up(drbd)
             case "connect" | "connect-discarding":
                 await self._connect(drbd, order, discard=step == "connect-discarding")
             case "disconnect":
@@ -151,10 +156,11 @@ class Copy:
                 await drbd.down()
                 await self._tunnels.drop(self.obeyed.minor)
             case "forget":
-                await drbd.remove()
-                self._refusals = 0
+                await drbd.forget()
+                self._refusals = self._health.failed_attaches = 0
             case "set-aside":
-                await drbd.set_aside(new_set_aside("failover", self._clock.now()))
+                reason = "repair" if order.repair else "failover"
+                await drbd.set_aside(new_set_aside(reason, self._clock.now()))
                 await self._begin_anew()
             case "delete":
                 await self.delete()
@@ -170,6 +176,16 @@ class Copy:
         self._dialed, self._refusals = False, 0
         await self.store(replace(self.obeyed, formatted=False, linked=None, grown=0, verifying=0))
 
+    async def _up(self, drbd: Drbd) -> None:
+        try:
+            await drbd.up()
+        except (ShoalError, OSError) as error:
+            self._health.failed_attaches += 1
+            if isinstance(error, BadMetadata):
+                self._refusals = MAX_REFUSALS
+            raise
+        self._health.failed_attaches = 0
+
     async def _connect(self, drbd: Drbd, order: Order, *, discard: bool) -> None:
         if order.twin is None:
             raise Conflict("it has no other node")
@@ -179,6 +195,8 @@ class Copy:
         secret = f"{self.name}/{order.minor}"
         await drbd.connect((ends.local, ends.port), (ends.remote, ends.port), secret, discard=discard)
         self._dialed = True
+        if discard:
+            self._health.tried(self._clock.monotonic())
 
     async def _kill(self) -> None:
         """Signal every process: one that waits for the device can't end, and so takes no other with it."""

@@ -3,15 +3,18 @@
 All of this blocks, and raises OSError or CopyFailed.
 """
 
+import ctypes
 import fcntl
 import os
+import struct
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import msgspec
 
 from cluster.files import sync_directory
+from cluster.libc import check, libc
 from cluster.objects.replicated_volume import SetAside
 from cluster.protocol.codec import UNREADABLE
 from worker.replicated_volumes import disk
@@ -22,6 +25,8 @@ _RECORD = "record.json"
 _BLOCK, _MIB = 4096, 1 << 20
 _BYTES_A_BITMAP_BYTE = 8 * _BLOCK
 _LOOP_SET_CAPACITY = 0x4C07  # loop(4)
+_GET_FLAGS, _SET_FLAGS, _NO_COPY_ON_WRITE = 0x80086601, 0x40086602, 0x800000  # ioctl_iflags(2)
+_SECTOR = 512
 
 
 def data_size(size: int) -> int:
@@ -49,6 +54,10 @@ class Files:
         except FileNotFoundError:
             return 0
 
+    def whole(self) -> bool:
+        """Tell whether both files are there."""
+        return self.data.exists() and self.metadata.exists()
+
     def begin(self, size: int) -> None:
         """Allocate files of zeros, which count once `finish` is called."""
         if self.data.exists():
@@ -73,6 +82,22 @@ class Files:
             disk.check_room(self.folder, more)
             _allocate(self.metadata, metadata_size(size))
             _allocate(self.data, data_size(size))
+
+    def blank_metadata(self) -> None:
+        """Replace the metadata by zeros."""
+        self.metadata.unlink(missing_ok=True)
+        _allocate(self.metadata, metadata_size(self.room()))
+        sync_directory(self.folder)
+
+    def fill_holes(self) -> None:
+        """Reserve again what a discard has given back to the node's disk, as far as that has room."""
+        with suppress(OSError):
+            found = self.data.stat()
+            if found.st_blocks * _SECTOR < found.st_size:
+                with self.data.open("r+b", buffering=0) as file:
+                    # posix_fallocate may fall back to writing zeros, which would race with the device.
+                    span = ctypes.c_int64(0), ctypes.c_int64(found.st_size)
+                    check(libc.fallocate64(file.fileno(), 0, *span), "fallocate")
 
     def set_aside(self, record: SetAside) -> None:
         """Move the data, an image of ext4, to aside/ID, so that the node has no copy."""
@@ -124,7 +149,16 @@ def reread_size(loop: str) -> None:
 
 def refuse_discards(minor: int) -> None:
     """Keep `fstrim` from punching holes into the files of both nodes, which a full disk could not fill."""
-    Path(f"/sys/block/drbd{minor}/queue/discard_max_bytes").write_text("0")
+    limit = Path(f"/sys/block/drbd{minor}/queue/discard_max_bytes")
+    if int(limit.read_text()):
+        limit.write_text("0")
+
+
+def overwrite_in_place(descriptor: int) -> None:
+    """Have Btrfs write an empty file's blocks in place from now on, which needs no more room."""
+    with suppress(OSError):  # other file systems do so anyway, or can't
+        (flags,) = struct.unpack_from("I", fcntl.ioctl(descriptor, _GET_FLAGS, bytes(8)))
+        fcntl.ioctl(descriptor, _SET_FLAGS, struct.pack("I4x", flags | _NO_COPY_ON_WRITE))
 
 
 def _allocate(path: Path, size: int) -> None:
@@ -132,6 +166,8 @@ def _allocate(path: Path, size: int) -> None:
     try:
         if (before := os.fstat(descriptor).st_size) >= size:
             return
+        if not before:
+            overwrite_in_place(descriptor)
         try:
             os.posix_fallocate(descriptor, before, size - before)
         except OSError:

@@ -19,7 +19,7 @@ from worker import syscalls
 from worker.replicated_volumes import disk
 from worker.runtime.mountinfo import is_mount_point
 from worker.runtime.spawn import ENVIRONMENT, find_program
-from worker.sync_volumes import devices, needs, status
+from worker.sync_volumes import devices, ext4, needs, status
 from worker.sync_volumes.status import Endpoint, Observed
 
 _DISK_OPTIONS = (
@@ -32,6 +32,8 @@ _DISK_OPTIONS = (
     "--c-min-rate=10M",  # a resync gives way to the application down to this rate
     "--c-max-rate=1G",
 )
+# DRBD ends the fencing of a primary whose own disk is bad. This holds that one's I/O instead.
+_RESOURCE_OPTIONS = ("--on-no-data-accessible=suspend-io",)
 _NET_OPTIONS = (
     "--protocol=C",
     "--ping-int=1",  # seconds
@@ -53,10 +55,18 @@ _MKFS_EXTENDED = "nodiscard,lazy_itable_init=1,lazy_journal_init=1"
 _MOUNT_OPTIONS = "noinit_itable,errors=remount-ro"
 _LOOK_SECONDS = 0.25
 _GROW_LOOKS = 40
+_CORRECTED, _UNCORRECTED = (1, 2, 3), 4  # exit codes in e2fsck(8)
 
 
 class DrbdFailed(ShoalError):
     """A program or the kernel refused an operation."""
+
+    exit_code = 0
+    """The program ended with this exit code."""
+
+
+class BadMetadata(DrbdFailed):
+    """A copy's metadata is missing or unreadable, so nothing tells how new its data is."""
 
 
 class Suspended(DrbdFailed):
@@ -74,19 +84,24 @@ class Drbd:
         # What another volume has left under this minor must not be taken for this one.
         self.resource = f"shoal-{minor}-{hashlib.sha256(os.fsencode(folder)).hexdigest()[:8]}"
         self._waiting: asyncio.Future[object] | None = None
+        self._needs_a_person = False
 
     # --- observing ----------------------------------------------------------------------------------------
 
     async def observe(self) -> Observed:
         """Return the present state. This does no I/O on the device, so it works while that is suspended."""
         seen = await self._state()
+        if seen.stalled:  # DRBD's lines are no snapshot: a resync may have ended between two of them
+            seen = await self._state()
         if seen.connection != "standalone":
             seen = replace(seen, ends=await self._ends())
         if seen.promoted and is_mount_point(self.target):
             space = os.statvfs(self.target)
-            seen = replace(seen, mounted=True, used=(space.f_blocks - space.f_bfree) * space.f_frsize)
-        room = self.files.room()
-        return replace(seen, room=room, disk=seen.disk if room or seen.up else "missing")
+            used = (space.f_blocks - space.f_bfree) * space.f_frsize
+            damaged = bool(space.f_flag & os.ST_RDONLY) or ext4.has_errors(self.device)
+            seen = replace(seen, mounted=True, used=used, damaged=damaged)
+        room, deleted = self.files.room(), seen.up and not self.files.whole()
+        return replace(seen, room=room, deleted=deleted, disk=seen.disk if room or seen.up else "missing")
 
     async def changes(self) -> AsyncGenerator[None, None]:
         """Yield at once, and whenever DRBD's state may have changed, also before `up`. Close it after use."""
@@ -120,6 +135,17 @@ class Drbd:
         await whole(asyncio.to_thread(self.files.extend, size))
         await self._reread_sizes()
 
+    async def forget(self) -> None:
+        """Make a copy whose device is down `inconsistent`. Its data stays until a peer overwrites it."""
+        await whole(asyncio.to_thread(self.files.blank_metadata))
+        await self._meta(str(self.files.metadata), "create-md")
+
+    async def keep_reserved(self, seen: Observed) -> None:
+        """Keep the files free of holes. With each connection, DRBD offers discards again."""
+        if seen.mounted and not seen.suspended:
+            await self._unless_suspended(lambda: asyncio.to_thread(devices.refuse_discards, self._minor))
+        await whole(asyncio.to_thread(self.files.fill_holes))
+
     async def set_aside(self, record: SetAside) -> None:
         """Take the device down and keep its data apart, so that the copy is `missing`."""
         await self.down()
@@ -140,7 +166,7 @@ class Drbd:
                 return
             await self.down()
         await asyncio.to_thread(needs.disable_helper)
-        await _setup("new-resource", self.resource, "--on-no-data-accessible=io-error")
+        await _setup("new-resource", self.resource, *_RESOURCE_OPTIONS)
         try:
             await _setup("new-minor", self.resource, self._minor, 0)
             await whole(self._attach())
@@ -198,17 +224,16 @@ class Drbd:
         await _setup("resume-io", self._minor)
 
     async def detach(self) -> None:
-        """Take the files from under the device at once, so that without a peer all new I/O fails."""
-        if (await self._state()).disk != "failed":
-            await _setup("detach", self._minor, "--force")
+        """Take the files from under a suspended device, so that all I/O fails once it is resumed."""
+        if (seen := await self._state()).disk == "failed":
+            return
+        if seen.disk_busy:  # DRBD panics the kernel if a request that it gave up on succeeds later
+            raise DrbdFailed("its disk has not answered all requests")
+        await _setup("detach", self._minor, "--force")
 
     async def verify(self) -> None:
         """Begin to compare connected copies. When `verifying` ends, `out_of_sync` has the difference."""
         await _setup("verify", self._minor, "--start=0")
-
-    async def repair(self) -> None:
-        """Begin to overwrite the peer's blocks that differ. The peer is `inconsistent` meanwhile."""
-        await _setup("invalidate-remote", self._minor)
 
     # --- the file system ----------------------------------------------------------------------------------
 
@@ -218,7 +243,11 @@ class Drbd:
         await self._unless_suspended(lambda: _run("mkfs.ext4", *options, self.device))
 
     async def mount(self) -> None:
-        """Mount the primary's file system, which replays its journal. Raises Suspended."""
+        """Mount the primary's file system, which replays its journal. Raises Suspended.
+
+        One that has met errors is checked first, as at a machine's start.
+        """
+        await self._unless_suspended(self._check)
         await self._unless_suspended(lambda: asyncio.to_thread(self._mount))
 
     async def unmount(self) -> None:
@@ -248,13 +277,33 @@ class Drbd:
         await _run("drbdmeta", "--force", str(self._minor), "v08", metadata, "flex-external", command)
 
     async def _attach(self) -> None:
+        if not self.files.metadata.exists():
+            raise BadMetadata(f"{self.files.metadata} is missing")
         with ExitStack() as held:
             data, metadata = [
                 await asyncio.to_thread(held.enter_context, devices.loop_device(path))
                 for path in (self.files.data, self.files.metadata)
             ]
-            await self._meta(metadata, "apply-al")  # marks what a crashed primary may have been writing
+            try:
+                await self._meta(metadata, "apply-al")  # marks what a crashed primary may have been writing
+            except DrbdFailed as error:
+                raise BadMetadata(str(error)) from error
             await _setup("attach", self._minor, data, metadata, "flexible", *_DISK_OPTIONS)
+
+    async def _check(self) -> None:
+        if is_mount_point(self.target) or not await asyncio.to_thread(ext4.needs_check, self.device):
+            self._needs_a_person = False
+            return
+        if not self._needs_a_person:
+            try:
+                await _run("e2fsck", "-f", "-p", self.device)
+            except DrbdFailed as error:
+                if error.exit_code not in _CORRECTED:
+                    self._needs_a_person = bool(error.exit_code & _UNCORRECTED)
+                    if not self._needs_a_person:
+                        raise
+        if self._needs_a_person:
+            raise DrbdFailed(f"its file system has errors that need you: run `e2fsck -f {self.device}` there")
 
     def _mount(self) -> None:
         if is_mount_point(self.target):
@@ -262,6 +311,7 @@ class Drbd:
         self.target.mkdir(parents=True, exist_ok=True)
         devices.refuse_discards(self._minor)
         syscalls.mount(self.device, str(self.target), "ext4", 0, _MOUNT_OPTIONS)
+        ext4.never_zero_out(self.device)
         with suppress(OSError):  # it is gone or has files. A new volume must be empty, as for initdb
             (self.target / "lost+found").rmdir()
 
@@ -315,5 +365,7 @@ async def _run(program: str, *arguments: str) -> str:
     if process.returncode:
         reason = " ".join((said or printed).decode(errors="replace").split())[:300]
         name = f"{program} {arguments[0]}" if program == "drbdsetup" else program
-        raise DrbdFailed(f"{name}: {reason or f'exit code {process.returncode}'}")
+        failure = DrbdFailed(f"{name}: {reason or f'exit code {process.returncode}'}")
+        failure.exit_code = process.returncode
+        raise failure
     return printed.decode(errors="replace")

@@ -12,6 +12,7 @@ _PROGRAMS = {
     "drbdmeta": "drbd-utils",
     "mkfs.ext4": "e2fsprogs",
     "resize2fs": "e2fsprogs",
+    "e2fsck": "e2fsprogs",
 }
 _HELPER, _DISABLED = "sys/module/drbd/parameters/usermode_helper", "disabled"
 _TIMEOUT_SECONDS = 10

@@ -54,6 +54,12 @@ class Observed(msgspec.Struct, frozen=True):
     mounted: bool = False
     used: int = -1
     """The file system holds this much; -1: it is not mounted."""
+    damaged: bool = False
+    """The mounted file system has met errors, or has become read-only."""
+    deleted: bool = False
+    """The device is up on files that have no names any more."""
+    disk_busy: bool = False
+    """The node's own disk has not answered all requests."""
 
     @property
     def connected(self) -> bool:
@@ -64,6 +70,12 @@ class Observed(msgspec.Struct, frozen=True):
     def in_sync(self) -> bool:
         """Tell whether both copies are up to date, and each write goes to both."""
         return self.connected and not self.resyncing and self.disk == self.peer_disk == "uptodate"
+
+    @property
+    def stalled(self) -> bool:
+        """Tell whether this copy has missed a write, which DRBD sends again only on a new connection."""
+        behind = self.disk == "inconsistent" and self.peer_disk == "uptodate"
+        return behind and self.connected and not self.resyncing
 
 
 def parse(events: str) -> Observed:
@@ -91,6 +103,7 @@ def parse(events: str) -> Observed:
         verifying=connected and replication in _VERIFYING,
         out_of_sync=_bytes(peer.get("out-of-sync", "")),
         size=_bytes(device.get("size", "")),
+        disk_busy=device.get("lower-pending", "0") != "0",
     )
 
 

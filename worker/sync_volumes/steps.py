@@ -37,6 +37,7 @@ Step = Literal[
 MAX_REFUSALS = 3
 """After this many, an outdated copy counts as too old for DRBD to relate it to the primary's."""
 _WHOLE = ("consistent", "uptodate")
+_BAD = ("inconsistent", "failed")
 
 
 class Obeyed(msgspec.Struct, frozen=True):
@@ -77,6 +78,12 @@ class Seen(msgspec.Struct, frozen=True):
     refusals: int = 0
     """DRBD has dropped this many connections in a row during their handshakes."""
     to_copy: int = 0
+    stalled: bool = False
+    """The copy has missed a write, and gets it only on a new connection."""
+    resting: bool = False
+    """It is too early to try a failed disk again."""
+    damaged: bool = False
+    """The mounted file system has met errors."""
 
 
 def obey(obeyed: Obeyed, order: Order) -> Obeyed | None:
@@ -138,24 +145,22 @@ def _promotable(obeyed: Obeyed, seen: Seen) -> bool:
 def usable(order: Order | None, seen: Seen) -> bool:
     """Tell whether a container may start on the volume's folder."""
     serving = order is not None and order.role == "primary" and not order.release and order.formatted
-    return serving and seen.promoted and seen.mounted and seen.disk != "failed"
+    return serving and seen.promoted and seen.mounted and seen.disk not in _BAD and not seen.damaged
 
 
 def urgent_step(seen: Seen) -> Step | None:
     """Return the step that needs no order, and comes before any report.
 
-    DRBD does not suspend a primary whose disk has failed a write, so that one could acknowledge writes alone.
+    A primary whose disk has failed goes on acknowledging writes that only the secondary has.
     """
-    if seen.promoted and seen.disk in ("inconsistent", "failed") and seen.writers:
-        return "kill"
-    return "detach" if seen.promoted and seen.disk == "inconsistent" else None
+    return "kill" if seen.promoted and seen.disk in _BAD and seen.writers else None
 
 
 def next_step(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
     """Return the next step for an order that `obey` has accepted; None if there is nothing to do for now."""
     if step := urgent_step(seen):
         return step
-    if seen.promoted and (order.role != "primary" or seen.disk == "failed"):
+    if seen.promoted and (order.role != "primary" or seen.disk in _BAD):
         return _depose(seen)
     if order.role == "primary":
         return _as_primary(obeyed, order, seen)
@@ -196,11 +201,11 @@ def _as_secondary(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
         return "forget" if unrelated else "up"
     if order.take_over:
         return None if seen.link == "standalone" else "disconnect"
-    if seen.disk == "failed":  # attached anew, it could look whole although it has missed writes
-        return None if order.in_sync else _stop(seen)
+    if seen.disk == "failed" or seen.stalled:  # attached anew, it could look whole despite missed writes
+        return None if order.in_sync or seen.resting else _stop(seen)
     if unrelated:
         return _stop(seen)
-    step = _link(obeyed, order, seen) or ("enlarge" if seen.room < order.size else None)
+    step = _link(obeyed, order, seen) or ("enlarge" if 0 < seen.room < order.size else None)
     if step == "connect" and not order.in_sync:
         return "connect-discarding"
     return step
@@ -244,7 +249,9 @@ def _serve(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
         return "format"
     if not seen.mounted:
         return "mount"
-    if seen.room < order.size:
+    if seen.damaged and not seen.used:
+        return "unmount"  # it is checked when it is mounted again
+    if 0 < seen.room < order.size:
         return "enlarge"
     if seen.link != "connected" or not seen.disk == seen.peer_disk == "uptodate":
         return None

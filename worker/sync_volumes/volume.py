@@ -28,7 +28,7 @@ from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers
 from worker.replicated_volumes.state import State
 from worker.runtime.copy_up import MIRROR
-from worker.sync_volumes import folders, set_aside, steps
+from worker.sync_volumes import folders, health, set_aside, steps
 from worker.sync_volumes.copy import Copy
 from worker.sync_volumes.drbd import Drbd
 from worker.sync_volumes.steps import Seen, Step
@@ -73,6 +73,11 @@ class SyncVolume:
         """Tell whether a container may start now. No step is under way that could unmount the volume."""
         return not self._stepping and steps.usable(self._order, self._seen)
 
+    @property
+    def trouble(self) -> str:
+        """Say what is wrong with this node's copy; "" if nothing is."""
+        return self.error or health.fault(self.copy.observed) or self._no_key
+
     def folder(self, labels: dict[str, str], size: int) -> None:
         """Make the volume's folder, or take over an empty one. Raises Conflict, OSError."""
         name, store = self.name, self._local.store
@@ -86,8 +91,13 @@ class SyncVolume:
             ):
                 raise Conflict(f"this node has another volume of the name {name}: remove that first")
             store.convert(name, options)
-        elif size > volume_size(store.get(name).options[SIZE]):
+        elif not (data := store.get(name).path).parent.exists():  # somebody has deleted the folder
+            data.parent.mkdir(mode=0o700)
+            data.mkdir()
             store.convert(name, options)
+        elif size > volume_size(store.get(name).options[SIZE]):
+            with suppress(OSError):  # the option only informs, and a full disk must not keep an order back
+                store.convert(name, options)
         if not (mark := store.get(name).path.with_name(MIRROR)).exists():
             mark.touch()
             self.copy.obeyed = steps.Obeyed()
@@ -140,7 +150,7 @@ class SyncVolume:
             report = await self._report()
             if (order := await self._ask(report)) is None:
                 return SECOND
-            await self._obey(order)
+            await self._obey_or_stop(order)
             await self._tidy()
         except (ShoalError, OSError) as error:
             if self.error != (said := str(error) or type(error).__name__):
@@ -162,9 +172,8 @@ class SyncVolume:
     async def _look(self) -> None:
         await self._keep_watching()
         self._seen = await self.copy.observe()
-        for _ in range(2):
-            if step := steps.urgent_step(self._seen):
-                await self._take(step, Order(self.name, "keep"))
+        if step := steps.urgent_step(self._seen):
+            await self._take(step, Order(self.name, "keep"))
 
     async def _keep_watching(self) -> None:
         drbd = None if self.copy.obeyed.unwanted else self.copy.drbd
@@ -201,7 +210,7 @@ class SyncVolume:
             key=key,
             used=self.copy.observed.used,
             in_use=bool(plain) and bool(self.copy.holds or plain.intersection(local.running(name))),
-            error=self.error or self._no_key,
+            error=self.trouble,
         )
 
     async def _ask(self, report: Report) -> Order | None:
@@ -211,6 +220,15 @@ class SyncVolume:
         except (ShoalError, TimeoutError) as error:
             log.debug("can't report a sync volume", extra={"volume": self.name, "reason": str(error)})
             return None
+
+    async def _obey_or_stop(self, order: Order) -> None:
+        """A deposed primary must stop even if its disk can't store the order."""
+        try:
+            await self._obey(order)
+        except OSError:
+            if self._seen.promoted and order.role != "primary" and order.epoch > self.copy.obeyed.epoch:
+                await self._stop()
+            raise
 
     async def _obey(self, order: Order) -> None:
         copy = self.copy
@@ -230,6 +248,8 @@ class SyncVolume:
         await self._follow(order)
         if order.twin is not None and self._seen.link != "standalone":
             await self._tunnels.open(order.minor, order.twin)  # a firewall's reload may have harmed it
+        if self._seen.up and (drbd := copy.drbd):
+            await drbd.keep_reserved(copy.observed)
         if order.converted:
             await self._become_async()
 

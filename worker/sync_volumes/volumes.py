@@ -104,7 +104,7 @@ class SyncVolumes:
                     volume.progress.clear()
                     await volume.progress.wait()
         except TimeoutError:
-            why = volume.error or "the managers don't answer, or have made another node its primary"
+            why = volume.trouble or "the managers don't answer, or have made another node its primary"
             raise Unavailable(f"volume {name} is not mounted on this node: {why}") from None
 
     @asynccontextmanager

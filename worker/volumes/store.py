@@ -214,6 +214,11 @@ class VolumeStore:
         """Return a new folder on the volumes' file system. The next start removes it, if it is left."""
         return Path(tempfile.mkdtemp(prefix=".staged-", dir=self._root))
 
+    @property
+    def root(self) -> Path:
+        """Return the folder that holds the volumes."""
+        return self._root
+
     def convert(self, name: str, options: Mapping[str, str]) -> None:
         """Make a local volume a replicated one, at one moment. Raises NotFound, OSError."""
         volume = msgspec.structs.replace(

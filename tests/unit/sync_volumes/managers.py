@@ -91,9 +91,9 @@ class Managers:
     async def restore(self):
         await self.put(replace(self.store.view().cluster(), generation=1))
 
-    async def use(self, id, *, starts=False):
+    async def use(self, id, *, starts=False, spare=None):
         node_id = self.store.view().get(Task, id).node_id
-        said = await sync_volumes.use(self.access, node_id, Use(id, "data"), starts=starts)
+        said = await sync_volumes.use(self.access, node_id, Use(id, "data", spare=spare), starts=starts)
         await self.after(0)
         return said
 

@@ -59,8 +59,32 @@ def test_a_deposed_primary_kills_and_detaches_before_it_resumes(role: Role) -> N
 
 def test_a_primary_with_a_failing_disk_is_fenced_without_an_order() -> None:
     assert urgent_step(replace(SERVING, disk="inconsistent")) == "kill"
-    assert urgent_step(replace(SERVING, disk="inconsistent", writers=False)) == "detach"
     assert urgent_step(CUT_OFF) is None
+
+
+def test_only_a_suspended_device_is_detached_by_force() -> None:
+    killed = replace(SERVING, disk="inconsistent", writers=False, used=False)
+    assert not usable(PRIMARY, killed)
+    assert next_step(OBEYED, PRIMARY, killed) == "unmount"
+    cut_off = replace(killed, link="standalone", suspended=True)
+    assert next_step(OBEYED, replace(PRIMARY, alone=True), cut_off) == "detach"
+
+
+@pytest.mark.parametrize(
+    "broken", [replace(PAIRED, disk="inconsistent", stalled=True), replace(PAIRED, disk="failed")]
+)
+def test_a_secondary_that_has_missed_a_write_connects_anew_once_that_is_recorded(broken: Seen) -> None:
+    outdated = replace(SECONDARY, in_sync=False)
+    assert next_step(OBEYED, SECONDARY, broken) is None
+    assert next_step(OBEYED, outdated, replace(broken, resting=True)) is None
+    assert next_step(OBEYED, outdated, broken) == "disconnect"
+
+
+def test_a_file_system_with_errors_is_mounted_anew_before_the_next_container() -> None:
+    damaged = replace(SERVING, damaged=True)
+    assert not usable(PRIMARY, damaged)
+    assert next_step(OBEYED, PRIMARY, damaged) is None
+    assert next_step(OBEYED, PRIMARY, replace(damaged, used=False, writers=False)) == "unmount"
 
 
 def test_a_secondary_is_ready_to_take_over_only_when_cut_off_and_whole() -> None:
