@@ -129,7 +129,7 @@ class Copy:
                 await self.store(replace(self.obeyed, verifying=0))
                 await drbd.disconnect()
             case "promote" | "promote-alone":
-                await drbd.promote(force=step == "promote-alone")
+                await drbd.promote(force=step == "promote-alone", unformatted=not self.obeyed.formatted)
             case "resume":
                 await drbd.resume()
             case "format":

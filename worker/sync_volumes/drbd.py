@@ -209,9 +209,12 @@ class Drbd:
         await _setup("new-current-uuid", self._minor, "--clear-bitmap")
         return True
 
-    async def promote(self, *, force: bool = False) -> None:
-        """Make the device primary. Without an up-to-date peer it takes `force`, and then writes alone."""
-        if force and (await self._state()).disk == "inconsistent" and not await self._is_blank():
+    async def promote(self, *, force: bool = False, unformatted: bool = False) -> None:
+        """Make the device primary. Without an up-to-date peer it takes `force`, and then writes alone.
+
+        Half a copy will do only for an `unformatted` volume, which nobody has written to.
+        """
+        if force and not unformatted and (await self._state()).disk == "inconsistent":
             raise DrbdFailed("this copy is inconsistent: a resync has not ended, or its disk has failed")
         await _setup("primary", self._minor, *(("--force",) if force else ()))
 
