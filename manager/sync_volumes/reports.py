@@ -34,6 +34,7 @@ def reported(
                 volume, alone = _of_primary(view, volume, report, now)
             else:
                 volume = _of_secondary(view, volume, report, now)
+                alone = volume.node_id == node_id  # it has taken over, and the other copy is outdated
     return volume, replace(order(view, volume, node_id), alone=alone)
 
 

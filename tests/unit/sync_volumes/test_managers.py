@@ -91,7 +91,9 @@ async def test_the_secondary_takes_over_once_it_has_cut_the_connection(m):
     await m.set("a")
     assert m.told == ["b"]
     assert (await m.report("b", ready=True, connected=True)).take_over
-    assert (await m.report("b", ready=True)).role == "primary"
+    order = await m.report("b", ready=True)
+    assert (order.role, order.alone) == ("primary", True)
+    assert not (await m.report("b")).alone
     assert (m.pair, m.volume.failovers, why(m)) == (("b", "a", False), (), "")
     order = await m.report("a", wants_alone=True, was_primary=True)
     assert (order.role, order.alone) == ("secondary", False)
