@@ -23,13 +23,13 @@ SIZE = 256 * MIB
 WAIT_SECONDS = 240.0
 """Anything may take this long, a boot included. It is less than `rebuild-after`."""
 _DATA = "/var/lib/postgresql/data"
+_SYNC = f"volume-driver=shoal,volume-opt=replication=sync,volume-opt=size={SIZE}"
 _CREATE = f"""
 printf %s {PASSWORD} | docker secret create password -
 docker service create --detach --no-resolve-image --name {DB.name} --secret password \\
   --env POSTGRES_DB=shop --env POSTGRES_PASSWORD_FILE=/run/secrets/password \\
   --publish mode=host,published={DB.port},target={DB.port} \\
-  --mount source={DB.name},target={_DATA},volume-driver=shoal,volume-opt=replication=sync,volume-opt=size={SIZE} \\
-  postgres:17
+  --mount source={DB.name},target={_DATA},{_SYNC} postgres:17
 """
 _WRITERS_A_MACHINE = 2
 _PAUSE_SECONDS, _RETRY_SECONDS = 0.1, 0.3

@@ -14,8 +14,9 @@ TUNNEL_PORT = 4786
 _P, _S, _T = "primary", "secondary", "third"
 _FILLER = "/var/lib/filler"
 _FILL = f"""
+touch {_FILLER}
 for size in 1G 64M 1M 4K; do
-  while fallocate --offset "$(stat --format %s {_FILLER} 2>/dev/null || echo 0)" --length $size {_FILLER}; do :; done
+  while fallocate --offset "$(stat --format %s {_FILLER})" --length $size {_FILLER}; do :; done
 done 2>/dev/null
 """
 _BALLAST = 64 * MIB
@@ -102,7 +103,9 @@ def cause(database: Database, roles: Roles, fault: Fault) -> None:
             time.sleep(max(0, _NOTICED_SECONDS - fault.seconds))
             database.await_writes()
         trio.heal()
-        for machine in sorted(cut, key=lambda each: ((each is roles.primary) != fault.primary_first, each.name)):
+        for machine in sorted(
+            cut, key=lambda each: ((each is roles.primary) != fault.primary_first, each.name)
+        ):
             machine.start()
             time.sleep(fault.seconds if len(cut) > 1 else 0)
 
@@ -115,7 +118,7 @@ def _survivable(fault: Fault, roles: Roles, cut: set[Machine]) -> bool:
     if kind.full:
         suspects.append({of[kind.full]})
     culprits = set.intersection(*suspects)
-    return bool(culprits) and not (roles.primary in culprits and (fault.resync or kind.full and cut))
+    return bool(culprits) and not (roles.primary in culprits and (fault.resync or (kind.full and cut)))
 
 
 def _block_tunnel(database: Database, roles: Roles) -> None:

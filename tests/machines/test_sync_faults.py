@@ -6,6 +6,7 @@ SEED and FAULTS choose the faults. Their timing is up to the machines.
 import os
 import re
 import time
+from itertools import pairwise
 
 import pytest
 
@@ -57,7 +58,9 @@ def _away(database: Database) -> None:
         away.start()
         assert database.settled()[:2] == (stays, away)
         received, written = counter(away, "nr"), counter(stays, "dw") - before
-        print(f"{role} away: {received / MIB:.1f} MiB received, {written / MIB:.1f} written, of {SIZE // MIB}")
+        print(
+            f"{role} away: {received / MIB:.1f} MiB received, {written / MIB:.1f} written, of {SIZE // MIB}"
+        )
         assert 16 * MIB <= received <= written + 4 * MIB
 
 
@@ -73,7 +76,7 @@ def _suffer(database: Database, number: int, fault: faults.Fault) -> None:
     assert not database.lost(begun - 10 * SECOND)
     assert not overlaps(database.ledger.entries(DB.name))
     times = [begun, *sorted(each.answered for each in database.ledger.entries(DB.name, begun))]
-    pause = max(later - earlier for earlier, later in zip(times, times[1:], strict=False))
+    pause = max(later - earlier for earlier, later in pairwise(times))
     print(f"    no row for {pause / SECOND:.1f} s", flush=True)
 
 
