@@ -13,6 +13,8 @@ Disk = Literal["missing", "failed", "inconsistent", "outdated", "consistent", "u
 """A copy is in one of DRBD's disk states. `missing`: the node has no files; `unknown`: it can't be seen."""
 Role = Literal["primary", "secondary", "keep", "none"]
 """With `keep`, a node stops its device and keeps its files. With `none`, it deletes them."""
+FORMER_COPY = "former-copy"
+"""A copy from before a conversion is set aside for this reason, until the volume has its new copies."""
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -52,6 +54,8 @@ class Report(msgspec.Struct, frozen=True):
     """The node has finished the verification that was asked for at this time."""
     different: int = 0
     error: str = ""
+    unfinished: str = ""
+    """The node has begun to fill the volume from the set-aside data with this id, and has not ended."""
 
 
 class Twin(msgspec.Struct, frozen=True):
@@ -90,7 +94,9 @@ class Order(msgspec.Struct, frozen=True):
     """The primary is to run the verification that was asked for at this time."""
     labels: tuple[tuple[str, str], ...] = ()
     converted: bool = False
-    """With `none`: the volume has become an async one, whose folder the node keeps."""
+    """The volume has become an async one: the node ends its device, and keeps the folder."""
+    redundant: bool = False
+    """Two nodes have all of the data, so no copy from before a conversion is needed any more."""
 
 
 class Refill(msgspec.Struct, frozen=True):

@@ -161,6 +161,8 @@ def duty(view: View, volume: ReplicatedVolume, node_id: str) -> Duty | None:
     keep = Duty(volume.id, generation=volume.generation, owner=volume.node_id)
     if not reached(nodes, volume.node_id):
         keep = replace(keep, lost_at=volume.lost_at, leased=volume.leased)
+    elif volume.unfinished:
+        return None  # half of the data is no copy, and takes no copy's place
     elif node_id in volume.receivers:
         return replace(
             keep,

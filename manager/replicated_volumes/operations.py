@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound
-from cluster.objects import SYNC_VOLUMES, LeftBehind, Node, ReplicatedVolume
+from cluster.objects import SYNC_VOLUMES, LeftBehind, Mirror, Node, ReplicatedVolume
 from cluster.objects.replicated_volume import UNKNOWN_OWNER
 from cluster.states import Role, TaskState
 from cluster.volumes.replicated import (
@@ -17,6 +17,7 @@ from cluster.volumes.replicated import (
     Mounted,
     Replace,
     Replaced,
+    Wanted,
     options,
 )
 from manager.replicated_volumes import decide
@@ -42,6 +43,8 @@ def created(volume: ReplicatedVolume | None, folder: Folder, node_id: str, now: 
 
 def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str) -> ReplicatedVolume:
     """Note that a node has a folder of the volume, what that is, and what the node has set aside."""
+    if volume.sync is not None and _converted_since(view, volume, folder, node_id):
+        volume = _without_mirror(volume, volume.sync, folder, node_id)
     if volume.sync is not None:  # its node reports all else at …/sync
         listed = folder.set_aside or node_id in volume.folders
         return _with_set_aside(volume, folder, node_id) if listed and not volume.removed else volume
@@ -68,6 +71,30 @@ def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str)
         if not reached(view.by_id(Node), volume.node_id):
             volume = replace(decide.ownerless(volume), address="")
     return _with_set_aside(replace(volume, ahead=ahead), folder, node_id)
+
+
+def _converted_since(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str) -> bool:
+    """Tell whether a node owns a sync volume as an async one, which it became after the managers' backup."""
+    cluster = view.cluster()
+    later = cluster is not None and cluster.generation > 0 and folder.owned > volume.generation
+    trusted = node_id in holders(volume) or not reached(view.by_id(Node), volume.node_id)
+    return later and trusted and exists(volume)
+
+
+def _without_mirror(volume: ReplicatedVolume, sync: Mirror, folder: Folder, node_id: str) -> ReplicatedVolume:
+    """Make a node the owner of an async volume. Whatever the mirror's nodes still have is set aside."""
+    return replace(
+        volume.owned_by(node_id),
+        generation=folder.owned,
+        sync=None,
+        mirror_ended=max(folder.owned, sync.epoch + 1),
+        most_copies=Wanted().copies,
+        every=Wanted().every,
+        left_behind=(),
+        overtaken=tuple(sorted({volume.node_id, *volume.overtaken} - {node_id})),
+        task_id="",
+        unfinished="",
+    )
 
 
 def _with_set_aside(volume: ReplicatedVolume, folder: Folder, node_id: str) -> ReplicatedVolume:
@@ -121,7 +148,7 @@ def _has_the_data(view: View, volume: ReplicatedVolume, folder: Folder, node_id:
         return True
     task = using(view, volume)
     idle = task is None or task.status.state < TaskState.STARTING
-    trusted = any(each == node_id or _same(view, each, node_id) for each in _holders(volume))
+    trusted = any(each == node_id or _same(view, each, node_id) for each in holders(volume))
     return folder.owned > volume.generation and idle and trusted
 
 
@@ -139,7 +166,7 @@ def _same(view: View, one: str, other: str) -> bool:
     return first.same_machine(second)
 
 
-def _holders(volume: ReplicatedVolume) -> set[str]:
+def holders(volume: ReplicatedVolume) -> set[str]:
     """Return the nodes that the managers have given the data."""
     secondary = (volume.sync.secondary,) if volume.sync is not None else ()
     return {*_having(volume), *volume.receivers, *volume.overtaken, *secondary}
@@ -166,7 +193,7 @@ def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:
 
 def removed(view: View, volume: ReplicatedVolume, node_id: str, *, force: bool) -> ReplicatedVolume:
     """Return the record after a user of a node has removed the volume. Raises Forbidden, Conflict."""
-    if node_id not in _holders(volume) and not is_manager(view, node_id):
+    if node_id not in holders(volume) and not is_manager(view, node_id):
         raise Forbidden(f"remove {volume.id}: it is on other nodes. Remove it there, or on a manager")
     if (user := using(view, volume)) is not None:
         raise Conflict(f"remove {volume.id}: volume is in use by task {user.name}")
@@ -204,7 +231,7 @@ def replaced(
 ) -> tuple[ReplicatedVolume | None, Replaced]:
     """Let a node put a user's data in the volume's place. Raises Conflict, InvalidArgument."""
     nodes = view.by_id(Node)
-    if options(asked.options).size or (volume is not None and exists(volume) and volume.sync is not None):
+    if volume.sync is not None if volume is not None and exists(volume) else options(asked.options).size:
         raise Conflict(f"volume {asked.volume} has just got {REPLICATION}={SYNC}: try again")
     if volume is None or not exists(volume):
         new = created(volume, Folder(asked.volume, options=asked.options, labels=asked.labels), node_id, now)
@@ -232,7 +259,7 @@ def replaced(
     after = decide.with_folder(volume, node_id).outranking(now).owned_by(node_id)
     unique = {*after.overtaken, volume.node_id} if up else set(after.folders)
     after = replace(after, task_id="", copies=(), left_behind=(), overtaken=tuple(sorted(unique - {node_id})))
-    return after, replace(response, generation=after.generation)
+    return replace(after, unfinished=""), replace(response, generation=after.generation)
 
 
 def located(view: View, asked: Locate) -> Located:
@@ -242,15 +269,16 @@ def located(view: View, asked: Locate) -> Located:
         raise Conflict(f"that data of volume {asked.volume} is on {host(nodes, node_id)}, which is away")
     if not knows_leases(nodes, node_id):
         raise Conflict(f"volume {asked.volume} is on {host(nodes, node_id)}: upgrade Shoal there first")
-    sync = _is_sync(view.get(ReplicatedVolume, asked.volume), asked)
+    sync = _is_sync(view, view.get(ReplicatedVolume, asked.volume), asked)
     return Located(node_id, host(nodes, node_id), address(nodes, node_id), sync=sync)
 
 
-def _is_sync(volume: ReplicatedVolume | None, asked: Locate) -> bool:
+def _is_sync(view: View, volume: ReplicatedVolume | None, asked: Locate) -> bool:
     if volume is None or not exists(volume):
         return bool(options(asked.options).size)
     becomes = asked.action == "convert" and options(asked.options).size
-    return volume.sync is not None or bool(volume.unfinished or becomes)
+    filling = volume.unfinished and reached(view.by_id(Node), volume.node_id)  # else other data replaces it
+    return volume.sync is not None or bool(filling or becomes)
 
 
 def is_manager(view: View, node_id: str) -> bool:
@@ -264,7 +292,7 @@ def _node_for(view: View, asked: Locate) -> str:
     volume = volume if exists(volume) else None
     local = [node for node in view.all(Node) if name in node.description.local_volumes]
     hosts = ", ".join(sorted(host(nodes, node.id) for node in local))
-    if _is_sync(volume, asked) and (found := _node_for_sync(view, volume, asked, local)):
+    if _is_sync(view, volume, asked) and (found := _node_for_sync(view, volume, asked, local)):
         return found
     if asked.action == "convert":
         if asked.node:

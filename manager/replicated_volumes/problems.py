@@ -8,10 +8,11 @@ from cluster.objects.replicated_volume import Failover, ReplicatedVolume, SetAsi
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
 from cluster.values.quantities import duration_text
+from cluster.volumes.sync import FORMER_COPY
 from manager.audit.volumes import failover_text, utc
 from manager.constraint.enforcer import available
 from manager.replicated_volumes.nodes import host
-from manager.replicated_volumes.outage import blocked
+from manager.replicated_volumes.outage import blocked, unfinished
 from manager.store import View
 
 Kind = Literal[
@@ -35,7 +36,8 @@ KINDS: tuple[Kind, ...] = get_args(Kind)
 FIRST_COPY_TIMEOUT = 300 * SECOND
 MIN_COPY_RATE = 5 << 20
 """A first copy is given the time that it takes at so many bytes a second, beyond FIRST_COPY_TIMEOUT."""
-_BY_USERS = ("import", "restore")
+_EXPECTED = ("import", "restore", FORMER_COPY)
+"""Data that is set aside for these reasons is no problem."""
 
 
 class Problem(NamedTuple):
@@ -80,6 +82,8 @@ def printable(text: str) -> str:
 
 def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Problem]:
     name = volume.id
+    if why := unfinished(volume):
+        yield Problem(name, "unavailable", why)
     if volume.sync is not None:
         from manager.replicated_volumes.sync_problems import sync_problems
 
@@ -119,7 +123,9 @@ def _of_async(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Proble
 def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
     """Yield the failovers that are not acknowledged, and the set-aside data that none of them names."""
     name = volume.id
-    waiting = [each for each in volume.set_aside if each.reason not in _BY_USERS]
+    waiting = [
+        each for each in volume.set_aside if each.reason not in _EXPECTED and each.id != volume.unfinished
+    ]
     for failover in reversed(volume.failovers):
         if failover.acknowledged_at:
             continue

@@ -31,8 +31,10 @@ async def report(access: Access, node_id: str, said: Report) -> Order | Answer |
             volume = restored.found(view, node_id, said, now)
         if volume is None:
             return volume, no_order(said.volume)
+        if volume.sync is None and _may_create(view):
+            volume = restored.converted(view, volume, node_id, said, now)
         if volume.sync is None:
-            return volume, after_conversion(volume, said)
+            return volume, after_conversion(volume, node_id, said)
         return reported(view, volume, node_id, said, now)
 
     return await _decided(access, said.volume, decide)

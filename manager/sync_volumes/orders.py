@@ -16,12 +16,12 @@ def order(view: View, volume: ReplicatedVolume, node_id: str) -> Order:
     sync = mirror(doubted(view, volume))
     if sync.unheard:
         return no_order(volume.id)
-    role = _role(volume, node_id)
+    role, redundant = _role(volume, node_id), _redundant(volume)
     if role in ("keep", "none"):
         aside = node_id in volume.overtaken
         repair = aside and sync.verification is not None and sync.verification.repaired == node_id
         stop = Order(volume.id, role, sync.epoch, volume.generation, sync.minor)
-        return replace(stop, set_aside=aside, repair=repair)
+        return replace(stop, set_aside=aside, repair=repair, redundant=redundant)
     primary, check = role == "primary", sync.verification
     room = all(sync.rooms.get(each, 0) >= sync.size for each in members(volume))
     return Order(
@@ -39,6 +39,7 @@ def order(view: View, volume: ReplicatedVolume, node_id: str) -> Order:
         grow_to=sync.size if primary and room and sync.formatted and sync.grown < sync.size else 0,
         verify=check.asked_at if primary and sync.in_sync and check and not check.ended_at else 0,
         labels=volume.labels,
+        redundant=redundant,
     )
 
 
@@ -61,8 +62,13 @@ def _role(volume: ReplicatedVolume, node_id: str) -> Role:
         return "keep"
     if node_id in members(volume):
         return "primary" if node_id == volume.node_id else "secondary"
+    return "none" if _redundant(volume) else "keep"
+
+
+def _redundant(volume: ReplicatedVolume) -> bool:
+    """Tell whether both nodes have all of the data."""
     sync = mirror(volume)
-    return "none" if sync.in_sync and not set(sync.unusable) & set(members(volume)) else "keep"
+    return sync.in_sync and not volume.unfinished and not set(sync.unusable) & set(members(volume))
 
 
 def _twin(view: View, volume: ReplicatedVolume, node_id: str) -> Twin | None:

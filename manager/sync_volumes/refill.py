@@ -8,8 +8,9 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.objects import Node, ReplicatedVolume
+from cluster.seams import SECOND
 from cluster.volumes.replicated import ASYNC, REPLICATION, SYNC, Wanted, options
-from cluster.volumes.sync import Order, Refill, Refilling, Report
+from cluster.volumes.sync import Order, Refill, Refilling, Report, Role
 from manager.replicated_volumes import decide
 from manager.replicated_volumes.nodes import host, owner_host, reached
 from manager.replicated_volumes.operations import exists
@@ -56,7 +57,7 @@ def _new(
         raise NotFound(f"no replicated volume {asked.volume}")
     if removed is not None:
         raise Conflict(f"volume {asked.volume} is being removed: try again when that is done")
-    check_possible(view, asked.volume, node_id=node_id)
+    check_possible(view, asked.volume, node_id=node_id, alone=True)
     return replace(records.created(view, asked.volume, wanted, node_id, now), unfinished=asked.source)
 
 
@@ -75,7 +76,7 @@ def _renewed(view: View, volume: ReplicatedVolume, asked: Refill, node_id: str, 
             f"{owner_host(view.by_id(Node), volume)}, the primary of volume {volume.id}, is away or has lost "
             "its copy. Make sure that nothing writes there, then add --force"
         )
-    check_possible(view, volume.id, node_id=node_id)
+    check_possible(view, volume.id, node_id=node_id, alone=True)
     old = records.mirror(volume)
     wanted = Wanted(size=old.size, rebuild_after=old.rebuild_after)
     new = records.mirror(records.created(view, volume.id, wanted, node_id, now))
@@ -130,15 +131,25 @@ def _converted(view: View, volume: ReplicatedVolume, asked: Refill, now: int) ->
     if volume.sync is not None:
         if records.mirror(doubted(view, volume)).unheard:
             raise Conflict(f"the managers have not heard from the nodes of volume {name}: try again later")
-        return replace(after, sync=None, mirror_ended=volume.sync.epoch + 1)
+        # Restored managers compare epochs with generations, to tell which kind of data is the later one.
+        ended = max(volume.sync.epoch + 1, after.generation, now // SECOND)
+        return replace(after, sync=None, mirror_ended=ended, generation=ended)
     check_possible(view, name, node_id=volume.node_id)
     new = records.mirror(records.created(view, name, wanted, volume.node_id, now))
-    sync = replace(new, epoch=max(new.epoch, volume.mirror_ended + 1))
+    sync = replace(new, epoch=max(new.epoch, volume.mirror_ended + 1, after.generation))
     return replace(after, sync=sync, removed_in=sync.epoch - 1)  # files of earlier mirrors are not its own
 
 
-def after_conversion(volume: ReplicatedVolume, report: Report) -> Order:
-    """Answer a report on a volume that has no mirror: files of one that a conversion ended are deleted."""
-    if volume.mirror_ended and report.epoch <= volume.mirror_ended:
-        return Order(volume.id, "none", volume.mirror_ended, volume.generation, converted=True)
-    return no_order(volume.id)
+def after_conversion(volume: ReplicatedVolume, node_id: str, report: Report) -> Order:
+    """Answer a report on a volume that has no mirror, from a node with files of one that a conversion ended.
+
+    The owner has copied them. Another node sets them aside, unless the volume has its new copies.
+    """
+    if not volume.mirror_ended or report.epoch > volume.mirror_ended:
+        return no_order(volume.id)
+    copied = node_id == volume.node_id and bool(volume.unfinished)
+    replaced = not volume.unfinished and decide.has_its_copies(volume) and node_id not in volume.overtaken
+    needless = copied or replaced or volume.removed or report.disk in ("missing", "inconsistent")
+    role: Role = "none" if needless else "keep"
+    ended, unique = volume.mirror_ended, node_id in volume.overtaken
+    return Order(volume.id, role, ended, volume.generation, set_aside=unique, converted=True)

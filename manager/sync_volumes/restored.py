@@ -10,14 +10,16 @@ from cluster.objects import Node, ReplicatedVolume
 from cluster.seams import SECOND
 from cluster.volumes.replicated import Wanted
 from cluster.volumes.sync import Report
-from manager.replicated_volumes.decide import gone
+from manager.replicated_volumes.decide import gone, with_folder
 from manager.replicated_volumes.nodes import reached
+from manager.replicated_volumes.operations import exists, holders
 from manager.store import View
 from manager.sync_volumes import records
 from manager.sync_volumes.records import members, mirror
 
 REBUILD_AFTER = 300 * SECOND
 """A volume that is found on a node has this option until a task names its own."""
+MAX_ID = 100
 
 
 def doubted(view: View, volume: ReplicatedVolume) -> ReplicatedVolume:
@@ -38,6 +40,28 @@ def found(view: View, node_id: str, report: Report, now: int) -> ReplicatedVolum
     return replace(volume, removed_in=0, sync=sync)
 
 
+def converted(
+    view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int
+) -> ReplicatedVolume:
+    """Return an async volume's record with a mirror, if a report shows that it got one after the backup."""
+    later = report.epoch > max(volume.generation, volume.mirror_ended) and records.cluster_generation(view)
+    trusted = node_id in holders(volume) or not reached(view.by_id(Node), volume.node_id)
+    if not (later and trusted and exists(volume)) or (new := found(view, node_id, report, now)) is None:
+        return volume
+    return replace(
+        with_folder(volume, node_id),
+        generation=max(volume.generation + 1, new.generation),
+        sync=new.sync,
+        most_copies=0,
+        copies=(),
+        receivers=(),
+        left_behind=(),
+        leased=0,
+        storage="",
+        task_id="",
+    )
+
+
 def heard(view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int) -> ReplicatedVolume:
     """Return the record with what a report shows of the time since a backup."""
     volume = _joined_anew(view, doubted(view, volume), node_id, report)
@@ -48,6 +72,8 @@ def heard(view: View, volume: ReplicatedVolume, node_id: str, report: Report, no
     sync = mirror(volume)
     if node_id not in sync.unheard:
         return volume
+    if report.unfinished and node_id == volume.node_id:
+        volume = replace(volume, unfinished=report.unfinished[:MAX_ID])
     if report.epoch == sync.epoch and not report.was_primary:  # it has accepted its place
         volume = replace(volume, overtaken=tuple(each for each in volume.overtaken if each != node_id))
     unheard = tuple(each for each in sync.unheard if each != node_id)

@@ -6,6 +6,7 @@ unreachable, and `netplane.rules.volume_tunnels` drops whatever would go another
 """
 
 import hashlib
+import re
 import socket
 import threading
 import time
@@ -25,6 +26,7 @@ from netplane.kernel import tunnel_links
 from netplane.kernel.libnftables import LibNftables
 from netplane.rules import volume_tunnels as rules
 
+_NAMES = re.compile(tunnel_links.PREFIX + "[0-9a-f]{6}v")
 _MIN_MTU = 1280  # IPv6's
 _MAX_UNDERLAY_MTU = 1500  # jumbo frames may end at the next router
 _IP_MTU, _IPV6_MTU = 14, 24  # <linux/in.h>, <linux/in6.h>
@@ -42,6 +44,19 @@ class Ends:
 def device_name(node_id: str) -> str:
     """Return the name of a node's device. wireguard-go needs names that are unique across namespaces."""
     return f"{tunnel_links.PREFIX}{hashlib.blake2b(node_id.encode(), digest_size=3).hexdigest()}v"
+
+
+def remove_all() -> None:
+    """Remove the host's devices with their keys, the route and the rules. Raises NetworkError."""
+    _delete_devices()
+    tunnel_links.refuse_rest(refuse=False, subnet=TUNNELS)
+    with closing(LibNftables()) as nft:
+        nft.run(rules.remove())
+
+
+def _delete_devices() -> None:
+    for name in tunnel_links.present(_NAMES):
+        tunnel_links.delete(name)
 
 
 class VolumeTunnels:
@@ -89,10 +104,8 @@ class VolumeTunnels:
 
     def close(self) -> None:
         """Remove the device with its key, and the rules. No volume may be connected any more."""
-        with self._turn(), closing(LibNftables()) as nft:
-            tunnel_links.delete(self._name)
-            tunnel_links.refuse_rest(refuse=False, subnet=TUNNELS)
-            nft.run(rules.remove())
+        with self._turn():
+            remove_all()
             self._told.clear()
             self._mtus.clear()
 
@@ -117,6 +130,7 @@ class VolumeTunnels:
             method, lack = wireguard.find_method()
             if method is None:
                 raise NetworkError(lack)
+            _delete_devices()  # one of the node's former id has the port
             tunnel_links.check_port(self._port)
             method.create(self._name)
         device = method.read(self._name)

@@ -53,13 +53,13 @@ def delete(name: str) -> None:
                     raise
 
 
-def present() -> dict[str, tuple[int, str]]:
+def present(names: re.Pattern[str] = _OWN) -> dict[str, tuple[int, str]]:
     """Return Shoal's WireGuard links by name, with index and kind. A user's similar names do not match."""
     found = {}
     with _route("listing links") as route:
         for each in route.get_links():
             name = each.get_attr("IFLA_IFNAME")
-            info = each.get_attr("IFLA_LINKINFO") if _OWN.fullmatch(name) else None
+            info = each.get_attr("IFLA_LINKINFO") if names.fullmatch(name) else None
             if info and (kind := info.get_attr("IFLA_INFO_KIND")) in _KINDS:
                 found[name] = each["index"], kind
     return found

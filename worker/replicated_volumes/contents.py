@@ -20,6 +20,7 @@ from cluster.objects import SetAside
 from cluster.protocol.codec import UNREADABLE
 from cluster.seams import SECOND
 from cluster.volumes.replicated import FOLDER, IMAGE
+from cluster.volumes.sync import FORMER_COPY
 from worker.replicated_volumes import disk, stamps
 from worker.replicated_volumes.pipes import CopyFailed
 from worker.replicated_volumes.stamps import Stamps, touch_changed
@@ -208,6 +209,13 @@ class Contents(Storage):
         path.rename(doomed)
         remove_tree(path.parent)
         self._remove(doomed)
+
+    def discard_former_copies(self) -> bool:
+        """Remove the copies from before a conversion, and tell whether there were any."""
+        former = [each.id for each in self.set_aside() if each.reason == FORMER_COPY]
+        for id in former:
+            self.discard(id)
+        return bool(former)
 
 
 def new_set_aside(reason: str, now: int) -> SetAside:

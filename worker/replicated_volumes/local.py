@@ -75,6 +75,11 @@ class LocalVolumes:
             return False
         return self.store.get(name).options.get(REPLICATION, "").strip().lower() == SYNC
 
+    def check_async(self, name: str) -> None:
+        """Raise Conflict for a sync volume, which managers from a backup may take for an async one."""
+        if self.is_sync(name):
+            raise Conflict(f"this node still has a sync volume of the name {name}")
+
     def all(self) -> list[Volume]:
         """Return the replicated volumes that have a folder here."""
         return [volume for volume in self.store.all() if volume.driver == DRIVER]

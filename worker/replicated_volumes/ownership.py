@@ -52,6 +52,7 @@ class Ownership:
 
         `empty`: it is of a volume that was removed. Raises Conflict if it is gone or has moved on.
         """
+        self._local.check_async(name)
         contents = await self._local.open(name)
         state = contents.state
         owned = state.role == "present" or (not state.role and state.generation > 0)  # by an earlier release
@@ -142,6 +143,13 @@ class Ownership:
         except (Unavailable, TimeoutError, OlderManagers):
             if name in self.names and not here:
                 return f"volume {name} is replicated, and its data is on another node"
+        if (
+            driver == here == DRIVER
+            and REPLICATION in given
+            and options(given).size
+            and not self._local.is_sync(name)
+        ):
+            return f"volume {name} has replication=async: `shoal volume convert {name}` changes that"
         if driver == DRIVER and not self._local.driver(name):
             if options(given).size:
                 raise Unavailable(

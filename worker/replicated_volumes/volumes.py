@@ -113,6 +113,7 @@ class ReplicatedVolumes:
             if answer.sync:
                 self._local.mirrors.folder(name, wanted.labels)
                 continue
+            self._local.check_async(name)
             async with self._local.lock(name):
                 contents = await self._local.create(name, dict(wanted.labels))
                 if answer.source:
@@ -137,6 +138,7 @@ class ReplicatedVolumes:
             if answer.sync:
                 await self._local.mirrors.mounted(name)
                 return
+            self._local.check_async(name)
             if not answer.source:
                 await self.gate.own(name, answer.generation, empty=answer.empty, has_copies=answer.has_copies)
                 return
@@ -187,6 +189,7 @@ class ReplicatedVolumes:
                 self._follow_mirrors()
                 for volume in self._local.all():
                     if self._local.is_sync(volume.name):
+                        await self._tried(volume.name, self._moments.clear(volume.name))
                         continue
                     let_go(volume.path)
                     await self._tried(volume.name, self._local.recover(volume.name))
@@ -310,6 +313,8 @@ class ReplicatedVolumes:
         allowed = await self.managers.ask("/allow", Peer(name, peer), Allowed)
         if not (allowed.copy if order.action == "copy" else allowed.manage):
             raise Forbidden(f"volume {name} has moved, or node {peer} has nothing to do with it")
+        if not order.sync:
+            self._local.check_async(name)
         if order.action == "copy":
             await self._giving.copy(link, name, peer, order)
             return

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock
-from cluster.volumes.sync import Order
+from cluster.volumes.sync import FORMER_COPY, Order
 from worker.replicated_volumes.contents import new_set_aside
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.runtime.copy_up import MIRROR
@@ -159,7 +159,7 @@ class Copy:
                 await drbd.forget()
                 self._refusals = self._health.failed_attaches = 0
             case "set-aside":
-                reason = "repair" if order.repair else "failover"
+                reason = "repair" if order.repair else "failover" if order.set_aside else FORMER_COPY
                 await drbd.set_aside(new_set_aside(reason, self._clock.now()))
                 await self._begin_anew()
             case "delete":

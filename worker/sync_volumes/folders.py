@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from cluster.files import sync_directory
 from cluster.objects import SetAside
 from cluster.volumes.replicated import IMAGE
+from cluster.volumes.sync import FORMER_COPY
 from worker import syscalls
 from worker.replicated_volumes import disk, rsync
 from worker.replicated_volumes.contents import Contents, new_set_aside
@@ -22,7 +23,7 @@ from worker.replicated_volumes.storage import ASIDE, DATA
 from worker.runtime.rootfs import remove_tree
 from worker.volumes.store import size_of, write_durably
 
-_STAGED = "staged"
+_STAGED, _FILLING = "staged", "filling"
 
 
 @asynccontextmanager
@@ -54,10 +55,31 @@ async def copy_into(source: Path, target: Path) -> None:
     await rsync.mirror(source, target, changing=False)
 
 
-async def drop_async(contents: Contents, now: int) -> None:
+def begin_filling(home: Path, source: str) -> None:
+    """Note that the volume is filled from set-aside data. Managers from a backup learn it from this."""
+    write_durably(home / _FILLING, source.encode())
+
+
+def filling(home: Path) -> str:
+    """Return the id of the set-aside data from which the volume is being filled, or ""."""
+    try:
+        return (home / _FILLING).read_text()
+    except FileNotFoundError:
+        return ""
+
+
+def end_filling(home: Path) -> None:
+    """Note that this node fills the volume no more."""
+    if filling(home):
+        (home / _FILLING).unlink()
+        sync_directory(home)
+
+
+async def drop_async(contents: Contents, now: int, *, keep_copy: bool = False) -> None:
     """Clear a folder of what it had as an async volume, so that the device can be mounted there.
 
-    Data that may be nowhere else is set aside. It can be repeated after any interruption. `now` is in ns.
+    Data that may be nowhere else is set aside; with `keep_copy`, a copy is, too. It can be repeated after any
+    interruption. `now` is in ns.
     """
     home, image = contents.data.parent, contents.storage == IMAGE
     if not image and contents.data.is_mount():
@@ -67,9 +89,9 @@ async def drop_async(contents: Contents, now: int) -> None:
         if not (home / ASIDE / each.id).exists():
             async with staged(home, each) as folder:
                 await copy_into(contents.path_of(each.id), folder)
-    spare = contents.state.role in ("copy", "blank") or contents.state.handed_over
-    if not (spare or contents.is_empty()):
-        async with staged(home, new_set_aside("convert", now)) as folder:
+    copy = contents.state.role == "copy" or contents.state.handed_over
+    if contents.state.role != "blank" and (keep_copy or not copy) and not contents.is_empty():
+        async with staged(home, new_set_aside(FORMER_COPY if copy else "convert", now)) as folder:
             await copy_into(contents.data, folder)
     if image or not contents.is_empty() or contents.state.role:
         await blocking(contents.note, State("blank"))

@@ -50,7 +50,9 @@ class SyncOrders:
         if order.set_aside:
             await archive.write(contents.path_of(order.set_aside), link)
             return Done()
-        async with self._moments.copied(name, contents, self._local.mirrors.serving(name)) as folder:
+        async with self._moments.copied(
+            name, contents, self._local.mirrors.serving(name), patient=True
+        ) as folder:
             await archive.write(folder, link)
         return Done()
 
@@ -104,7 +106,7 @@ class SyncOrders:
                     source = await self._save(name, "convert", mounted=said.was_sync)
                     if self._local.starts[name] != starts:
                         raise Conflict(f"a container began to use volume {name}: try again")
-                begun = await self._ask(name, order, replace(asked, step="begin", source=source))
+                begun = await self._begin(name, order, replace(asked, step="begin", source=source))
                 if begun.size and not begun.was_sync:
                     self._ownership.forget(name)
                     await blocking(contents.note, State("blank"))  # all of it is in `source`
@@ -114,7 +116,7 @@ class SyncOrders:
 
     async def _replace(self, name: str, order: Order, source: str) -> Done:
         async with self._local.lock(name):
-            begun = await self._ask(name, order, Refill(name, order.ticket, "begin", source))
+            begun = await self._begin(name, order, Refill(name, order.ticket, "begin", source))
         kept = ""
         if begun.size:  # also after an interruption, which may have come before this
             try:
@@ -124,7 +126,7 @@ class SyncOrders:
             except (ShoalError, OSError):
                 if begun.was_sync and not begun.unfinished:  # its data is untouched
                     with suppress(ShoalError):
-                        await self._ask(name, order, Refill(name, begun.ticket, "end", source))
+                        await self._end(name, order, source, begun)
                 raise
         await self._fill(name, order, source, begun)
         await blocking(self._local.contents(name).discard, source)
@@ -155,12 +157,21 @@ class SyncOrders:
                 await blocking(sync_file_system, str(contents.data))
             if not begun.size:
                 await blocking(contents.own, begun.generation)
-            await self._ask(name, order, Refill(name, begun.ticket, "end", source))
+            await self._end(name, order, source, begun)
         except (ShoalError, OSError) as error:
             raise Conflict(
                 f"volume {name} is not filled: {error}. Its data is set aside, and nobody can use it until "
                 f"`shoal volume restore {name} {source}` succeeds"
             ) from error
+
+    async def _begin(self, name: str, order: Order, asked: Refill) -> Refilling:
+        begun = await self._ask(name, order, asked)
+        await blocking(folders.begin_filling, self._local.contents(name).data.parent, asked.source)
+        return begun
+
+    async def _end(self, name: str, order: Order, source: str, begun: Refilling) -> None:
+        await blocking(folders.end_filling, self._local.contents(name).data.parent)
+        await self._ask(name, order, Refill(name, begun.ticket, "end", source))
 
     async def _until_async(self, name: str) -> None:
         """Wait for the volume's own loop to delete the device."""

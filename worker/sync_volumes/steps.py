@@ -170,7 +170,7 @@ def next_step(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
         return _stop(seen)
     if order.role == "none":
         return "delete" if seen.disk != "missing" or obeyed.formatted else None
-    return "set-aside" if order.set_aside and seen.disk != "missing" else None
+    return "set-aside" if (order.set_aside or order.converted) and seen.disk != "missing" else None
 
 
 def _stop(seen: Seen) -> Step:

@@ -1,11 +1,11 @@
 """This module keeps the tunnels of sync volumes for whichever id the node has at present."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 
 from cluster.errors import Unavailable
 from cluster.volumes.sync import Twin
-from netplane.encryption.volume_tunnels import Ends, VolumeTunnels
+from netplane.encryption.volume_tunnels import Ends, VolumeTunnels, remove_all
 from worker.replicated_volumes.local import blocking
 
 Place = Callable[[], tuple[str, int] | None]
@@ -21,6 +21,12 @@ class Tunnels:
         self._users: set[str] = set()
         self._lock = asyncio.Lock()
         self._made: tuple[tuple[str, int], VolumeTunnels] | None = None
+        self._inherited = False
+
+    def adopt(self, volumes: Iterable[str]) -> None:
+        """Note the volumes for which an earlier shoald may have left tunnels."""
+        self._users.update(volumes)
+        self._inherited = bool(self._users)
 
     async def _present(self) -> VolumeTunnels:
         if (place := self._place()) is None:
@@ -46,6 +52,8 @@ class Tunnels:
         """Remove a volume's tunnel."""
         if self._made is not None:
             await blocking(self._made[1].drop, minor)
+        elif self._inherited and (place := self._place()) is not None:
+            await blocking(VolumeTunnels(*place).drop, minor)
 
     async def release(self, volume: str) -> None:
         """Remove the device if no other volume needs it."""
@@ -54,9 +62,10 @@ class Tunnels:
             await self._close()
 
     async def _close(self) -> None:
-        """Remove the device."""
+        """Remove the device, whichever shoald has made it, under whichever node id."""
         async with self._lock:
-            made, self._made = self._made, None
-            if made is not None:
-                await blocking(made[1].close)
+            if self._made is not None or self._inherited:
+                self._made, self._inherited = None, True  # a failure leaves it to the next call
+                await blocking(remove_all)
                 await self._carry(False)
+                self._inherited = False

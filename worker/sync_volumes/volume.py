@@ -7,6 +7,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import aclosing, suppress
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -132,6 +133,7 @@ class SyncVolume:
             if self._seen.up:
                 raise Conflict(f"volume {self.name} is still in use")
             await self.copy.delete()
+            await self._tunnels.release(self.name)  # while the folder reminds a restarted shoald of it
             await self.copy.store(replace(self.copy.obeyed, unwanted=True))
         self.wake.set()
 
@@ -211,7 +213,13 @@ class SyncVolume:
             used=self.copy.observed.used,
             in_use=bool(plain) and bool(self.copy.holds or plain.intersection(local.running(name))),
             error=self.trouble,
+            unfinished=folders.filling(home) if (home := self._folder_here()) else "",
         )
+
+    def _folder_here(self) -> Path | None:
+        """Return the volume's folder, also if that is still an async volume's."""
+        here = self._local.driver(self.name) == DRIVER
+        return self._local.store.get(self.name).path.parent if here else None
 
     async def _ask(self, report: Report) -> Order | None:
         try:
@@ -252,6 +260,11 @@ class SyncVolume:
             await drbd.keep_reserved(copy.observed)
         if order.converted:
             await self._become_async()
+        elif order.redundant and (home := copy.home) is not None:
+            if order.role != "primary":
+                await blocking(folders.end_filling, home)
+            if await blocking(self._local.contents(self.name).discard_former_copies):
+                self._changed()
 
     async def _leave_async(self, order: Order) -> None:
         """Clear and take over the folder that the volume had here before it was converted."""
@@ -260,14 +273,25 @@ class SyncVolume:
             return
         if local.running(name) or local.lock(name).locked():
             raise Conflict("its former folder on this node is still in use")
+        if (
+            local.contents(name).state.generation > order.generation
+            and local.contents(name).state.role != "blank"
+        ):
+            raise Conflict("this node has it as an async volume, with newer data than the managers know")
         async with local.lock(name):
-            await folders.drop_async(local.contents(name), self._clock.now())
+            await folders.drop_async(local.contents(name), self._clock.now(), keep_copy=not order.redundant)
             self.folder(dict(order.labels), order.size or MIN_SIZE)
         self._changed()
 
     async def _become_async(self) -> None:
         """Hand the folder over, once the device and its files are gone."""
         if (home := self.copy.home) is not None and self._seen.disk == "missing" and not self._seen.up:
+            await self._tunnels.release(self.name)
+            for image in set_aside.images(home):
+                try:
+                    await blocking(set_aside.unpack, image)
+                except (ShoalError, OSError) as error:  # the image stays, and the volume needs this node
+                    log.warning("%s is not unpacked: %s", image, error)
             await blocking(self._local.contents(self.name).note, State("blank"))
             (home / MIRROR).unlink(missing_ok=True)
             self._local.store.convert(self.name, {})
@@ -296,6 +320,8 @@ class SyncVolume:
         """Unpack what was set aside, and remove a folder that has nothing left."""
         if (home := self.copy.home) is None or self._seen.promoted:
             return
+        if self._seen.disk == "missing":
+            await self._tunnels.release(self.name)  # before the folder goes, as in `remove`
         if (images := set_aside.images(home)) and self._unpack_at <= self._clock.monotonic():
             self._unpack_at = self._clock.monotonic() + _UNPACK_EVERY
             try:

@@ -38,6 +38,7 @@ class SyncVolumes:
     ) -> None:
         self._local, self._managers, self._changed, self._clock = local, managers, changed, clock
         self._tunnels = tunnels
+        tunnels.adopt(each.name for each in local.all() if local.is_sync(each.name))
         self._volumes: dict[str, SyncVolume] = {}
         self._new: asyncio.Queue[SyncVolume] = asyncio.Queue()
 

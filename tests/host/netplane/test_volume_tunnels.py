@@ -13,7 +13,7 @@ import pytest
 
 from cluster.volumes.sync import Twin
 from netplane.encryption import wireguard
-from netplane.encryption.volume_tunnels import Ends, VolumeTunnels, device_name
+from netplane.encryption.volume_tunnels import Ends, VolumeTunnels, device_name, remove_all
 from netplane.kernel.libnftables import LibNftables
 from netplane.kernel.netns import enter_namespace
 from netplane.rules import encryption
@@ -127,3 +127,15 @@ def test_only_the_twin_reaches_a_copy_and_only_through_the_tunnel(lab: Lab) -> N
         one.call(one.tunnels.close)
         left = one.run("ip addr; ip -6 route; nft list tables")
         assert not any(each in left for each in ("shs", "fd53", "shoal"))
+
+
+def test_a_device_of_the_nodes_former_id_makes_way_and_anybody_can_remove_what_is_left(lab: Lab) -> None:
+    node = Node(lab, "192.0.2.1")
+    try:
+        node.open(Twin("other"))
+        node.call(VolumeTunnels(uuid4().hex, 4789).key)
+        assert device_name(node.id) not in node.run("ip link")
+    finally:
+        node.call(remove_all)
+    left = node.run("ip addr; ip -6 route; nft list tables")
+    assert not any(each in left for each in ("shs", "fd53", "shoal"))

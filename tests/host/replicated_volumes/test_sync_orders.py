@@ -4,8 +4,11 @@ The managers' decisions are the real ones. Plain ext4 on a loop device stands fo
 """
 
 import asyncio
+import io
+import os
 import subprocess
-from contextlib import asynccontextmanager
+import tarfile
+from contextlib import asynccontextmanager, nullcontext
 
 import pytest
 
@@ -19,8 +22,10 @@ from tests.fakes.world import World
 from tests.host.replicated_volumes.nodes import NAME, fill, tree
 from tests.unit.replicated_volumes.sync_volumes import capable
 from worker import syscalls
-from worker.replicated_volumes import disk
-from worker.sync_volumes import devices, orders
+from worker.replicated_volumes import disk, freezer, rsync
+from worker.replicated_volumes.freezer import Freezer
+from worker.sync_volumes import devices, folders, orders
+from worker.sync_volumes.tunnels import Tunnels
 from worker.sync_volumes.volume import SyncVolume
 
 pytestmark = pytest.mark.host
@@ -61,7 +66,9 @@ class Primary:
         if self.record is not None and self.record.sync is None and files.room():
             disk.unmount(self.node.data)
             files.remove()
-            loop = SyncVolume(NAME, self.node.local, None, None, lambda: None, SystemClock())
+            loop = SyncVolume(
+                NAME, self.node.local, None, Tunnels(lambda: None, None), lambda: None, SystemClock()
+            )
             self.ending = asyncio.create_task(loop._become_async())
 
     def usable(self, name):
@@ -75,7 +82,9 @@ class Primary:
             raise ShoalError("no device")
         if not (files := devices.Files(self.node.data.parent)).room():
             loop = SyncVolume(name, self.node.local, None, None, lambda: None, SystemClock())
-            await loop._leave_async(Order(name, "primary", size=self.record.sync.size))
+            await loop._leave_async(
+                Order(name, "primary", generation=self.record.generation, size=self.record.sync.size)
+            )
             files.begin(self.record.sync.size)
             files.finish()
             await asyncio.to_thread(subprocess.run, ("mkfs.ext4", "-q", str(files.data)), check=True)
@@ -117,9 +126,10 @@ async def test_nobody_gets_a_volume_whose_conversion_broke_off_until_that_is_rep
     with pytest.raises(ShoalError, match="is not filled: no device"):
         await a.order("convert", options=TO_SYNC)
     a.broken = False
+    assert folders.filling(a.node.data.parent) == a.record.unfinished
     assert f"restore {NAME} {a.record.unfinished}" in mounted(a.world.view, a.record, "a").refusal
     await a.order("convert", options=TO_SYNC)
-    assert (tree(a.node.data), a.record.unfinished) == (before, "")
+    assert (tree(a.node.data), a.record.unfinished, folders.filling(a.node.data.parent)) == (before, "", "")
 
 
 async def test_data_that_does_not_fit_changes_nothing(a):
@@ -157,7 +167,70 @@ async def test_another_node_drops_its_async_copy_and_keeps_what_it_had_set_aside
     b.contents.swap(b.contents.stage(), SetAside(id="old"), b.contents.state)
     await b.take(a.node, image=True)
     await SyncVolume(NAME, b.local, None, None, lambda: None, SystemClock())._leave_async(
-        Order(NAME, "secondary")
+        Order(NAME, "secondary", generation=2, redundant=True)
     )
     assert (b.local.is_sync(NAME), b.contents.storage, b.contents.is_empty()) == (True, "folder", True)
     assert [tree(b.contents.path_of(each.id)) for each in b.contents.set_aside()] == [before]
+
+
+async def test_another_node_keeps_its_async_copy_until_the_mirror_has_the_data(a, node):
+    before = await a.begin(image=True)
+    await (b := node("b")).take(a.node, image=True)
+    await SyncVolume(NAME, b.local, None, None, lambda: None, SystemClock())._leave_async(
+        Order(NAME, "secondary", generation=2)
+    )
+    assert [tree(b.contents.path_of(each.id)) for each in b.contents.set_aside()] == [before]
+    assert b.contents.discard_former_copies()
+    assert b.contents.set_aside() == ()
+
+
+async def test_a_node_does_not_obey_managers_from_before_a_conversion(a):
+    before = await a.begin()
+    a.node.contents.own(9)
+    with pytest.raises(ShoalError, match="newer data than the managers know"):
+        await SyncVolume(NAME, a.node.local, None, None, lambda: None, SystemClock())._leave_async(
+            Order(NAME, "primary", generation=8)
+        )
+    assert "has replication=async" in await _without_managers(a.node)
+    a.node.contents.own(1)
+    await a.order("convert", options=TO_SYNC)
+    for as_async in (
+        a.node.volumes.gate.own(NAME, 1),
+        a.node.export(),
+        a.node.order("restore", set_aside="x"),
+    ):
+        with pytest.raises(ShoalError, match="still has a sync volume"):
+            await as_async
+    assert tree(a.node.data) == before
+
+
+async def _without_managers(node):
+    node.present = False
+    try:
+        return await node.volumes.gate.refusal(NAME, "shoal", TO_SYNC, {})
+    finally:
+        node.present = True
+
+
+async def test_an_export_has_one_moment_of_a_writer_and_outlasts_the_usual_freeze(a, monkeypatch):
+    await a.begin()
+    await a.order("convert", options=TO_SYNC)
+    limits, mirror, small = [], rsync.mirror, a.node.data / "small"
+
+    async def beside_a_writer(source, target, *, changing):
+        await mirror(source, target, changing=changing)
+        if changing:  # as a database does, within a file of the same size and time
+            times = small.stat()
+            small.write_text(f"{int(small.read_text().replace('one', '0')) + 1:03}")
+            os.utime(small, ns=(times.st_atime_ns, times.st_mtime_ns))
+
+    monkeypatch.setattr(rsync, "mirror", beside_a_writer)
+    monkeypatch.setattr(Freezer, "holding", lambda _, groups, seconds: nullcontext(limits.append(seconds)))
+    monkeypatch.setattr(a.node.local, "running", lambda name: ["writer"])
+    with tarfile.open(fileobj=io.BytesIO(await a.node.export(sync=True))) as archive:
+        assert archive.extractfile("./small").read() == small.read_bytes() >= b"002"
+    assert limits == [freezer.LONG_FREEZE_SECONDS]
+    monkeypatch.setattr(freezer, "LONG_FREEZE_SECONDS", 0.0)
+    with pytest.raises(ShoalError, match="by a dump"):
+        await a.node.export(sync=True)
+    assert len(limits) == 1

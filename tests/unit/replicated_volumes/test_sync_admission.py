@@ -3,13 +3,25 @@
 import pytest
 from msgspec.structs import replace
 
-from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgument
-from cluster.objects import Quota, Service
+from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgument, ShoalError
+from cluster.objects import Cluster, Quota, Service
+from cluster.objects.formats import Format
 from cluster.rbac import STACK
 from cluster.seams import SECOND
-from cluster.spec import Placement
+from cluster.spec import (
+    ContainerSpec,
+    Driver,
+    EndpointSpec,
+    Mount,
+    Placement,
+    PortConfig,
+    ServiceSpec,
+    TaskSpec,
+    VolumeOptions,
+)
 from cluster.states import NodeState
 from cluster.volumes.replicated import options, options_of
+from manager.allocator.ports import check_conflicts, check_ingress_ports
 from manager.rbac.quotas import _check_sync_sizes
 from manager.replicated_volumes.sync_admission import check_possible, check_service
 from tests.unit.replicated_volumes.sync_volumes import GIB, MIRRORED, capable, view_of
@@ -91,3 +103,37 @@ def test_the_whole_size_counts_for_a_stacks_quota():
     _check_sync_sizes(view, quota, db(), db("3g"))
     with pytest.raises(Forbidden, match="volume size: 2GiB more, 1GiB of 3GiB left"):
         _check_sync_sizes(view, quota, db(), db("4g"))
+
+
+@pytest.mark.parametrize("protocol", ["tcp", "udp"])
+def test_a_published_port_and_the_tunnels_exclude_each_other(protocol):
+    cluster, ports = (
+        Cluster(id="c", format=max(Format), data_path_port=4789),
+        EndpointSpec(ports=[PortConfig(protocol=protocol, target_port=80, published_port=4786)]),
+    )
+    both = replace(db(), spec=replace(db().spec, endpoint_spec=ports))
+    web = Service(id="web", spec=ServiceSpec(name="web", endpoint_spec=ports))
+    with pytest.raises(FailedPrecondition, match="needs port 4786 on its nodes, which service web publishes"):
+        check_service(view_of(cluster, capable("a"), capable("b"), web), None, db(), shrinking=False)
+    with pytest.raises(FailedPrecondition, match="which service db publishes"):
+        check_service(view_of(cluster, capable("a"), capable("b")), None, both, shrinking=False)
+    check_conflicts(view_of(cluster), ports)
+    with pytest.raises(InvalidArgument, match=f"Shoal itself needs 4786/{protocol}"):
+        check_conflicts(view_of(cluster, MIRRORED), ports)
+    with pytest.raises(InvalidArgument, match="sync volumes need it"):
+        check_ingress_ports(view_of(cluster, MIRRORED), {4786})
+
+
+def test_a_cluster_that_is_not_finalized_gets_no_sync_volume():
+    cluster = Cluster(id="c", format=min(Format))
+    with pytest.raises(ShoalError, match="finalize"):
+        check_service(view_of(cluster, capable("a"), capable("b")), None, db(), shrinking=False)
+
+
+def test_the_option_without_the_driver_is_refused():
+    given = VolumeOptions(driver_config=Driver(options={"replication": "sync", "size": "1g"}))
+    container = ContainerSpec(mounts=[Mount(type="volume", source="data", volume_options=given)])
+    local = Service(id="db", spec=ServiceSpec(name="db", task_template=TaskSpec(container_spec=container)))
+    with pytest.raises(InvalidArgument, match="needs the driver shoal"):
+        check_service(view_of(), None, local, shrinking=False)
+    check_service(view_of(), local, local, shrinking=False)

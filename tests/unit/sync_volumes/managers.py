@@ -100,7 +100,7 @@ class Managers:
     async def report(self, node_id, **fields):
         """By default the node has a good copy, and has obeyed the present epoch."""
         known = {"disk": "uptodate", "room": GIB, "key": f"key-{node_id}"}
-        if self.volume is not None:
+        if self.volume is not None and self.volume.sync is not None:
             known |= {"epoch": self.volume.sync.epoch, "was_primary": node_id == self.volume.node_id}
         order = await sync_volumes.report(self.access, node_id, Report("data", **known | fields))
         await self.after(0)
