@@ -10,7 +10,7 @@ from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import (
     ContainerSpec,
-    Driver,
+    DriverConfig,
     EndpointSpec,
     Mount,
     Placement,
@@ -131,7 +131,7 @@ def test_a_cluster_that_is_not_finalized_gets_no_sync_volume():
 
 
 def test_the_option_without_the_driver_is_refused():
-    given = VolumeOptions(driver_config=Driver(options={"replication": "sync", "size": "1g"}))
+    given = VolumeOptions(driver_config=DriverConfig(options={"replication": "sync", "size": "1g"}))
     container = ContainerSpec(mounts=[Mount(type="volume", source="data", volume_options=given)])
     local = Service(id="db", spec=ServiceSpec(name="db", task_template=TaskSpec(container_spec=container)))
     with pytest.raises(InvalidArgument, match="needs the driver shoal"):
