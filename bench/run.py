@@ -56,6 +56,7 @@ from bench import (
     scale_under_load,
     small_disk,
     stack_build,
+    sync_failover,
     sync_speed,
     tunnels,
     two_teams,
@@ -110,12 +111,13 @@ BARS: dict[str, Callable[[Options], Bar]] = {
         web_page,
         metrics,
         volume_copies,
+        sync_failover,
         sync_speed,
         tunnels,
         orchestrators,
     )
 } | {"own_client": daily.own_client}
-ON_MACHINES = {"sync_speed"}
+ON_MACHINES = {"sync_failover", "sync_speed"}
 """These bars need the machines of `tests/machines`, and run only when they are named."""
 LEFTOVER_SECONDS = 5.0
 BREAKS = (

@@ -57,17 +57,16 @@ class Databases:
             "the task runs", lambda: writer.run("docker ps --quiet --filter name=db"), _WAIT_SECONDS, 2
         )
         self._manager.run("docker service rm ballast")
-        containers = {SHOAL: task}
         folders = {
             BY_HAND: drbd_by_hand.volume(pair, [each.address for each in pair], 0, _VOLUME_BYTES),
             TUNNELLED: drbd_by_hand.volume(pair, drbd_by_hand.tunnel(pair), 1, _VOLUME_BYTES),
             PLAIN: "/srv/plain",
         }
-        for kind, folder in folders.items():
-            containers[kind] = writer.run(
-                f"docker run --detach --pull never --volume {folder}:{LOAD.target} {image}"
-            )
-        for kind, container in containers.items():
+        for kind in (SHOAL, *OTHERS):
+            container = task
+            if kind in folders:
+                mount = f"--volume {folders[kind]}:{LOAD.target}"
+                container = writer.run(f"docker run --detach --pull never {mount} {image}")
             self._processes[kind] = writer.run(f"docker inspect --format '{{{{.State.Pid}}}}' {container}")
             self._inside(kind, LOAD.fill)
         eventually("all copies are in sync", lambda: _mirrored(writer), _WAIT_SECONDS, 2)
@@ -75,6 +74,7 @@ class Databases:
     def turn(self, kind: str) -> float:
         """Return one server's transactions a second. Only Shoal's turn bears the cost of Shoal's daemons."""
         self._run_daemons(kind == SHOAL)
+        assert _mirrored(self._writer), f"a copy was not in sync before the turn of {kind}"
         rate = Round.read(self._inside(kind, LOAD.work)).rate
         assert _mirrored(self._writer), f"a copy was not in sync after the turn of {kind}"
         self._inside(kind, LOAD.settle)

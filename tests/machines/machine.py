@@ -47,6 +47,8 @@ class Machine:
         self.name = f"machine{number}"
         self.address = f"192.0.2.{10 + number}"
         self.console = records / f"{self.name}.console"
+        self.core: int | None = None
+        """From its next start it runs only on this core of the host, which makes its system calls cheaper."""
         self._directory, self._number, self._image = directory, number, image
         self._disk = directory / f"{self.name}.disk"
         self._memory_mib = memory_mib
@@ -113,6 +115,7 @@ class Machine:
     def _command(self, console: int, agent: int) -> list[str]:
         link = f"mac=52:54:00:56:00:{self._number:02x}"
         return [
+            *(() if self.core is None else ("taskset", "--cpu-list", str(self.core))),
             *("setpriv", "--pdeathsig", "KILL"),
             *(
                 str(self._image.kernel),
