@@ -28,6 +28,7 @@ def reported(
     volume, alone = restored.heard(view, volume, node_id, report, now), False
     volume = _with_files(volume, node_id, report)
     if node_id in members(volume) and node_id not in volume.overtaken:
+        volume = _after_reboot(volume, node_id, report, now)
         volume = _with_facts(view, volume, node_id, report, now)
         if report.epoch == mirror(volume).epoch and not mirror(volume).unheard:
             if node_id == volume.node_id:
@@ -36,6 +37,16 @@ def reported(
                 volume = _of_secondary(view, volume, report, now)
                 alone = volume.node_id == node_id  # it has taken over, and the other copy is outdated
     return volume, replace(order(view, volume, node_id), alone=alone)
+
+
+def _after_reboot(volume: ReplicatedVolume, node_id: str, report: Report, now: int) -> ReplicatedVolume:
+    """Raise the epoch when an outdated secondary has a new key: a report that it was in sync before its
+    reboot may be under way, and must not count once it is told to connect."""
+    sync = mirror(volume)
+    known = sync.keys.get(node_id, "")
+    rebooted = node_id == sync.secondary and "" != known != report.key and 0 < len(report.key) <= MAX_KEY
+    quiet = sync.in_sync or sync.unheard
+    return records.next_epoch(volume, now, in_sync=False) if rebooted and not quiet else volume
 
 
 def _of_primary(

@@ -208,7 +208,8 @@ def _as_secondary(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
     step = _link(obeyed, order, seen) or ("enlarge" if 0 < seen.room < order.size else None)
     if step == "connect" and not order.in_sync:
         return "connect-discarding"
-    return step
+    # A suspended primary that meets a copy which was attached anew completes its held writes alone.
+    return None if step == "connect" and seen.disk == "consistent" else step
 
 
 def _as_primary(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
