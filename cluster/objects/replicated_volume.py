@@ -99,6 +99,8 @@ class Mirror(Record, frozen=True):
     """A secondary that is down for this long (ns) is replaced."""
     epoch: int = 0
     secondary: str = ""
+    paired_in: int = 0
+    """The two nodes have been a pair, in either order, since this epoch."""
     in_sync: bool = False
     """The secondary has every write that was acknowledged, so it may be promoted."""
     outdated_at: int = 0

@@ -27,6 +27,8 @@ class Report(msgspec.Struct, frozen=True):
     """That order made the node the primary."""
     twin: str = ""
     """That order named this node as the twin."""
+    paired_in: int = 0
+    """That order had this `Twin.paired_in`."""
     minor: int = 0
     """That order named this device number."""
     key: str = ""
@@ -64,6 +66,8 @@ class Twin(msgspec.Struct, frozen=True):
     node_id: str
     address: str = ""
     key: str = ""
+    paired_in: int = 0
+    """The two nodes have been a pair since this epoch."""
 
 
 class Order(msgspec.Struct, frozen=True):

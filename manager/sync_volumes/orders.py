@@ -76,4 +76,4 @@ def _twin(view: View, volume: ReplicatedVolume, node_id: str) -> Twin | None:
         return None
     node = view.get(Node, node_id)
     address = (node.data_path_address or node.status.address) if node is not None else ""
-    return Twin(node_id, address, mirror(volume).keys.get(node_id, ""))
+    return Twin(node_id, address, mirror(volume).keys.get(node_id, ""), mirror(volume).paired_in)

@@ -105,6 +105,7 @@ def _adopted(volume: ReplicatedVolume, node_id: str, report: Report, now: int) -
     sync = replace(
         sync,
         epoch=report.epoch,
+        paired_in=report.paired_in,
         minor=report.minor or sync.minor,
         size=max(sync.size, report.room),
         unheard=members(volume),

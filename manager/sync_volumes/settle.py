@@ -142,5 +142,5 @@ def _with_secondary(volume: ReplicatedVolume, node_id: str, now: int) -> Replica
     if sync.outdated_at and sync.secondary in volume.folders and whole:
         left = LeftBehind(node_id=sync.secondary, at=sync.outdated_at)
         volume = replace(volume, left_behind=(*volume.left_behind, left))
-    volume = replace(volume, sync=replace(sync, outdated_at=0, to_copy=0))
+    volume = replace(volume, sync=replace(sync, paired_in=sync.epoch, outdated_at=0, to_copy=0))
     return records.paired(volume, volume.node_id, node_id)

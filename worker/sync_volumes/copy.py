@@ -158,6 +158,7 @@ class Copy:
             case "forget":
                 await drbd.forget()
                 self._refusals = self._health.failed_attaches = 0
+                await self.store(replace(self.obeyed, linked=None))
             case "set-aside":
                 reason = "repair" if order.repair else "failover" if order.set_aside else FORMER_COPY
                 await drbd.set_aside(new_set_aside(reason, self._clock.now()))
@@ -191,8 +192,8 @@ class Copy:
             raise Conflict("it has no other node")
         await self.store(replace(self.obeyed, linked=order.twin))
         ends = await self._tunnels.open(order.minor, order.twin)
-        # The tunnel authenticates the node; this keeps two volumes from being taken for each other.
-        secret = f"{self.name}/{order.minor}"
+        # The tunnel authenticates the node; this keeps another volume, or a former pair's copy, away.
+        secret = f"{self.name}/{order.minor}/{order.twin.paired_in}"
         await drbd.connect((ends.local, ends.port), (ends.remote, ends.port), secret, discard=discard)
         self._dialed = True
         if discard:

@@ -46,6 +46,7 @@ class Obeyed(msgspec.Struct, frozen=True):
     epoch: int = 0
     primary: bool = False
     twin: str = ""
+    paired_in: int = 0
     minor: int = 0
     formatted: bool = False
     unwanted: bool = False
@@ -95,6 +96,7 @@ def obey(obeyed: Obeyed, order: Order) -> Obeyed | None:
         epoch=order.epoch,
         primary=order.role == "primary",
         twin=order.twin.node_id if order.twin else "",
+        paired_in=order.twin.paired_in if order.twin else 0,
         minor=order.minor or obeyed.minor,
         unwanted=order.role == "none",
         formatted=obeyed.formatted or order.formatted,
@@ -103,15 +105,14 @@ def obey(obeyed: Obeyed, order: Order) -> Obeyed | None:
 
 def report(volume: str, obeyed: Obeyed, order: Order | None, seen: Seen) -> Report:
     """Return the report on a copy. `order` is the last one obeyed; None after a restart of shoald."""
-    connected = (
-        seen.link == "connected" and obeyed.linked is not None and obeyed.linked.node_id == obeyed.twin
-    )
+    connected = seen.link == "connected" and _linked_to_twin(obeyed)
     stuck = seen.suspended if seen.promoted else _promotable(obeyed, seen)
     return Report(
         volume,
         epoch=obeyed.epoch,
         was_primary=obeyed.primary,
         twin=obeyed.twin,
+        paired_in=obeyed.paired_in,
         minor=obeyed.minor,
         disk=seen.disk,
         peer_disk=seen.peer_disk if connected else "unknown",
@@ -127,6 +128,11 @@ def report(volume: str, obeyed: Obeyed, order: Order | None, seen: Seen) -> Repo
         verified=obeyed.verified,
         different=obeyed.different,
     )
+
+
+def _linked_to_twin(obeyed: Obeyed) -> bool:
+    linked = obeyed.linked
+    return linked is not None and (linked.node_id, linked.paired_in) == (obeyed.twin, obeyed.paired_in)
 
 
 def _ready(order: Order, seen: Seen, connected: bool) -> bool:
@@ -196,7 +202,9 @@ def _as_secondary(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
         if seen.up:
             return _stop(seen)
         return None if order.in_sync else "create"
-    unrelated = seen.refusals >= MAX_REFUSALS and not order.in_sync
+    # DRBD's bitmap is for one peer. It lacks what the primary has written while it had another.
+    returned = obeyed.linked is not None and obeyed.linked.paired_in != obeyed.paired_in
+    unrelated = (returned or seen.refusals >= MAX_REFUSALS) and not order.in_sync
     if not seen.up:
         return "forget" if unrelated else "up"
     if order.take_over:
@@ -266,7 +274,7 @@ def _misdirected(obeyed: Obeyed, order: Order, seen: Seen) -> bool:
     twin, linked = order.twin, obeyed.linked
     if seen.link == "standalone":
         return False
-    if twin is None or linked is None or twin.node_id != linked.node_id:
+    if twin is None or not _linked_to_twin(obeyed):
         return True
     return seen.link == "connecting" and bool(twin.key and twin.address) and twin != linked
 

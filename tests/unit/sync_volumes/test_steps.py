@@ -97,7 +97,9 @@ def test_a_secondary_is_ready_to_take_over_only_when_cut_off_and_whole() -> None
 
 def test_only_an_outdated_secondary_gives_up_its_data() -> None:
     refused, outdated = Seen(disk="unknown", refusals=MAX_REFUSALS), replace(SECONDARY, in_sync=False)
-    assert [next_step(OBEYED, SECONDARY, each) for each in (REBOOTED, refused)] == ["connect", "up"]
+    parted = replace(REBOOTED, disk="uptodate")
+    assert [next_step(OBEYED, SECONDARY, each) for each in (parted, refused)] == ["connect", "up"]
+    assert next_step(OBEYED, SECONDARY, REBOOTED) is None
     assert [next_step(OBEYED, outdated, each) for each in (REBOOTED, refused)] == [
         "connect-discarding",
         "forget",
