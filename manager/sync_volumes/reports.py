@@ -149,6 +149,6 @@ def _with_progress(sync: Mirror, report: Report, now: int) -> Mirror:
     if abs(report.to_copy - sync.to_copy) > STEP * sync.size or bool(report.to_copy) != bool(sync.to_copy):
         sync = replace(sync, to_copy=report.to_copy)
     check = sync.verification
-    if check is not None and not check.ended_at and report.verified == check.asked_at:
+    if check is not None and not check.ended_at and report.verified >= check.asked_at:
         check = replace(check, ended_at=now, different=report.different, error=report.error[:MAX_ERROR])
     return replace(sync, grown=max(sync.grown, min(report.grown, sync.size)), verification=check)
