@@ -116,7 +116,8 @@ def _with_facts(
         report.epoch == sync.epoch or report.disk == "missing" or sync.unheard
     ):  # the epoch goes with the files
         unusable = set(sync.unusable)
-        if report.disk in _UNUSABLE and sync.formatted:
+        doubtful = sync.unheard and report.disk in (*_UNUSABLE, "unknown")  # a user may force it on
+        if doubtful or (report.disk in _UNUSABLE and sync.formatted):
             unusable.add(node_id)
         elif report.disk != "unknown" and not _may_lack_writes(view, volume, node_id, report):
             unusable.discard(node_id)

@@ -241,6 +241,12 @@ class SyncVolume:
     async def _obey(self, order: Order) -> None:
         copy = self.copy
         if steps.obey(copy.obeyed, order) is None:
+            if (
+                self._seen.disk == "unknown"
+                and not self._seen.up
+                and (copy.obeyed.primary or copy.obeyed.twin)
+            ):
+                await self._take("up", order)  # managers in doubt need to know whether the copy is whole
             return
         if not order.converted:
             await self._leave_async(order)
