@@ -6,12 +6,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
+from cluster.defaults import CLUSTER_PORT
 from tests.machines.database import MIB, WAIT_SECONDS, Database, Roles, drbd
 from tests.machines.group import Group
 from tests.machines.machine import Machine
 
 TUNNEL_PORT = 4786
 _P, _S, _T = "primary", "secondary", "third"
+_AROUND_THE_PRIMARY = ((_P, _S), (_P, _T), (_S, _P), (_T, _P))
 _FILLER = "/var/lib/filler"
 _FILL = f"""
 touch {_FILLER}
@@ -32,6 +34,8 @@ class Kind(NamedTuple):
 
     power: tuple[str, ...] = ()
     blocks: tuple[tuple[str, str], ...] = ()
+    port: int = 0
+    """Only the packets for this port are dropped; 0: all."""
     full: str = ""
 
 
@@ -44,7 +48,8 @@ KINDS = {
     "copies parted": Kind(blocks=((_P, _S), (_S, _P))),
     "primary unheard": Kind(blocks=((_P, _S), (_P, _T))),
     "primary deaf": Kind(blocks=((_S, _P), (_T, _P))),
-    "primary isolated": Kind(blocks=((_P, _S), (_P, _T), (_S, _P), (_T, _P))),
+    "primary isolated": Kind(blocks=_AROUND_THE_PRIMARY),
+    "primary parted from the managers only": Kind(blocks=_AROUND_THE_PRIMARY, port=CLUSTER_PORT),
     "secondary unheard": Kind(blocks=((_S, _P), (_S, _T))),
     "secondary deaf": Kind(blocks=((_P, _S), (_T, _S))),
     "secondary isolated": Kind(blocks=((_S, _P), (_S, _T), (_P, _S), (_T, _S))),
@@ -97,7 +102,7 @@ def cause(database: Database, roles: Roles, fault: Fault) -> None:
         if cut:
             Group(*cut).each(Machine.cut_power)
         for sender, receiver in kind.blocks:
-            trio.block(of[sender], of[receiver])
+            trio.block(of[sender], of[receiver], kind.port)
         time.sleep(fault.seconds)
         if fault.outlasted and _survivable(fault, roles, cut):
             time.sleep(max(0, _NOTICED_SECONDS - fault.seconds))

@@ -47,9 +47,9 @@ class Group:
         """Return the machines but this one."""
         return [other for other in self.machines if other is not machine]
 
-    def block(self, sender: Machine, receiver: Machine, udp_port: int = 0) -> None:
+    def block(self, sender: Machine, receiver: Machine, port: int = 0) -> None:
         """Drop what one machine sends to another, or to one port, until `heal`. The way back stays open."""
-        lan.block(sender.name, receiver.name, udp_port)
+        lan.block(sender.name, receiver.name, port)
 
     def isolate(self, machine: Machine) -> None:
         """Cut a machine off from the others in both directions, until `heal`. The tests still reach it."""

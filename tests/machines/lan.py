@@ -32,12 +32,12 @@ def joined(machines: Sequence[str]) -> Iterator[None]:
         os.close(before)
 
 
-def block(sender: str, receiver: str, udp_port: int = 0) -> None:
+def block(sender: str, receiver: str, port: int = 0) -> None:
     """Drop the IP packets that one machine sends to another, or only those for one port.
 
     The way back stays open, and the tests' too.
     """
-    which = f"udp dport {udp_port}" if udp_port else "ether type != arp"
+    which = f"meta l4proto {{ tcp, udp }} th dport {port}" if port else "ether type != arp"
     rules = (
         f"add table {_PARTITIONS}\n"
         f"add chain {_PARTITIONS} forward {{ type filter hook forward priority 0; }}\n"

@@ -19,11 +19,18 @@ from tests.machines.trio import Trio
 
 SEED, FAULTS = os.environ.get("SEED", "1"), int(os.environ.get("FAULTS", "30"))
 AWAY_SECONDS = 60.0
+LOG_TO_CONSOLE = """
+printf 'ForwardToKMsg=yes\\nMaxLevelKMsg=info\\n' >>/etc/systemd/journald.conf
+echo kernel.printk_devkmsg=on >/etc/sysctl.d/console.conf
+systemctl restart systemd-sysctl systemd-journald; sync
+"""
+"""A machine's console outlasts a power cut, and its journal does not."""
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1800 + 300 * FAULTS)]
 
 
 def test_random_faults_lose_no_acknowledged_row(trio: Trio) -> None:
+    trio.run(LOG_TO_CONSOLE)
     database = Database(trio)
     database.deploy()
     with database.writing():
