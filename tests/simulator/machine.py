@@ -14,6 +14,7 @@ from cluster.protocol.messages import UsageRequest
 from cluster.protocol.usage import NodeUsage, TaskUsage
 from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.volumes.replicated import volumes_of
+from tests.fakes.drbd.kernel import Kernel
 from tests.simulator.door import ERRING, Door
 from tests.simulator.folders import Folders
 from tests.simulator.loop import Process, VirtualLoop
@@ -90,11 +91,23 @@ class Container:
     memory_of: str = ""  # the task from which it goes on
     with_connections: bool = False
     files: dict[str, bytes] = field(default_factory=dict)  # those beside it
+    writing: bool = False  # it waits for a sync volume, and no signal ends that
+    ends_with: int | None = None  # its exit code, once that write is complete
 
     @cached_property
     def volumes(self) -> tuple[str, ...]:
         """The names of its replicated volumes."""
         return tuple(volumes_of(self.task))
+
+    @cached_property
+    def mirrored(self) -> tuple[str, ...]:
+        """Those of them that are sync volumes."""
+        return tuple(name for name, wanted in volumes_of(self.task).items() if wanted.size)
+
+    @cached_property
+    def copied(self) -> tuple[str, ...]:
+        """The others."""
+        return tuple(name for name in self.volumes if name not in self.mirrored)
 
     @property
     def running(self) -> bool:
@@ -112,6 +125,7 @@ class Machine:
     def __init__(self, world: "World", number: int, loop: VirtualLoop, rng: Random) -> None:
         self.world, self.number, self.name, self.loop, self.rng = world, number, f"h{number}", loop, rng
         self.folders = Folders(self)
+        self.kernel = Kernel(world.checks.sync.wire, self.name, f"192.0.2.{number}", self._uses)
         self.watchdog = SimWatchdog(self)
         self.door = Door(self, number)
         self.containers: dict[str, Container] = {}
@@ -120,6 +134,9 @@ class Machine:
         self.pulls_fail = False
         self.hangs_until = 0
         self.plane_slow = 0
+
+    def _uses(self, volume: str) -> bool:
+        return any(each.running and volume in each.mirrored for each in self.containers.values())
 
     def start(self, container: Container) -> None:
         """The container's process begins."""
@@ -138,6 +155,9 @@ class Machine:
     def exit(self, container: Container, exit_code: int) -> None:
         """The container's process ended."""
         if not container.running:
+            return
+        if container.writing:
+            container.ends_with = exit_code
             return
         container.state, container.exit_code = "exited", exit_code
         self.world.checks.containers.ended(self.name, container)
@@ -180,8 +200,17 @@ class Machine:
             if record.awaited and self.world.connections.get(record.name)
         }
 
+    def stop_devices(self) -> None:
+        """DRBD's devices are gone, and so are the containers that had them."""
+        self.kernel.lose_power()
+        for container in self.containers.values():
+            if container.mirrored:
+                container.writing = False
+                self.exit(container, 255)
+
     def lose_power(self) -> None:
         """Processes and kernel state are gone; images and containers' files stay."""
+        self.stop_devices()
         for container in self.containers.values():
             if container.running:
                 self.exit(container, 255)
