@@ -104,7 +104,7 @@ def _members(group: Path) -> "list[Container]":
     return [containers[group.name]] if group.name in containers else []
 
 
-async def freeze(group: Path) -> None:
+async def freeze(group: Path, seconds: float) -> None:
     """Stands in for that of worker.replicated_volumes.freezer."""
     for container in _members(group):
         container.frozen = True
