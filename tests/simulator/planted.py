@@ -213,7 +213,7 @@ PLANTS: dict[str, Plant] = {
         first=3,
     ),
     "set-aside data is not listed": Plant(
-        lambda: [rewritten(manager.replicated_volumes.operations, "reported", "tuple(listed)", "()")],
+        lambda: [rewritten(manager.replicated_volumes.operations, "_with_set_aside", "tuple(listed)", "()")],
         OUTAGES,
         50.0,
         parts=FOLLOWING,
