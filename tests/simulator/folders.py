@@ -39,6 +39,9 @@ class Tree:
     def with_name(self, name: str) -> "Tree | File":
         return self.parent / name if name == MIRROR else Tree(self.parent, name)
 
+    def is_mount(self) -> bool:
+        return False
+
     def written(self) -> Content:
         """Return the content. Containers that run write all the time, so they have done so again."""
         for container in self.parent.users() if self is self.parent.data else ():
