@@ -53,6 +53,7 @@ _NET_OPTIONS = (
 _MKFS_OPTIONS = ("-q", "-F", "-b", "4096", "-m", "0", "-T", "default")
 _MKFS_EXTENDED = "nodiscard,lazy_itable_init=1,lazy_journal_init=1"
 _MOUNT_OPTIONS = "noinit_itable,errors=remount-ro"
+_PEER_OUTDATED = ":::::::::1"  # the tenth field of `drbdmeta show-gi`; empty ones stay as they are
 _LOOK_SECONDS = 0.25
 _GROW_LOOKS = 40
 _CORRECTED, _UNCORRECTED = (1, 2, 3), 4  # exit codes in e2fsck(8)
@@ -198,24 +199,16 @@ class Drbd:
         if ends := await self._ends():
             await _setup("disconnect", *map(status.spell, ends), "--force")
 
-    async def skip_first_sync(self) -> bool:
-        """Declare two connected blank copies, which are all zeros, up to date; tell whether it did.
-
-        Only the primary of a volume that was never formatted may call it: DRBD looks at this copy only.
-        """
-        seen = await self._state()
-        if not (seen.connected and seen.disk == seen.peer_disk == "inconsistent" and await self._is_blank()):
-            return False
-        await _setup("new-current-uuid", self._minor, "--clear-bitmap")
-        return True
-
     async def promote(self, *, force: bool = False, unformatted: bool = False) -> None:
         """Make the device primary. Without an up-to-date peer it takes `force`, and then writes alone.
 
         Half a copy will do only for an `unformatted` volume, which nobody has written to.
         """
-        if force and not unformatted and (await self._state()).disk == "inconsistent":
+        found = (await self._state()).disk if force else "unknown"
+        if found == "inconsistent" and not unformatted:
             raise DrbdFailed("this copy is inconsistent: a resync has not ended, or its disk has failed")
+        if found == "consistent":
+            await self._outdate_peer()
         await _setup("primary", self._minor, *(("--force",) if force else ()))
 
     async def demote(self) -> None:
@@ -273,11 +266,18 @@ class Drbd:
         for loop in status.parse_loops(await _setup("show", self.resource)):
             await whole(asyncio.to_thread(devices.reread_size, loop))
 
-    async def _is_blank(self) -> bool:
-        return status.never_written(await _setup("get-gi", self._minor))
+    async def _meta(self, metadata: str, *command: str) -> None:
+        await _run("drbdmeta", "--force", str(self._minor), "v08", metadata, "flex-external", *command)
 
-    async def _meta(self, metadata: str, command: str) -> None:
-        await _run("drbdmeta", "--force", str(self._minor), "v08", metadata, "flex-external", command)
+    async def _outdate_peer(self) -> None:
+        """Note in the metadata that the peer is outdated, which makes a `consistent` copy up to date.
+
+        Forcing such a copy would drop the generation that it shares with the peer. The two would then meet as
+        a split brain, or as unrelated data that is copied whole.
+        """
+        await self.down()
+        await self._meta(str(self.files.metadata), "set-gi", _PEER_OUTDATED)
+        await self.up()
 
     async def _attach(self) -> None:
         if not self.files.metadata.exists():

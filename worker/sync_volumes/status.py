@@ -22,7 +22,6 @@ _DISKS: dict[str, Disk] = {
 }
 _VERIFYING = ("VerifyS", "VerifyT")
 _ADDRESS = re.compile(r"_(this|remote)_host \{\s*address\s+ipv[46] \[?([0-9a-fA-F.:]+?)\]?:(\d{1,5});")
-_JUST_CREATED = 4
 _KIB = 1024
 
 
@@ -116,11 +115,6 @@ def parse_ends(shown: str) -> tuple[Endpoint, Endpoint] | None:
 def parse_loops(shown: str) -> list[str]:
     """Read the loop devices under a device from the output of `drbdsetup show RESOURCE`."""
     return re.findall(r'disk\s+"(/dev/loop[0-9]+)"', shown)
-
-
-def never_written(generations: str) -> bool:
-    """Tell from the output of `drbdsetup get-gi` whether a copy is still as it was created."""
-    return generations.startswith(f"{_JUST_CREATED:016X}:")
 
 
 def spell(endpoint: Endpoint) -> str:

@@ -155,6 +155,10 @@ class Drbd:
         device = await self._device()
         if force and not unformatted and device.disk == "inconsistent":
             raise DrbdFailed("this copy is inconsistent")
+        if force and device.disk == "consistent":
+            await self.down()
+            device.files.peer_behind = True
+            await self.up()
         (await self._device()).promote(force=force)
 
     async def demote(self) -> None:

@@ -98,9 +98,3 @@ def test_a_standalone_device_has_loop_devices_and_no_ends() -> None:
     shown = "\n".join(line for line in SHOWN.splitlines() if "address" not in line)
     assert status.parse_ends(shown) is None
     assert status.parse_loops(shown) == ["/dev/loop0", "/dev/loop1"]
-
-
-def test_only_the_first_generation_is_blank() -> None:
-    rest = ":0000000000000000:0000000000000000:0000000000000000:0:0:0:1:0:1:0\n"
-    assert status.never_written(f"0000000000000004{rest}")
-    assert not status.never_written(f"9A00000000000004{rest}")
