@@ -44,7 +44,14 @@ async def test_half_a_copy_is_promoted_only_while_the_volume_has_no_file_system(
 async def test_a_rebooted_copy_keeps_the_generation_that_it_shares_with_its_peer(programs: Programs) -> None:
     programs.disk = "Consistent"
     await programs.device.promote(force=True)
-    assert programs.commands == ["down", "set-gi :::::::::1", "new-resource", "new-minor", "attach", "primary"]
+    assert programs.commands == [
+        "down",
+        "set-gi :::::::::1",
+        "new-resource",
+        "new-minor",
+        "attach",
+        "primary",
+    ]
 
 
 async def test_without_leave_to_write_alone_the_peer_is_not_declared_outdated(programs: Programs) -> None:
