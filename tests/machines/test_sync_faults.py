@@ -82,6 +82,7 @@ def _suffer(database: Database, number: int, fault: faults.Fault) -> None:
     database.await_writes()
     assert not database.lost(begun - 10 * SECOND)
     assert not overlaps(database.ledger.entries(DB.name))
+    _check_consoles(database.trio)
     times = [begun, *sorted(each.answered for each in database.ledger.entries(DB.name, begun))]
     pause = max(later - earlier for earlier, later in pairwise(times))
     print(f"    no row for {pause / SECOND:.1f} s", flush=True)
@@ -94,6 +95,10 @@ def _check(database: Database) -> None:
     assert not overlaps(database.ledger.entries(DB.name))
     database.inside(primary, *DB.check)
     assert database.differences() == 0
-    for machine in database.trio.machines:
+    _check_consoles(database.trio)
+
+
+def _check_consoles(trio: Trio) -> None:
+    for machine in trio.machines:
         console = machine.console.read_text(errors="replace")
-        assert not re.findall(r".*(?:Split-Brain|Unrelated data|Concurrent writes).*", console), machine.name
+        assert not re.findall("Split-Brain|Unrelated data|Concurrent writes|Kernel panic", console), machine.name
