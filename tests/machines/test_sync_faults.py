@@ -101,4 +101,6 @@ def _check(database: Database) -> None:
 def _check_consoles(trio: Trio) -> None:
     for machine in trio.machines:
         console = machine.console.read_text(errors="replace")
-        assert not re.findall("Split-Brain|Unrelated data|Concurrent writes|Kernel panic", console), machine.name
+        assert not re.findall("Split-Brain|Unrelated data|Concurrent writes|Kernel panic", console), (
+            machine.name
+        )
