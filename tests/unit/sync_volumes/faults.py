@@ -44,7 +44,7 @@ class Faults:
             self._backups.append(world.store.snapshot())
             if (going := getattr(self, rng.choice(kinds))()) is not None:
                 await going
-            await asyncio.sleep(rng.expovariate(pace))
+            await self._pause(rng.expovariate(pace))
         world.note("FAULT", "all end")
         world.unreliable = 0
         for key in list(self._undo):
@@ -52,6 +52,15 @@ class Faults:
         if world.ledger.accounts[NAME].disk_failed:
             await self._force_if_told()
         await world.settle()
+
+    async def _pause(self, seconds):
+        """Wait for the next fault. That often comes just after the record has changed."""
+        self.world.new_epoch.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while await self.world.new_epoch.wait() and self.rng.random() < 0.6:
+                    self.world.new_epoch.clear()
+                await asyncio.sleep(2 * self.rng.random() ** 4)
 
     async def _force_if_told(self):
         """A primary's disk may have failed just as the secondary was recorded as outdated."""
@@ -62,11 +71,12 @@ class Faults:
         if "--force" in blocked(self.world.view().by_id(Node), self.world.volume):
             self.f_failover(force=True)
 
-    def _begin(self, what, undo, most=30):
+    def _begin(self, what, undo, least=0, most=30):
         key = object()
         self._undo[key] = what, undo
         self.world.note("FAULT", what)
-        self.world.loop.call_later(most * self.rng.random() ** 2, self._end, key, context=NOBODY)
+        self.world.loop.call_later(least + most * self.rng.random() ** 2, self._end, key, context=NOBODY)
+        return key
 
     def _end(self, key):
         if key in self._undo:
@@ -80,7 +90,7 @@ class Faults:
         pair = [volume.node_id, volume.sync.secondary] if volume is not None else []
         return hosts[self.rng.choice([*hosts, *filter(None, pair * 2)])]
 
-    def _cut(self, ways, what):
+    def _cut(self, ways, what, least=0):
         self.world.cuts += ways
 
         def undo():
@@ -89,7 +99,7 @@ class Faults:
             for host in self.world.hosts.values():
                 host.wake.set()
 
-        self._begin(what, undo)
+        return self._begin(what, undo, least)
 
     def _change_mirror(self, changed):
         self.world.change(ReplicatedVolume, NAME, lambda known: replace(known, sync=changed(known.sync)))
@@ -99,7 +109,7 @@ class Faults:
     def f_power(self, host=None):
         host = host or self._host()
         host.lose_power()
-        self._begin(f"{host.name} has no power", host.start, 40)
+        self._begin(f"{host.name} has no power", host.start, most=40)
 
     def f_power_of_all(self):
         for host in self.world.hosts.values():
@@ -108,7 +118,7 @@ class Faults:
     def f_restart(self):
         host = self._host()
         host.stop()
-        self._begin(f"shoald of {host.name} is gone", lambda: host.powered and host.start(), 10)
+        self._begin(f"shoald of {host.name} is gone", lambda: host.powered and host.start(), most=10)
 
     def f_restart_amid(self):
         """Kill shoald just after its device has changed, which is between two steps."""
@@ -122,7 +132,7 @@ class Faults:
                 self.world.loop.call_later(0.5, lambda: host.powered and host.start(), context=NOBODY)
 
         listeners.append(strike)
-        self._begin(f"shoald of {host.name} is frail", lambda: listeners.remove(strike), 60)
+        self._begin(f"shoald of {host.name} is frail", lambda: listeners.remove(strike), most=60)
 
     def f_stall(self):
         shoald = self._host().shoald
@@ -149,10 +159,34 @@ class Faults:
     # --- the network --------------------------------------------------------------------------------------
 
     def f_isolate(self):
-        host = self._host()
+        self._isolate(self._host())
+
+    def _isolate(self, host, least=0):
         others = [MANAGERS, *(each.address for each in self.world.hosts.values())]
         ways = [way for other in others for way in ((host.address, other), (other, host.address))]
-        self._cut(ways, f"{host.name} is cut off")
+        return self._cut(ways, f"{host.name} is cut off", least)
+
+    async def f_one_after_the_other(self):
+        """Let the primary write alone; then only the outdated secondary can be reached, perhaps by managers
+        who think it in sync."""
+        world = self.world
+        if world.volume is not None and world.volume.sync.secondary:
+            primary, backup = world.primary, list(world.store.snapshot())
+            away = self._isolate(world.secondary, 10)
+            await asyncio.sleep(self.rng.uniform(2, 8))
+            self._isolate(primary, 10)
+            if self.rng.random() < 0.5:
+                world.note("FAULT", "the managers are restored")
+                await world.restore(backup)
+            self._end(away)
+
+    def f_repeat(self):
+        """Deliver some of a node's last reports again."""
+        host = self._host()
+        self.world.note("FAULT", f"old reports of {host.name} arrive")
+        for report in host.reports[-12:]:
+            if self.rng.random() < 0.3:
+                self.world.process("network").start(host.send(report), "try to repeat")
 
     def f_one_way(self):
         one, other = self._host(), self._host()

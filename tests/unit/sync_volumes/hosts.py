@@ -42,7 +42,7 @@ class Host:
     def __init__(self, world, name):
         self.world, self.name, self.address = world, name, f"192.0.2.{ord(name)}"
         self.kernel = Kernel(world.wire, name, self.address, lambda volume: bool(self.running))
-        self.containers = {}
+        self.containers, self.reports = {}, []
         self.powered = True
         self.shoald = self.local = None
         self.wake = asyncio.Event()
@@ -86,6 +86,10 @@ class Host:
         return SimpleNamespace(processes=lambda path: processes, kill=lambda path: container.kill()), id
 
     async def ask(self, path, report, kind, *, patient=True):
+        self.reports.append(report)
+        return await self.send(report)
+
+    async def send(self, report):
         return await self.world.call(self, lambda access: sync_volumes.report(access, self.name, report))
 
     # --- shoald -------------------------------------------------------------------------------------------

@@ -217,3 +217,19 @@ def test_a_removed_volume_leaves_nothing_also_on_a_node_that_was_away(run):
             assert not any((kernel.files, kernel.devices, kernel.aside, kernel.key))
 
     run(scenario)
+
+
+def test_a_primary_that_was_failed_over_gets_only_what_has_changed(run):
+    async def scenario(world, a, b, c):
+        a.stop()
+        world.cuts.append((a.address, b.address))
+        await until(lambda: device(a).suspended and device(a).pending)
+        world.cuts.clear()
+        device(a).disconnect()
+        await until(lambda: b.running)
+        a.start()
+        await until(lambda: device(a) and device(a).resync)
+        assert not device(a).files.all_bits
+        await world.settle()
+
+    run(scenario)

@@ -53,6 +53,7 @@ class World:
         self.store = Store(self.clock, self.rng)
         self.store.bind(self)
         self.leader = None
+        self.new_epoch = asyncio.Event()
         self.place = lambda nodes: self.rng.choice(nodes)
         self._indexes, self._task_ids = count(1), count(1)
 
@@ -157,6 +158,8 @@ class World:
         if (new := self.volume) is not old and new is not None:
             if old is None or self._gist(old) != self._gist(new):
                 self.note("record", self._gist(new))
+            if old is not None and old.sync.epoch != new.sync.epoch:
+                self.new_epoch.set()
             self.ledger.committed(old, new)
         if PROCESS.get() is not None and self._goes_wrong():
             raise Unavailable("the leader does not know whether the entry is committed")
