@@ -70,6 +70,8 @@ def heard(view: View, volume: ReplicatedVolume, node_id: str, report: Report, no
     if trusted and report.epoch > sync.epoch and _names_pair(node_id, report):
         volume = _adopted(volume, node_id, report, now)
     sync = mirror(volume)
+    if not sync.unheard and report.epoch > sync.epoch and node_id in volume.folders and not volume.removed:
+        return certain(replace(volume, sync=replace(sync, epoch=report.epoch)), now)  # or it obeys no order
     if node_id not in sync.unheard:
         return volume
     if report.unfinished and node_id == volume.node_id:
@@ -77,9 +79,9 @@ def heard(view: View, volume: ReplicatedVolume, node_id: str, report: Report, no
     if report.epoch == sync.epoch and not report.was_primary:  # it has accepted its place
         volume = replace(volume, overtaken=tuple(each for each in volume.overtaken if each != node_id))
     unheard = tuple(each for each in sync.unheard if each != node_id)
-    sync = replace(sync, unheard=unheard, epoch=max(sync.epoch, report.epoch))
-    volume = replace(volume, sync=sync)
-    return volume if unheard else certain(volume, now)
+    if unheard:  # the epoch stays the pair's, also if this node has left the pair in a later one
+        return replace(volume, sync=replace(sync, unheard=unheard))
+    return certain(replace(volume, sync=replace(sync, epoch=max(sync.epoch, report.epoch))), now)
 
 
 def certain(volume: ReplicatedVolume, now: int) -> ReplicatedVolume:

@@ -233,3 +233,35 @@ def test_a_primary_that_was_failed_over_gets_only_what_has_changed(run):
         await world.settle()
 
     run(scenario)
+
+
+def test_restored_managers_promote_no_secondary_before_the_primary_has_reported(run):
+    async def scenario(world, a, b, c):
+        backup = list(world.store.snapshot())
+        b.lose_power()
+        await until(lambda: not world.volume.sync.in_sync)
+        await asyncio.sleep(5)
+        a.lose_power()
+        await world.restore(backup)
+        b.start()
+        await asyncio.sleep(20)
+        assert (world.primary, world.volume.sync.unheard) == (a, ("a",))
+        a.start()
+        await world.settle()
+
+    run(scenario)
+
+
+def test_a_former_secondary_does_not_hide_the_present_pair_from_restored_managers(run):
+    async def scenario(world, a, b, c):
+        for host in (a, b, c):
+            host.lose_power()
+        later = world.volume.sync.epoch + 1000
+        await world.restore(list(world.store.snapshot()))
+        await b.send(Report(NAME, later + 1, disk="unknown"))
+        await a.send(Report(NAME, later, twin="c", disk="inconsistent"))
+        assert (world.primary, world.volume.sync.unheard) == (c, ("c",))
+        await c.send(Report(NAME, later - 1, was_primary=True, twin="a", disk="uptodate"))
+        assert (await b.send(Report(NAME, later + 5, disk="unknown"))).epoch > later + 5
+
+    run(scenario)
