@@ -104,7 +104,8 @@ def rebuilt(trio: Trio) -> None:
 def verified(trio: Trio) -> None:
     trio.ask(f"shoal volume verify {NAME}")
     _until("it is verified", lambda: _volume(trio)["Sync"]["Verification"]["EndedAt"])
-    assert (_volume(trio)["Sync"]["Verification"]["Different"], _volume(trio)["Problems"]) == (0, [])
+    result = _volume(trio)["Sync"]["Verification"]
+    assert (result["Different"], result["Error"]) == (0, "")
 
 
 def exported(trio: Trio) -> None:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import IMAGE
-from worker.replicated_volumes import freezer, rsync, snapshot, stamps
+from worker.replicated_volumes import freezer, patching, rsync, snapshot, stamps
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.local import LocalVolumes, blocking
@@ -108,7 +108,7 @@ class PointInTimeViews:
                 since = await self._synced(contents)
                 async with self._frozen(name, freezer.LONG_FREEZE_SECONDS if patient else None):
                     now = await self._stamps(contents, contents.data, since)
-                    await blocking(stamps.outdate, place, before.stamps, now)
+                    await blocking(patching.prepare, contents.data, place, before.stamps, now)
                     await rsync.mirror(contents.data, place, changing=False)
             yield place
 
@@ -121,7 +121,7 @@ class PointInTimeViews:
         for _ in range(_MAX_PASSES):
             await blocking(sync_file_system, str(place))  # so that no pass waits for an earlier one's writes
             now, begun = await self.live(contents), self._clock.monotonic()
-            await blocking(stamps.outdate, place, before.stamps, now.stamps)
+            await blocking(patching.prepare, contents.data, place, before.stamps, now.stamps)
             await rsync.mirror(contents.data, place, changing=True)
             before, earlier, took = now, took, (self._clock.monotonic() - begun) / SECOND
             if took < freezer.BRIEF_SECONDS or took > earlier / 2:
