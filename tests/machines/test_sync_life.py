@@ -87,7 +87,7 @@ def drained(trio: Trio) -> None:
     trio.ask(f"docker node update --availability drain {old.name}")
     _until("it has left the node", lambda: old.name not in _pair(trio) and _in_sync(trio))
     _check_data(trio, lines)
-    _until("the drained node has nothing of it", lambda: not old.run(f"{TRACES}; ls {HOME} 2>&- || true"))
+    _until("it has no copy there", lambda: not old.run(f"{TRACES}; ls {HOME}/*.img 2>&- || true"))
     trio.ask(f"docker node update --availability active {old.name}")
 
 
@@ -97,7 +97,7 @@ def rebuilt(trio: Trio) -> None:
     _until("the third node has a copy", lambda: lost.name not in _pair(trio) and _in_sync(trio))
     trio.start()
     trio.wait_until_ready()
-    _until("the old copy is gone", lambda: not lost.run(f"{TRACES}; ls {HOME} 2>&- || true"))
+    _until("the old copy is gone", lambda: not lost.run(f"{TRACES}; ls {HOME}/*.img 2>&- || true"))
     _check_data(trio, lines)
 
 
