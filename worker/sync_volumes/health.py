@@ -24,7 +24,7 @@ class Health:
         Deleted files live on while the device has them, so they count until the twin has all of their data.
         """
         self._given_up = now.deleted and (self._given_up or now.in_sync)
-        if self._given_up:
+        if self._given_up and now.disk != "failed":  # a deposed primary waits to see that it is detached
             return "missing"
         unattachable = now.disk == "unknown" and not now.up and self.failed_attaches >= MAX_FAILED_ATTACHES
         return "failed" if unattachable else now.disk

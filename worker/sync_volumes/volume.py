@@ -77,7 +77,8 @@ class SyncVolume:
     @property
     def trouble(self) -> str:
         """Say what is wrong with this node's copy; "" if nothing is."""
-        return self.error or health.fault(self.copy.observed) or self._no_key
+        fault = "" if self._seen.disk == "missing" else health.fault(self.copy.observed)  # it is made anew
+        return self.error or fault or self._no_key
 
     def folder(self, labels: dict[str, str], size: int) -> None:
         """Make the volume's folder, or take over an empty one. Raises Conflict, OSError."""

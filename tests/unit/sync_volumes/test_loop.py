@@ -1,6 +1,7 @@
 """The node's loop keeps the promise in cases that seeds meet too seldom, on the model of DRBD."""
 
 import asyncio
+import shutil
 from contextlib import nullcontext
 
 import pytest
@@ -14,8 +15,9 @@ from cluster.volumes.sync import Report
 from manager.replicated_volumes.decide import removed
 from manager.rpc import sync_volumes
 from manager.sync_volumes.failover import by_hand
-from manager.sync_volumes.records import next_epoch
+from manager.sync_volumes.records import next_epoch, repaired
 from manager.sync_volumes.settle import _with_secondary
+from tests.fakes.drbd import seam
 from tests.unit.sync_volumes.hosts import NAME
 from tests.unit.sync_volumes.world import MANAGERS, SPEC, World
 
@@ -263,5 +265,67 @@ def test_a_former_secondary_does_not_hide_the_present_pair_from_restored_manager
         assert (world.primary, world.volume.sync.unheard) == (c, ("c",))
         await c.send(Report(NAME, later - 1, was_primary=True, twin="a", disk="uptodate"))
         assert (await b.send(Report(NAME, later + 5, disk="unknown"))).epoch > later + 5
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("name", "ab")
+def test_a_copy_whose_files_were_deleted_under_its_device_is_made_anew(run, monkeypatch, name):
+    deleted, observe = [], seam.Drbd.observe
+
+    async def without_files(drbd):
+        seen, kernel = await observe(drbd), drbd._kernel
+        if not any(kernel.files.get(NAME) is each for each in deleted):
+            return seen
+        if seen.up:
+            return replace(seen, deleted=True, room=0)
+        del kernel.files[NAME]
+        return await observe(drbd)
+
+    monkeypatch.setattr(seam.Drbd, "observe", without_files)
+
+    async def scenario(world, a, b, c):
+        host = world.hosts[name]
+        deleted.append(host.kernel.files[NAME])
+        if host is b:
+            shutil.rmtree(b.local.store.get(NAME).path.parent)
+        await until(lambda: host.kernel.files.get(NAME, deleted[0]) is not deleted[0], 120)
+        await world.settle()
+        assert {world.primary, world.secondary} == {a, b}
+        assert not host.kernel.aside
+
+    run(scenario)
+
+
+def test_a_repair_keeps_the_secondarys_copy_and_makes_another(run):
+    async def scenario(world, a, b, c):
+        def repair(volume):
+            differed = replace(volume.sync, verification=Verification(1, ended_at=2, different=4096))
+            return repaired(replace(volume, sync=differed), world.clock.now())
+
+        former = b.kernel.files[NAME]
+        world.change(ReplicatedVolume, NAME, repair)
+        await until(lambda: b.kernel.aside)
+        await world.settle()
+        ((record, kept),) = b.kernel.aside[NAME].items()
+        assert (record.reason, kept is former, world.secondary) == ("repair", True, b)
+
+    run(scenario)
+
+
+def test_a_secondary_that_cannot_make_its_files_gives_way(run, monkeypatch):
+    async def scenario(world, a, b, c):
+        create = seam.Drbd.create
+
+        async def full_on_b(drbd, size):
+            if drbd._kernel is b.kernel:
+                raise OSError("No space left on device")
+            await create(drbd, size)
+
+        monkeypatch.setattr(seam.Drbd, "create", full_on_b)
+        b.lose_power()
+        del b.kernel.files[NAME]
+        b.start()
+        await until(lambda: world.secondary is c and world.volume.sync.in_sync)
 
     run(scenario)
