@@ -67,9 +67,9 @@ def _of_primary(
     if not report.connected or not sync.secondary:
         return volume, False
     if report.disk == report.peer_disk == "uptodate":
-        if not sync.in_sync and sync.secondary not in volume.overtaken:
-            unusable = tuple(each for each in sync.unusable if each != sync.secondary)
-            volume = replace(volume, sync=replace(sync, unusable=unusable, to_copy=0))
+        # The primary may not have noticed yet that the secondary has given its copy up.
+        if not sync.in_sync and sync.secondary not in (*volume.overtaken, *sync.unusable):
+            volume = replace(volume, sync=replace(sync, to_copy=0))
             volume = records.next_epoch(volume, now, in_sync=True)
         elif report.ready and not report.promoted and hands_over(view, volume):
             swapped = records.paired(volume, sync.secondary, volume.node_id)

@@ -62,6 +62,9 @@ async def test_a_secondary_that_recovers_stays_and_has_its_time_again(m):
     await m.report("b", disk="inconsistent")
     await m.after(10 * MINUTE)
     await m.report("a", **GOOD)
+    assert m.pair == ("a", "b", False)  # the primary's word alone may be stale
+    await m.report("b")
+    await m.report("a", **GOOD)
     await m.report("b")
     await m.report("b", **BROKEN)
     assert m.pair == ("a", "b", False)
