@@ -129,6 +129,13 @@ def _having(volume: ReplicatedVolume) -> set[str]:
     return {volume.node_id, *copies}
 
 
+def lists_data(volume: ReplicatedVolume, node_id: str) -> bool:
+    """Tell whether the record lists data that a node without a folder can't have."""
+    if volume.sync is not None:  # the node reports on its copy at …/sync
+        return any(each.node_id == node_id for each in volume.set_aside)
+    return no_copy(volume, node_id) != volume
+
+
 def no_copy(volume: ReplicatedVolume, node_id: str) -> ReplicatedVolume:
     """Note that a node has nothing of the data, whatever managers from a backup believe."""
     ahead = {id: generation for id, generation in volume.ahead.items() if id != node_id}

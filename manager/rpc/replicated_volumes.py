@@ -155,10 +155,7 @@ async def duties(request: web.Request) -> web.Response:
     lacking = [
         Folder(each.id, blank=True)
         for each in view.all(ReplicatedVolume)
-        if asked.names is not None
-        and each.sync is None
-        and each.id not in asked.names
-        and operations.no_copy(each, node_id) != each
+        if asked.names is not None and each.id not in asked.names and operations.lists_data(each, node_id)
     ]
     news = [each for each in (*asked.folders, *lacking) if _with_report(view, each, node_id, now) is not None]
     if news:

@@ -7,7 +7,7 @@ from cluster.errors import Conflict, FailedPrecondition, InvalidArgument
 from cluster.objects import ReplicatedVolume, SetAside, VolumeCopy
 from cluster.seams import SECOND
 from cluster.states import NodeState
-from cluster.volumes.replicated import Locate, Replace
+from cluster.volumes.replicated import Folder, Locate, Replace
 from cluster.volumes.sync import Refill, Report
 from manager.replicated_volumes import decide, operations
 from manager.replicated_volumes.problems import problems
@@ -139,3 +139,9 @@ def test_a_volume_that_has_become_async_takes_a_backup_of_its_time_as_a_sync_vol
     assert operations.replaced(view_of(*PAIR), COPIED, asked, "a", NOW)[0].sync is None
     with pytest.raises(Conflict, match="try again"):
         operations.replaced(view_of(*PAIR), None, asked, "a", NOW)
+
+
+def test_a_former_copy_that_went_with_its_folder_is_listed_no_more():
+    listed = replace(MIRRORED, folders=("a", "b"), set_aside=(SetAside(id="y", node_id="b"),))
+    assert [operations.lists_data(listed, each) for each in "ab"] == [False, True]
+    assert operations.reported(view_of(*PAIR), listed, Folder("data", blank=True), "b").set_aside == ()
