@@ -99,6 +99,8 @@ class Order(msgspec.Struct, frozen=True):
     labels: tuple[tuple[str, str], ...] = ()
     converted: bool = False
     """The volume has become an async one: the node ends its device, and keeps the folder."""
+    removed: bool = False
+    """A user has removed the volume, so what the node has set aside goes, too."""
     redundant: bool = False
     """Two nodes have all of the data, so no copy from before a conversion is needed any more."""
 

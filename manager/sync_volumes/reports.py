@@ -26,6 +26,7 @@ def reported(
 ) -> tuple[ReplicatedVolume, Order]:
     """Return the record after a node's report, and the node's order."""
     volume, alone = restored.heard(view, volume, node_id, report, now), False
+    removed = volume.removed and node_id in volume.folders  # the user knew of no other node's data
     volume = _with_files(volume, node_id, report)
     if node_id in members(volume) and node_id not in volume.overtaken:
         volume = _after_reboot(volume, node_id, report, now)
@@ -36,7 +37,7 @@ def reported(
             else:
                 volume = _of_secondary(view, volume, report, now)
                 alone = volume.node_id == node_id  # it has taken over, and the other copy is outdated
-    return volume, replace(order(view, volume, node_id), alone=alone)
+    return volume, replace(order(view, volume, node_id), alone=alone, removed=removed)
 
 
 def _after_reboot(volume: ReplicatedVolume, node_id: str, report: Report, now: int) -> ReplicatedVolume:

@@ -98,7 +98,7 @@ def obey(obeyed: Obeyed, order: Order) -> Obeyed | None:
         twin=order.twin.node_id if order.twin else "",
         paired_in=order.twin.paired_in if order.twin else 0,
         minor=order.minor or obeyed.minor,
-        unwanted=order.role == "none",
+        unwanted=order.role == "none" or order.removed or (order.role == "keep" and obeyed.unwanted),
         formatted=obeyed.formatted or order.formatted,
     )
 

@@ -28,7 +28,9 @@ from cluster.volumes.sync import Order, Report
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers
 from worker.replicated_volumes.state import State
+from worker.replicated_volumes.storage import ASIDE
 from worker.runtime.copy_up import MIRROR
+from worker.runtime.rootfs import remove_tree
 from worker.sync_volumes import folders, health, set_aside, steps
 from worker.sync_volumes.copy import Copy
 from worker.sync_volumes.drbd import Drbd
@@ -267,6 +269,8 @@ class SyncVolume:
             await drbd.keep_reserved(copy.observed)
         if order.converted:
             await self._become_async()
+        elif order.removed and (home := copy.home) is not None:
+            await blocking(remove_tree, home / ASIDE)
         elif order.redundant and (home := copy.home) is not None:
             if order.role != "primary":
                 await blocking(folders.end_filling, home)

@@ -4,8 +4,9 @@ from msgspec.structs import replace
 
 from cluster.objects import ReplicatedVolume, VolumeCopy
 from cluster.volumes.replicated import Folder
-from manager.replicated_volumes import operations
+from manager.replicated_volumes import decide, operations
 from tests.unit.sync_volumes.managers import GOOD, Managers
+from worker.sync_volumes import steps
 
 ASYNC = ReplicatedVolume(
     id="data", node_id="a", generation=5, folders=("a", "b"), copies=(VolumeCopy(node_id="b", at=1),)
@@ -58,3 +59,13 @@ async def test_an_async_owner_of_a_later_generation_ends_the_mirror():
     order = await managers.report("a", epoch=before.sync.epoch, was_primary=True, twin="b")
     assert (order.role, order.set_aside, order.converted) == ("keep", True, True)
     assert "has replication=async" in (await managers.use("t", starts=True)).wait
+
+
+async def test_a_removal_takes_the_set_aside_data_only_of_nodes_that_the_managers_knew():
+    managers = await Managers().begin()
+    assert not (await managers.report("b")).removed
+    await managers.put(decide.removed(managers.volume))
+    assert not (await managers.report("c", disk="missing")).removed
+    order = await managers.report("b", disk="missing")
+    assert order.removed
+    assert steps.obey(steps.Obeyed(), order).unwanted
