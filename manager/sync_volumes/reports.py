@@ -99,6 +99,10 @@ def _with_files(volume: ReplicatedVolume, node_id: str, report: Report) -> Repli
         return with_folder(volume, node_id)
     if node_id not in volume.folders or 0 < report.epoch <= volume.removed_in:
         return records.overtaken(with_folder(volume, node_id), node_id)
+    if report.disk == "inconsistent":  # it was replaced amid a resync, so it is no last resort
+        return replace(
+            volume, left_behind=tuple(each for each in volume.left_behind if each.node_id != node_id)
+        )
     return volume
 
 

@@ -329,3 +329,15 @@ def test_a_secondary_that_cannot_make_its_files_gives_way(run, monkeypatch):
         await until(lambda: world.secondary is c and world.volume.sync.in_sync)
 
     run(scenario)
+
+
+def test_a_secondary_that_was_replaced_amid_a_resync_is_no_last_resort(run):
+    async def scenario(world, a, b, c):
+        for host in (a, b):
+            host.lose_power()
+        world.change(ReplicatedVolume, NAME, lambda volume: _with_secondary(volume, "c", world.clock.now()))
+        await until(lambda: world.volume.left_behind)
+        await b.send(replace(b.reports[-1], disk="inconsistent"))
+        assert not world.volume.left_behind
+
+    run(scenario)
