@@ -49,6 +49,9 @@ class Faults:
         world.unreliable = 0
         for key in list(self._undo):
             self._end(key)
+        for host in world.hosts.values():
+            for device in host.kernel.devices.values():
+                device.fails = lambda: False
         if world.ledger.accounts[NAME].disk_failed:
             await self._force_if_told()
         await world.settle()
@@ -64,9 +67,6 @@ class Faults:
 
     async def _force_if_told(self):
         """A primary's disk may have failed just as the secondary was recorded as outdated."""
-        for host in self.world.hosts.values():
-            for device in host.kernel.devices.values():
-                device.fails = lambda: False
         await asyncio.sleep(30)
         if "--force" in blocked(self.world.view().by_id(Node), self.world.volume):
             self.f_failover(force=True)
