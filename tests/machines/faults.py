@@ -3,13 +3,13 @@
 import random
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from cluster.defaults import CLUSTER_PORT
 from tests.machines.database import MIB, WAIT_SECONDS, Database, Roles, drbd
 from tests.machines.group import Group
-from tests.machines.machine import Machine
+from tests.machines.machine import CommandFailed, Machine
 
 TUNNEL_PORT = 4786
 _P, _S, _T = "primary", "secondary", "third"
@@ -146,7 +146,8 @@ def _full_disk(database: Database, roles: Roles, machine: Machine | None) -> Ite
         yield
         return
     machine.run(_FILL)
-    database.write_ballast(roles.primary, _BALLAST // 8)
+    with suppress(CommandFailed):  # a slow machine misses heartbeats now, and the task is failed over
+        database.write_ballast(roles.primary, _BALLAST // 8)
     _block_tunnel(database, roles)
     yield
     machine.run(f"rm -f {_FILLER}")
