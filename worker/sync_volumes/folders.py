@@ -23,7 +23,9 @@ from worker.replicated_volumes.storage import ASIDE, DATA
 from worker.runtime.rootfs import remove_tree
 from worker.volumes.store import size_of, write_durably
 
-_STAGED, _FILLING = "staged", "filling"
+_STAGED = "staged"
+_FILLING = "refilled-from"
+"""This is not `worker.runtime.copy_up`'s mark, for which a starting shoald empties the volume."""
 
 
 @asynccontextmanager
