@@ -16,7 +16,7 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock, Random
 from cluster.volumes import replicated
 from cluster.volumes.local_options import check_local_options
-from worker.runtime.copy_up import undo_filling
+from worker.runtime.copy_up import MIRROR, undo_filling
 from worker.runtime.filesystems import unmount_volume
 from worker.runtime.rootfs import private_directory, remove_tree
 
@@ -97,6 +97,10 @@ class VolumeStore:
             if home.name.startswith("."):
                 remove_tree(home)  # a removal that was cut short
             elif (home / "_data").is_dir():
+                self._volumes[home.name] = self._load(home)
+            elif (home / MIRROR).exists():  # somebody has removed the mount point; the data lies beside it
+                with suppress(OSError):  # it is made again for the mount
+                    (home / "_data").mkdir(mode=0o755)
                 self._volumes[home.name] = self._load(home)
             elif (home / _RECORD).exists():
                 remove_tree(home)  # a creation that was cut short
