@@ -136,13 +136,16 @@ class Ownership:
                 if said.refusal or not (said.exists or replicated):
                     return said.refusal
                 async with self._local.lock(name):
-                    asked = Mounting(name, replicated, dict(given), dict(labels))
+                    create = replicated and (REPLICATION in given or not self._local.is_sync(name))
+                    asked = Mounting(name, create, dict(given), dict(labels))
                     said = await self._ask(asked, START_TIMEOUT_SECONDS)
                     if said.exists:
                         return await self._obey(asked, said)
         except (Unavailable, TimeoutError, OlderManagers):
             if name in self.names and not here:
                 return f"volume {name} is replicated, and its data is on another node"
+        if self._local.is_sync(name) and not self._local.mirrors.usable(name):
+            return f"volume {name} has replication=sync, and is not mounted on this node"
         if (
             driver == here == DRIVER
             and REPLICATION in given
