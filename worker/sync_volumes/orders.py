@@ -19,7 +19,7 @@ from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.point_in_time import PointInTimeViews
 from worker.replicated_volumes.state import State
 from worker.runtime.rootfs import remove_tree
-from worker.sync_volumes import folders
+from worker.sync_volumes import folders, set_aside
 from worker.syscalls import sync_file_system
 from worker.volumes.store import size_of
 
@@ -48,7 +48,7 @@ class SyncOrders:
         """Send a tar of the present data as it is at one moment, or of what was set aside."""
         contents = self._local.contents(name)
         if order.set_aside:
-            await archive.write(contents.path_of(order.set_aside), link)
+            await archive.write(_unpacked(contents, order.set_aside), link)
             return Done()
         async with self._moments.copied(
             name, contents, self._local.mirrors.serving(name), patient=True
@@ -80,13 +80,17 @@ class SyncOrders:
         """Put data that was set aside in the volume's place."""
         async with self._turn(name):
             said = await self._ask(name, order, Refill(name, order.ticket))
-            await _check_fits(name, self._local.contents(name).path_of(order.set_aside), said.size)
+            await _check_fits(name, _unpacked(self._local.contents(name), order.set_aside), said.size)
             return await self._replace(name, order, order.set_aside)
 
     async def discard(self, link: Link, name: str, order: Order) -> Done:
         """Remove data that was set aside."""
         async with self._turn(name):
-            await blocking(self._local.contents(name).discard, order.set_aside)
+            contents = self._local.contents(name)
+            if image := set_aside.packed(contents.data.parent, order.set_aside):
+                await blocking(set_aside.discard, image)
+            else:
+                await blocking(contents.discard, order.set_aside)
         return Done()
 
     async def convert(self, link: Link, name: str, order: Order) -> Done:
@@ -201,6 +205,16 @@ class SyncOrders:
             yield
         finally:
             self._busy.remove(name)
+
+
+def _unpacked(contents: Contents, id: str) -> Path:
+    """Return the folder of set-aside data. Raises NotFound, Conflict."""
+    if image := set_aside.packed(contents.data.parent, id):
+        raise Conflict(
+            f"that data is still the ext4 image {image}. Its node tries to unpack it every 10 minutes, "
+            "which needs room; if it is damaged, run `e2fsck` on a copy of it, and mount that"
+        )
+    return contents.path_of(id)
 
 
 def _empty(contents: Contents) -> None:

@@ -18,6 +18,19 @@ def images(home: Path) -> list[Path]:
     return sorted(home.glob(f"{ASIDE}/*/{devices.DATA}"))
 
 
+def packed(home: Path, id: str) -> Path | None:
+    """Return the image of set-aside data that is not unpacked; None if there is no such."""
+    found = (each for each in images(home) if each.parent.name == id)
+    return next((each for each in found if not each.with_name(DATA).exists()), None)
+
+
+def discard(image: Path) -> None:
+    """Remove an image with its record. Raises CopyFailed while it is being unpacked, and OSError."""
+    with image.open("rb") as file:
+        disk.lock(file.fileno(), image)
+        remove_tree(image.parent)
+
+
 def unpack(image: Path) -> None:
     """Replace an image by a folder of its files. Raises ShoalError, OSError; the image stays then."""
     mounted, partial, whole = (image.with_name(name) for name in ("mounted", "partial", DATA))
