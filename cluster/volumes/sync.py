@@ -3,7 +3,7 @@
 docs/concepts/guarantees.md has the argument why no acknowledged write is lost.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -15,21 +15,24 @@ Role = Literal["primary", "secondary", "keep", "none"]
 """With `keep`, a node stops its device and keeps its files. With `none`, it deletes them."""
 FORMER_COPY = "former-copy"
 """A copy from before a conversion is set aside for this reason, until the volume has its new copies."""
+# Managers may adopt these numbers from a report, and pass them on to another node.
+_Count = Annotated[int, msgspec.Meta(ge=0, lt=1 << 50)]
+_Minor = Annotated[int, msgspec.Meta(ge=0, lt=1 << 20)]
 
 
 class Report(msgspec.Struct, frozen=True):
     """A node reports what it sees of a volume, after it has obeyed the order of `epoch`."""
 
     volume: str
-    epoch: int = 0
+    epoch: _Count = 0
     """This is the highest epoch that the node has obeyed, which it stores."""
     was_primary: bool = False
     """That order made the node the primary."""
     twin: str = ""
     """That order named this node as the twin."""
-    paired_in: int = 0
+    paired_in: _Count = 0
     """That order had this `Twin.paired_in`."""
-    minor: int = 0
+    minor: _Minor = 0
     """That order named this device number."""
     key: str = ""
     """The node's tunnel has this public key."""
@@ -44,7 +47,7 @@ class Report(msgspec.Struct, frozen=True):
     """The node has carried out `take_over` or `release`."""
     mounted: bool = False
     formatted: bool = False
-    room: int = 0
+    room: _Count = 0
     """The node's files are large enough for this size."""
     grown: int = 0
     used: int = -1

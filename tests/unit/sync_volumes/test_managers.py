@@ -1,5 +1,6 @@
 """The managers let a primary write alone only on record, and promote only a copy that has all writes."""
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -8,6 +9,7 @@ from cluster.objects import AuditRecord, Node, Task, Verification
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState
 from cluster.volumes.replicated import Wanted
+from cluster.volumes.sync import Report
 from manager.failover.delay import default_delay
 from manager.replicated_volumes import decide
 from manager.replicated_volumes.outage import blocked
@@ -292,3 +294,10 @@ async def test_a_task_prefers_the_secondary_and_avoids_nodes_without_drbd(m):
     table = NodeTable([drained, node("b"), node("c")], replicated=[volume])
     assert [each.node_id for each in schedule(table, [task], 0).placements] == ["c"]
     assert "sync volumes not possible on 1 node" in repr(schedule(NodeTable([volumes.node("b")]), [task], 0))
+
+
+@pytest.mark.parametrize("field", ["epoch", "paired_in", "minor", "room"])
+@pytest.mark.parametrize("number", [-1, 1 << 62])
+def test_a_report_has_no_number_that_another_node_could_not_use(field, number):
+    with pytest.raises(msgspec.ValidationError, match=field):
+        msgspec.convert({"volume": "data", field: number}, Report)
