@@ -99,4 +99,4 @@ class MirrorController(Controller):
         after = self._orders[volume.id] = {each: order(view, volume, each) for each in volume.folders}
         for node_id in sorted(before.keys() | after.keys()):
             if before.get(node_id) != after.get(node_id):
-                self._tell(node_id, VolumesChanged())
+                self._tell(node_id, VolumesChanged(sync=volume.id))

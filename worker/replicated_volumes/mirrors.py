@@ -16,6 +16,9 @@ class Mirrors(Protocol):
     def follow(self, names: Collection[str]) -> None:
         """Report on these volumes now, and from now on."""
 
+    def include(self, names: Collection[str]) -> None:
+        """Begin to report on those of these volumes that are not followed yet."""
+
     def folder(self, name: str, labels: Collection[tuple[str, str]]) -> None:
         """Make a volume's folder, so that a container can be created with it. Raises ShoalError, OSError."""
 

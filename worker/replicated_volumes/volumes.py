@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
@@ -129,7 +129,7 @@ class ReplicatedVolumes:
         for name, wanted in volumes_of(task).items():
             async with self._local.lock(name):
                 await self._take(task, name, wanted)
-            self.changed()
+            self.changed(name if self._local.is_sync(name) else "")
 
     async def _take(self, task: Task, name: str, wanted: Wanted) -> None:
         copied = failures = 0
@@ -204,13 +204,14 @@ class ReplicatedVolumes:
         await self._local.has_mirrors.wait()
         await self._local.mirrors.run()
 
-    def _follow_mirrors(self, named: Collection[str] = ()) -> None:
-        if names := {*named, *(each.name for each in self._local.all() if self._local.is_sync(each.name))}:
+    def _follow_mirrors(self, only: str = "") -> None:
+        here = (each.name for each in self._local.all() if self._local.is_sync(each.name))
+        if names := [only] if only else list(here):
             self._local.mirrors.follow(names)
 
-    def changed(self) -> None:
-        """Fetch this node's duties from the managers again."""
-        self._follow_mirrors()
+    def changed(self, sync: str = "") -> None:
+        """Fetch this node's duties again, and the orders of all sync volumes, or only that of `sync`."""
+        self._follow_mirrors(sync)
         self._changed.set()
 
     def reconnected(self) -> None:
@@ -234,7 +235,8 @@ class ReplicatedVolumes:
     async def _fetch(self) -> None:
         answer = await self._duties.fetch()
         self.gate.learn(answer.names)
-        self._follow_mirrors(answer.sync)
+        if answer.sync:
+            self._local.mirrors.include(answer.sync)
         self._owned = answer.owned
         self._owns.set()
 

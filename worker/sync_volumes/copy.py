@@ -1,6 +1,5 @@
 """A node observes its copy of a sync volume, and carries out the steps that `steps` decides on."""
 
-import asyncio
 import logging
 from contextlib import suppress
 from pathlib import Path
@@ -13,16 +12,24 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock
 from cluster.volumes.sync import FORMER_COPY, Order
 from worker.replicated_volumes.contents import new_set_aside
-from worker.replicated_volumes.local import LocalVolumes, blocking
+from worker.replicated_volumes.local import LocalVolumes
 from worker.runtime.copy_up import MIRROR
 from worker.sync_volumes import slots
 from worker.sync_volumes.drbd import BadMetadata, Drbd
 from worker.sync_volumes.health import Health
 from worker.sync_volumes.status import Observed
 from worker.sync_volumes.steps import MAX_REFUSALS, Obeyed, Seen, Step
+from worker.sync_volumes.threads import blocking
 from worker.sync_volumes.tunnels import Tunnels
 
 log = logging.getLogger("shoal.volumes")
+
+
+def stored(home: Path) -> Obeyed:
+    """Return what the node has obeyed for the volume in a folder. Raises OSError."""
+    with suppress(FileNotFoundError, *UNREADABLE):
+        return msgspec.json.decode(slots.read(home / MIRROR), type=Obeyed)
+    return Obeyed()
 
 
 class Copy:
@@ -30,7 +37,7 @@ class Copy:
 
     def __init__(self, name: str, local: LocalVolumes, tunnels: Tunnels, clock: Clock) -> None:
         self.name, self._local, self._tunnels, self._clock = name, local, tunnels, clock
-        self.obeyed = self._load()
+        self.obeyed = stored(home) if (home := self.home) else Obeyed()
         self.observed = Observed()
         self.holds = 0
         """So many containers are being started on the volume, or users' operations run on it."""
@@ -54,12 +61,6 @@ class Copy:
         if self._drbd is None or self._drbd[0] != self.obeyed.minor:
             self._drbd = self.obeyed.minor, Drbd(home, self.obeyed.minor, home / "_data")
         return self._drbd[1]
-
-    def _load(self) -> Obeyed:
-        with suppress(FileNotFoundError, *UNREADABLE):
-            if home := self.home:
-                return msgspec.json.decode(slots.read(home / MIRROR), type=Obeyed)
-        return Obeyed()
 
     async def store(self, obeyed: Obeyed) -> None:
         """Store what the node has obeyed, durably if it has a folder."""
@@ -208,6 +209,6 @@ class Copy:
                 signalled: set[int] = set()
                 while new := hierarchies.processes(path) - signalled:  # some may have forked meanwhile
                     signalled |= new
-                    await asyncio.to_thread(hierarchies.kill, path)
+                    await blocking(hierarchies.kill, path)
         self.killed = running
         log.warning("the containers of volume %s were killed: this node may not write to it", self.name)

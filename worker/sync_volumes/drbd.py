@@ -21,6 +21,7 @@ from worker.runtime.mountinfo import is_mount_point
 from worker.runtime.spawn import ENVIRONMENT, find_program
 from worker.sync_volumes import devices, ext4, needs, status
 from worker.sync_volumes.status import Endpoint, Observed
+from worker.sync_volumes.threads import blocking, in_own_thread
 
 _DISK_OPTIONS = (
     "--fencing=resource-and-stonith",  # a primary that loses its peer holds all I/O
@@ -94,8 +95,6 @@ class Drbd:
         seen = await self._state()
         if seen.stalled:  # DRBD's lines are no snapshot: a resync may have ended between two of them
             seen = await self._state()
-        if seen.connection != "standalone":
-            seen = replace(seen, ends=await self._ends())
         if seen.promoted and is_mount_point(self.target):
             space = os.statvfs(self.target)
             used = (space.f_blocks - space.f_bfree) * space.f_frsize
@@ -127,36 +126,36 @@ class Drbd:
         """Make the files of a blank copy, which is `inconsistent`, unless there is a copy."""
         if self.files.room():
             return
-        await whole(asyncio.to_thread(self.files.begin, size))
+        await blocking(self.files.begin, size)
         await self._meta(str(self.files.metadata), "create-md")
-        await whole(asyncio.to_thread(self.files.finish))
+        await blocking(self.files.finish)
 
     async def make_room(self, size: int) -> None:
         """Extend the files. A copy that is smaller than its peer's device can't connect."""
-        await whole(asyncio.to_thread(self.files.extend, size))
+        await blocking(self.files.extend, size)
         await self._reread_sizes()
 
     async def forget(self) -> None:
         """Make a copy whose device is down `inconsistent`. Its data stays until a peer overwrites it."""
-        await whole(asyncio.to_thread(self.files.blank_metadata))
+        await blocking(self.files.blank_metadata)
         await self._meta(str(self.files.metadata), "create-md")
 
     async def keep_reserved(self, seen: Observed) -> None:
         """Keep the files free of holes. With each connection, DRBD offers discards again."""
         if seen.mounted and not seen.suspended:
-            await self._unless_suspended(lambda: asyncio.to_thread(devices.refuse_discards, self._minor))
-        await whole(asyncio.to_thread(self.files.fill_holes))
+            await self._unless_suspended(lambda: in_own_thread(devices.refuse_discards, self._minor))
+        await blocking(self.files.fill_holes)
 
     async def set_aside(self, record: SetAside) -> None:
         """Take the device down and keep its data apart, so that the copy is `missing`."""
         await self.down()
         if self.files.room():
-            await whole(asyncio.to_thread(self.files.set_aside, record))
+            await blocking(self.files.set_aside, record)
 
     async def remove(self) -> None:
         """Take the device down and delete the copy. What was set aside stays."""
         await self.down()
-        await whole(asyncio.to_thread(self.files.remove))
+        await blocking(self.files.remove)
 
     # --- the device ---------------------------------------------------------------------------------------
 
@@ -166,7 +165,7 @@ class Drbd:
             if seen.disk != "failed":
                 return
             await self.down()
-        await asyncio.to_thread(needs.disable_helper)
+        await in_own_thread(needs.disable_helper)
         await _setup("new-resource", self.resource, *_RESOURCE_OPTIONS)
         try:
             await _setup("new-minor", self.resource, self._minor, 0)
@@ -196,7 +195,7 @@ class Drbd:
 
     async def disconnect(self) -> None:
         """Cut the connection without a word. After a graceful end, the primary would write alone unasked."""
-        if ends := await self._ends():
+        if ends := status.parse_ends(await _setup("show", self.resource)):
             await _setup("disconnect", *map(status.spell, ends), "--force")
 
     async def promote(self, *, force: bool = False, unformatted: bool = False) -> None:
@@ -244,11 +243,11 @@ class Drbd:
         One that has met errors is checked first, as at a machine's start.
         """
         await self._unless_suspended(self._check)
-        await self._unless_suspended(lambda: asyncio.to_thread(self._mount))
+        await self._unless_suspended(lambda: in_own_thread(self._mount))
 
     async def unmount(self) -> None:
         """Unmount the file system; a container's own mount of it stays. Raises Suspended."""
-        await self._unless_suspended(lambda: asyncio.to_thread(self._unmount))
+        await self._unless_suspended(lambda: in_own_thread(self._unmount))
 
     async def grow(self, size: int) -> None:
         """Grow the device and its mounted file system. Both nodes need room, and a connection."""
@@ -259,12 +258,9 @@ class Drbd:
     async def _state(self) -> Observed:
         return status.parse(await _setup("events2", "--now", "--statistics", self.resource))
 
-    async def _ends(self) -> tuple[Endpoint, Endpoint] | None:
-        return status.parse_ends(await _setup("show", self.resource))
-
     async def _reread_sizes(self) -> None:
         for loop in status.parse_loops(await _setup("show", self.resource)):
-            await whole(asyncio.to_thread(devices.reread_size, loop))
+            await blocking(devices.reread_size, loop)
 
     async def _meta(self, metadata: str, *command: str) -> None:
         await _run("drbdmeta", "--force", str(self._minor), "v08", metadata, "flex-external", *command)
@@ -284,7 +280,7 @@ class Drbd:
             raise BadMetadata(f"{self.files.metadata} is missing")
         with ExitStack() as held:
             data, metadata = [
-                await asyncio.to_thread(held.enter_context, devices.loop_device(path))
+                await in_own_thread(held.enter_context, devices.loop_device(path))
                 for path in (self.files.data, self.files.metadata)
             ]
             try:
@@ -294,7 +290,7 @@ class Drbd:
             await _setup("attach", self._minor, data, metadata, "flexible", *_DISK_OPTIONS)
 
     async def _check(self) -> None:
-        if is_mount_point(self.target) or not await asyncio.to_thread(ext4.needs_check, self.device):
+        if is_mount_point(self.target) or not await in_own_thread(ext4.needs_check, self.device):
             self._needs_a_person = False
             return
         if not self._needs_a_person:

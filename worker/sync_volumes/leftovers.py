@@ -7,6 +7,7 @@ from pathlib import Path
 from cluster.errors import Conflict, ShoalError
 from worker.replicated_volumes.storage import DATA
 from worker.runtime.spawn import find
+from worker.sync_volumes.copy import stored
 from worker.sync_volumes.drbd import Drbd
 
 _ATTEMPTS, _PAUSE_SECONDS = 40, 0.5
@@ -18,10 +19,15 @@ def stop_devices(folders: Iterable[Path]) -> None:
 
     Raises Conflict if a device stays in use.
     """
-    minors = [int(each.name.removeprefix("drbd")) for each in Path("/sys/block").glob("drbd[0-9]*")]
     for folder in folders if find("drbdsetup") else ():
-        for minor in minors:  # one of another folder has another resource's name, and is not seen
-            asyncio.run(_stop(Drbd(folder, minor, folder / DATA)))
+        known = stored(folder).minor
+        for minor in _minors():  # one of another folder has another resource's name, and is not seen
+            if known in (0, minor):
+                asyncio.run(_stop(Drbd(folder, minor, folder / DATA)))
+
+
+def _minors() -> list[int]:
+    return [int(each.name.removeprefix("drbd")) for each in Path("/sys/block").glob("drbd[0-9]*")]
 
 
 async def _stop(drbd: Drbd) -> None:

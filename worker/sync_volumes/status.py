@@ -36,8 +36,6 @@ class Observed(msgspec.Struct, frozen=True):
     suspended: bool = False
     """DRBD holds all I/O."""
     connection: Connection = "standalone"
-    ends: tuple[Endpoint, Endpoint] | None = None
-    """The device connects from the first endpoint to the second."""
     peer_disk: Disk = "unknown"
     """Without a connection it is `unknown`, whatever DRBD remembers."""
     peer_promoted: bool = False

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from cluster.errors import Unavailable
 from cluster.volumes.sync import Twin
 from netplane.encryption.volume_tunnels import Ends, VolumeTunnels, remove_all
-from worker.replicated_volumes.local import blocking
+from worker.sync_volumes.threads import blocking
 
 Place = Callable[[], tuple[str, int] | None]
 """This returns the node's id and the cluster's data path port; None outside of a cluster."""

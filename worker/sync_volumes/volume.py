@@ -25,7 +25,7 @@ from cluster.volumes.replicated import (
     volume_size,
 )
 from cluster.volumes.sync import Order, Report
-from worker.replicated_volumes.local import LocalVolumes, blocking
+from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.managers import Managers
 from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE
@@ -35,6 +35,7 @@ from worker.sync_volumes import folders, health, set_aside, steps
 from worker.sync_volumes.copy import Copy
 from worker.sync_volumes.drbd import Drbd
 from worker.sync_volumes.steps import Seen, Step
+from worker.sync_volumes.threads import blocking
 from worker.sync_volumes.tunnels import Tunnels
 
 log = logging.getLogger("shoal.volumes")
@@ -172,7 +173,8 @@ class SyncVolume:
         seen = self._seen
         waits = order.release or order.take_over or report.wants_alone or report.in_use or self.copy.holds
         moves = self.copy.observed.resyncing or seen.promoted != (order.role == "primary")
-        return UNSETTLED if waits or moves else SETTLED
+        unrecorded = self.copy.observed.in_sync and not order.in_sync  # that takes a report from each node
+        return UNSETTLED if waits or moves or unrecorded else SETTLED
 
     async def _look(self) -> None:
         await self._keep_watching()

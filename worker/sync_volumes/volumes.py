@@ -85,6 +85,11 @@ class SyncVolumes:
         for name in names:
             self._volume(name).wake.set()
 
+    def include(self, names: Collection[str]) -> None:
+        """Begin to report on those of these volumes that are not followed yet."""
+        for name in names:
+            self._volume(name)
+
     def folder(self, name: str, labels: Collection[tuple[str, str]]) -> None:
         """Make a volume's folder; the first order gives it its size. Raises ShoalError, OSError."""
         self._volume(name).folder(dict(labels), MIN_SIZE)

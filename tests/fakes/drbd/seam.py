@@ -65,7 +65,6 @@ class Drbd:
             promoted=device.primary,
             suspended=device.suspended,
             connection=device.connection,
-            ends=device.ends,
             peer_disk=device.peer_disk if peer else "unknown",
             peer_promoted=bool(peer and peer.primary),
             resyncing=bool(device.resync),

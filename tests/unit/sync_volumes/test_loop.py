@@ -225,6 +225,7 @@ def test_a_primary_that_was_failed_over_gets_only_what_has_changed(run):
     async def scenario(world, a, b, c):
         a.stop()
         world.cuts.append((a.address, b.address))
+        world.ledger.write(device(a), lambda succeeded: False)  # the container's next may come too late
         await until(lambda: device(a).suspended and device(a).pending)
         world.cuts.clear()
         device(a).disconnect()
