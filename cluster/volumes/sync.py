@@ -133,7 +133,6 @@ class Refilling(msgspec.Struct, frozen=True):
     generation: int = 0
     size: int = 0
     """A sync volume has this many bytes; 0: the volume is async."""
-    plain: bool = False
     was_sync: bool = False
     """It was a sync volume before this step."""
     unfinished: str = ""

@@ -46,7 +46,7 @@ def refilled(
 
 def _answer(volume: ReplicatedVolume) -> Refilling:
     size = volume.sync.size if volume.sync is not None else 0
-    return Refilling(generation=volume.generation, size=size, plain=volume.plain)
+    return Refilling(generation=volume.generation, size=size)
 
 
 def _new(

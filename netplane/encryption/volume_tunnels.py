@@ -102,13 +102,6 @@ class VolumeTunnels:
                 )
                 tunnel_links.delete_address(self._name, address(self._node_id, minor))
 
-    def close(self) -> None:
-        """Remove the device with its key, and the rules. No volume may be connected any more."""
-        with self._turn():
-            remove_all()
-            self._told.clear()
-            self._mtus.clear()
-
     @contextmanager
     def _turn(self) -> Iterator[None]:
         with self._lock:

@@ -81,7 +81,7 @@ def test_only_the_twin_reaches_a_copy_and_only_through_the_tunnel(lab: Lab) -> N
     one, two, neighbour = (Node(lab, f"192.0.2.{n}") for n in (1, 2, 3))
     with ExitStack() as stack:
         for node in (one, two):
-            stack.callback(node.call, node.tunnels.close)
+            stack.callback(node.call, remove_all)
         one.run("ip link set eth0 mtu 1400")
         one.encrypt_networks()
         assert one.open(Twin(two.id)) == one.open(two.twin("192.0.2.99"))  # as if it were behind NAT
@@ -124,7 +124,7 @@ def test_only_the_twin_reaches_a_copy_and_only_through_the_tunnel(lab: Lab) -> N
         one.open(Twin(neighbour.id), MINOR + 1)
         assert one.peers() == 0
 
-        one.call(one.tunnels.close)
+        one.call(remove_all)
         left = one.run("ip addr; ip -6 route; nft list tables")
         assert not any(each in left for each in ("shs", "fd53", "shoal"))
 
