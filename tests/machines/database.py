@@ -68,7 +68,8 @@ class Database:
         """Create the service and its table, and wait until both copies are in sync."""
         self.trio.ask(_CREATE)
         soon("the table is made", lambda: self.sql("CREATE TABLE orders (number bigint PRIMARY KEY)"))
-        self.settled()
+        # The image appends to the configuration without syncing it, and a power cut could leave zeros there.
+        self.settled().primary.run("sync")
 
     # --- what the cluster says ----------------------------------------------------------------------------
 
