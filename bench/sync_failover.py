@@ -15,7 +15,7 @@ from tests.machines.machine import Machine
 LOSSES = 3
 GOAL = 15.0
 SETTLE_SECONDS = 10.0
-STAGES = ("node down", "secondary parted", "promoted", "mounted", "task started", "first commit")
+STAGES = ("node down", "take-over begun", "promotion begun", "mount begun", "task started", "first commit")
 _LOGGED = ('msg="nodes are down"', "step=disconnect", "step=promote-alone", "step=mount")
 """The first four stages begin with these words in a daemon's log."""
 
