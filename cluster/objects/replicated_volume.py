@@ -71,6 +71,8 @@ class SetAside(Record, frozen=True):
     size: int = 0
     reason: str = ""
     modified: int = 0
+    conversion: str = ""
+    """A former copy may go once its volume has new copies with this `ReplicatedVolume.converted_from`."""
 
 
 class Verification(Record, frozen=True):
@@ -130,6 +132,14 @@ class Mirror(Record, frozen=True):
     """The record was last checked in this `Cluster.generation`; in a later one it may be from a backup."""
     unheard: tuple[str, ...] = ()
     """The record may be out of date, and nothing is ordered until these nodes have reported."""
+    claimants: tuple[str, ...] = ()
+    """Meanwhile these nodes outside of the pair have reported a later one, and were not believed."""
+    parted: bool = False
+    """Meanwhile a node of the pair has reported that it is in it no more, so other nodes are believed."""
+    brought_by: str = ""
+    """This node has brought the volume from another cluster."""
+    unchecked: tuple[str, ...] = ()
+    """These former secondaries have not yet reported that the copies which they were left with are whole."""
 
 
 class ReplicatedVolume(StoreObject, frozen=True):
@@ -201,6 +211,8 @@ class ReplicatedVolume(StoreObject, frozen=True):
     """The volume is being filled from the set-aside data with this id; nobody may use it meanwhile."""
     mirror_ended: int = 0
     """A conversion ended the volume's mirror in this epoch: nodes delete their files of earlier ones."""
+    converted_from: str = ""
+    """A conversion filled the volume from the set-aside data with this id, and nothing has replaced that."""
 
     def owned_by(self, node_id: str) -> "ReplicatedVolume":
         """Return the record with another owner, in the next generation."""

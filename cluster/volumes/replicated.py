@@ -291,6 +291,8 @@ class Duty(msgspec.Struct, frozen=True):
     """The owner is down: promise it nothing more, and say when earlier promises have run out."""
     leased: int = 0
     """The longest that those may be, in ns."""
+    converted_from: str = ""
+    """The data is that of this conversion, so a new copy takes the place of one from before it."""
 
 
 class Duties(msgspec.Struct, frozen=True):

@@ -34,6 +34,8 @@ class Report(msgspec.Struct, frozen=True):
     """That order had this `Twin.paired_in`."""
     minor: _Minor = 0
     """That order named this device number."""
+    cluster: str = ""
+    """The node's files belong to the cluster with this id."""
     key: str = ""
     """The node's tunnel has this public key."""
     disk: Disk = "missing"
@@ -105,7 +107,13 @@ class Order(msgspec.Struct, frozen=True):
     removed: bool = False
     """A user has removed the volume, so what the node has set aside goes, too."""
     redundant: bool = False
-    """Two nodes have all of the data, so no copy from before a conversion is needed any more."""
+    """Two nodes have all of the data."""
+    converted_from: str = ""
+    """The data is that of this conversion, so with `redundant` the copies from before it may go."""
+    check: bool = False
+    """With `keep`: the node is to attach its files without a connection, so that it reports their state."""
+    cluster: str = ""
+    """The node's files belong to the cluster with this id from now on; empty: to the same as before."""
 
 
 class Refill(msgspec.Struct, frozen=True):

@@ -127,6 +127,7 @@ def removed(volume: ReplicatedVolume) -> ReplicatedVolume:
         failovers=(),
         set_aside=(),
         unfinished="",
+        converted_from="",
     )
 
 
@@ -158,7 +159,9 @@ def duty(view: View, volume: ReplicatedVolume, node_id: str) -> Duty | None:
     modern = knows_leases(nodes, node_id)
     if volume.node_id in ("", node_id) or (node_id in volume.overtaken and not modern):
         return None  # the latter would overwrite what it has to set aside
-    keep = Duty(volume.id, generation=volume.generation, owner=volume.node_id)
+    keep = Duty(
+        volume.id, generation=volume.generation, owner=volume.node_id, converted_from=volume.converted_from
+    )
     if not reached(nodes, volume.node_id):
         keep = replace(keep, lost_at=volume.lost_at, leased=volume.leased)
     elif volume.unfinished:

@@ -59,7 +59,7 @@ def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str)
     if _has_the_data(view, volume, folder, node_id):
         old, volume = volume.node_id, replace(volume, generation=folder.owned).owned_by(node_id)
         overtaken = tuple(each for each in volume.folders if each == old or each in volume.overtaken)
-        volume = replace(volume, task_id="", overtaken=overtaken)
+        volume = replace(volume, task_id="", overtaken=overtaken, converted_from="")
     for other in volume.folders:  # the same machine before it joined anew
         if other != volume.node_id and not reached(view.by_id(Node), other) and _same(view, other, node_id):
             volume = decide.gone(_inherited(volume, folder, other, node_id), other)
@@ -77,7 +77,7 @@ def _converted_since(view: View, volume: ReplicatedVolume, folder: Folder, node_
     """Tell whether a node owns a sync volume as an async one, which it became after the managers' backup."""
     cluster = view.cluster()
     later = cluster is not None and cluster.generation > 0 and folder.owned > volume.generation
-    trusted = node_id in holders(volume) or not reached(view.by_id(Node), volume.node_id)
+    trusted = node_id in holders(volume) or (volume.sync is not None and volume.sync.parted)
     return later and trusted and exists(volume)
 
 
@@ -94,6 +94,7 @@ def _without_mirror(volume: ReplicatedVolume, sync: Mirror, folder: Folder, node
         overtaken=tuple(sorted({volume.node_id, *volume.overtaken} - {node_id})),
         task_id="",
         unfinished="",
+        converted_from="",
     )
 
 
@@ -175,8 +176,9 @@ def _same(view: View, one: str, other: str) -> bool:
 
 def holders(volume: ReplicatedVolume) -> set[str]:
     """Return the nodes that the managers have given the data."""
-    secondary = (volume.sync.secondary,) if volume.sync is not None else ()
-    return {*_having(volume), *volume.receivers, *volume.overtaken, *secondary}
+    if volume.sync is not None:  # any node that reports files is among its `overtaken`
+        return {*_having(volume), volume.sync.secondary}
+    return {*_having(volume), *volume.receivers, *volume.overtaken}
 
 
 def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:
@@ -266,7 +268,7 @@ def replaced(
     after = decide.with_folder(volume, node_id).outranking(now).owned_by(node_id)
     unique = {*after.overtaken, volume.node_id} if up else set(after.folders)
     after = replace(after, task_id="", copies=(), left_behind=(), overtaken=tuple(sorted(unique - {node_id})))
-    return replace(after, unfinished=""), replace(response, generation=after.generation)
+    return replace(after, unfinished="", converted_from=""), replace(response, generation=after.generation)
 
 
 def located(view: View, asked: Locate) -> Located:

@@ -80,9 +80,11 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str
     force = f"`shoal volume failover --force {name}`"
     if sync.unheard:
         hosts = ", ".join(host(nodes, each) for each in sync.unheard)
+        claimants = ", ".join(host(nodes, each) for each in sync.claimants)
+        later = f". A later copy is reported by {claimants}: if you trust that, name its node with --node"
         return (
             f"volume {name} may have changed since the managers were restored, and {hosts} has not reported "
-            f"on it: bring that back, or go on without it: {force}"
+            f"on it: bring that back, or go on without it: {force}{later if claimants else ''}"
         )
     up = reached(nodes, volume.node_id)
     if not sync.formatted or (up and volume.node_id not in sync.unusable):
@@ -97,6 +99,11 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str
         return f"{lost}: bring it back, or let {there} take over without loss: `shoal volume failover {name}`"
     if volume.left_behind or (sync.outdated_at and sync.secondary not in sync.unusable):
         return f"{lost}, and the other copy is outdated: bring it back, or accept the loss: {force}"
+    if up and volume.failovers and (volume.overtaken or volume.set_aside):
+        return (
+            f"{lost}. The other nodes set their data aside when they are up (`shoal volume inspect {name}`): "
+            f"scale the service to 0, then `shoal volume restore --force {name} ID`, or restore a backup"
+        )
     return f"{lost}, and there is no other whole copy: bring it back, or restore a backup"
 
 

@@ -14,7 +14,7 @@ from manager.replicated_volumes.sync_admission import check_possible
 from manager.rpc import volume_records
 from manager.store import Transaction, View
 from manager.store.format import allows, check_allows
-from manager.sync_volumes import records, restored, tasks
+from manager.sync_volumes import foreign, records, restored, tasks
 from manager.sync_volumes.orders import no_order
 from manager.sync_volumes.refill import after_conversion
 from manager.sync_volumes.reports import reported
@@ -31,6 +31,8 @@ async def report(access: Access, node_id: str, said: Report) -> Order | Answer |
             volume = restored.found(view, node_id, said, now)
         if volume is None:
             return volume, no_order(said.volume)
+        if foreign.is_foreign(view, volume, node_id, said):
+            return foreign.answered(view, volume, node_id, said, now)
         if volume.sync is None and _may_create(view):
             volume = restored.converted(view, volume, node_id, said, now)
         if volume.sync is None:

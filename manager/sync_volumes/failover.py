@@ -53,6 +53,8 @@ def by_hand(
             f"volume {volume.id} is on {owner}, which is up: a drain or `shoal task move` moves it"
         )
     copies = _copies(nodes, volume, now)
+    if node_id in sync.claimants and reached(nodes, node_id):  # only a user who names it vouches for it
+        copies[node_id] = min(volume.updated_at or now, now)
     chosen = node_id or next(iter(copies), "")
     if chosen not in copies:
         where = f"on {host(nodes, node_id)} " if node_id else ""
@@ -83,6 +85,7 @@ def by_hand(
         overtaken=tuple(each for each in after.folders if each != chosen),
         failovers=(*volume.failovers, failover)[-MAX_FAILOVERS:],
         sync=replace(mirror(after), outdated_at=0),
+        converted_from="",
     )
     return after, failover
 
@@ -102,5 +105,6 @@ def _copies(nodes: Nodes, volume: ReplicatedVolume, now: int) -> dict[str, int]:
     elif sync.in_sync or sync.outdated_at:
         found[sync.secondary] = sync.outdated_at or now
     for each in sorted(volume.left_behind, key=lambda each: -each.at):
-        found.setdefault(each.node_id, each.at)
+        if each.node_id not in sync.unchecked:
+            found.setdefault(each.node_id, each.at)
     return {id: at for id, at in found.items() if reached(nodes, id) and id not in sync.unusable}

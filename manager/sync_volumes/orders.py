@@ -21,7 +21,9 @@ def order(view: View, volume: ReplicatedVolume, node_id: str) -> Order:
         aside = node_id in volume.overtaken
         repair = aside and sync.verification is not None and sync.verification.repaired == node_id
         stop = Order(volume.id, role, sync.epoch, volume.generation, sync.minor)
-        return replace(stop, set_aside=aside, repair=repair, redundant=redundant)
+        unchecked = role == "keep" and not aside and node_id in sync.unchecked
+        stop = replace(stop, set_aside=aside, repair=repair, check=unchecked)
+        return replace(stop, redundant=redundant, converted_from=volume.converted_from)
     primary, check = role == "primary", sync.verification
     room = all(sync.rooms.get(each, 0) >= sync.size for each in members(volume))
     return Order(
@@ -40,6 +42,7 @@ def order(view: View, volume: ReplicatedVolume, node_id: str) -> Order:
         verify=check.asked_at if primary and sync.in_sync and check and not check.ended_at else 0,
         labels=volume.labels,
         redundant=redundant,
+        converted_from=volume.converted_from,
     )
 
 

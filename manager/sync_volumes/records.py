@@ -32,6 +32,12 @@ def cluster_generation(view: View) -> int:
     return cluster.generation if cluster is not None else 0
 
 
+def cluster_id(view: View) -> str:
+    """Return the cluster's id, which restored managers keep."""
+    cluster = view.cluster()
+    return cluster.id if cluster is not None else ""
+
+
 def unsupported(view: View, name: str, node_id: str) -> str:
     """Say why a node can't keep a sync volume; "" if it can."""
     node = view.get(Node, node_id)
@@ -41,9 +47,14 @@ def unsupported(view: View, name: str, node_id: str) -> str:
     return f"{there} can't keep sync volume {name}: `shoal doctor` on that node says what it lacks"
 
 
+def minors(view: View) -> set[int]:
+    """Return the device numbers that volumes have."""
+    return {each.sync.minor for each in view.all(ReplicatedVolume) if each.sync is not None}
+
+
 def created(view: View, name: str, asked: Wanted, node_id: str, now: int) -> ReplicatedVolume:
     """Return the record of a new volume. Its epochs begin above those of any earlier volume of that name."""
-    taken = {each.sync.minor for each in view.all(ReplicatedVolume) if each.sync is not None}
+    taken = minors(view)
     first = now // SECOND + 1
     sync = Mirror(
         size=asked.size,

@@ -41,6 +41,8 @@ def refilled(
         _check_idle(view, volume)
         after = _converted(view, volume, asked, now) if asked.convert else volume
         after = replace(after, unfinished=asked.source, task_id="")
+        if after.converted_from != asked.source:
+            after = replace(after, converted_from="")
     return after, replace(_answer(after), was_sync=volume.sync is not None, unfinished=volume.unfinished)
 
 
@@ -82,7 +84,7 @@ def _renewed(view: View, volume: ReplicatedVolume, asked: Refill, node_id: str, 
     new = records.mirror(records.created(view, volume.id, wanted, node_id, now))
     sync = replace(new, epoch=max(new.epoch, old.epoch + 1))
     after = decide.with_folder(volume, node_id).outranking(now).owned_by(node_id)
-    after = records.overtaken(after, *volume.folders)
+    after = records.overtaken(replace(after, converted_from=""), *volume.folders)
     return replace(
         after, sync=sync, removed_in=sync.epoch - 1, left_behind=(), task_id="", unfinished=asked.source
     )
@@ -127,6 +129,7 @@ def _converted(view: View, volume: ReplicatedVolume, asked: Refill, now: int) ->
         receivers=(),
         left_behind=(),
         folders=tuple(dict.fromkeys((*volume.folders, *volume.receivers))),
+        converted_from=asked.source,
     )
     if volume.sync is not None:
         if records.mirror(doubted(view, volume)).unheard:
@@ -148,8 +151,10 @@ def after_conversion(volume: ReplicatedVolume, node_id: str, report: Report) -> 
     if not volume.mirror_ended or report.epoch > volume.mirror_ended:
         return no_order(volume.id)
     copied = node_id == volume.node_id and bool(volume.unfinished)
-    replaced = not volume.unfinished and decide.has_its_copies(volume) and node_id not in volume.overtaken
+    whole = bool(volume.converted_from) and not volume.unfinished
+    replaced = whole and decide.has_its_copies(volume) and node_id not in volume.overtaken
     needless = copied or replaced or volume.removed or report.disk in ("missing", "inconsistent")
     role: Role = "none" if needless else "keep"
     ended, unique = volume.mirror_ended, node_id in volume.overtaken
-    return Order(volume.id, role, ended, volume.generation, set_aside=unique, converted=True)
+    said = Order(volume.id, role, ended, volume.generation, set_aside=unique, converted=True)
+    return replace(said, converted_from=volume.converted_from)

@@ -37,7 +37,10 @@ def reported(
             else:
                 volume = _of_secondary(view, volume, report, now)
                 alone = volume.node_id == node_id  # it has taken over, and the other copy is outdated
-    return volume, replace(order(view, volume, node_id), alone=alone, removed=removed)
+    said = replace(order(view, volume, node_id), alone=alone, removed=removed)
+    if said.epoch and node_id not in members(volume) and not volume.removed:
+        said = replace(said, epoch=max(said.epoch, report.epoch))  # it obeys no lower one
+    return volume, replace(said, cluster=records.cluster_id(view))
 
 
 def _after_reboot(volume: ReplicatedVolume, node_id: str, report: Report, now: int) -> ReplicatedVolume:
@@ -97,12 +100,17 @@ def _with_files(volume: ReplicatedVolume, node_id: str, report: Report) -> Repli
         return volume.without(node_id) if aside or node_id in members(volume) else gone(volume, node_id)
     if volume.removed:
         return with_folder(volume, node_id)
-    if node_id not in volume.folders or 0 < report.epoch <= volume.removed_in:
+    sync, paired = mirror(volume), report.was_primary or bool(report.twin)
+    later = paired and report.epoch > sync.epoch and node_id not in members(volume)
+    if node_id not in volume.folders or 0 < report.epoch <= volume.removed_in or later:
         return records.overtaken(with_folder(volume, node_id), node_id)
     if report.disk == "inconsistent":  # it was replaced amid a resync, so it is no last resort
         return replace(
             volume, left_behind=tuple(each for each in volume.left_behind if each.node_id != node_id)
         )
+    if report.disk in (*_WHOLE, "outdated") and not paired and report.epoch >= sync.paired_in:
+        unchecked = tuple(each for each in sync.unchecked if each != node_id)
+        return replace(volume, sync=replace(sync, unchecked=unchecked))
     return volume
 
 

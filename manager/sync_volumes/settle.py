@@ -32,6 +32,7 @@ def settled(view: View, volume: ReplicatedVolume, now: int) -> ReplicatedVolume 
         keys={id: key for id, key in sync.keys.items() if id in pair},
         rooms={id: room for id, room in sync.rooms.items() if id in pair},
         unusable=tuple(each for each in sync.unusable if each in pair),
+        unchecked=tuple(each.node_id for each in volume.left_behind if each.node_id in sync.unchecked),
     )
     errors = {id: text for id, text in volume.errors.items() if id in pair}
     return with_owner_state(view, replace(volume, sync=sync, errors=errors), now)
@@ -142,5 +143,6 @@ def _with_secondary(volume: ReplicatedVolume, node_id: str, now: int) -> Replica
     if sync.outdated_at and sync.secondary in volume.folders and whole:
         left = LeftBehind(node_id=sync.secondary, at=sync.outdated_at)
         volume = replace(volume, left_behind=(*volume.left_behind, left))
+        sync = replace(sync, unchecked=(*sync.unchecked, sync.secondary))  # a resync may have begun
     volume = replace(volume, sync=replace(sync, paired_in=sync.epoch, outdated_at=0, to_copy=0))
     return records.paired(volume, volume.node_id, node_id)

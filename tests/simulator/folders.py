@@ -94,7 +94,7 @@ class Folder:
         """The images that sync volumes set aside are not unpacked here."""
         return []
 
-    def discard_former_copies(self) -> bool:
+    def discard_former_copies(self, conversion: str) -> bool:
         """No volume is converted here."""
         return False
 

@@ -20,7 +20,6 @@ from cluster.objects import SetAside
 from cluster.protocol.codec import UNREADABLE
 from cluster.seams import SECOND
 from cluster.volumes.replicated import FOLDER, IMAGE
-from cluster.volumes.sync import FORMER_COPY
 from worker.replicated_volumes import disk, stamps
 from worker.replicated_volumes.pipes import CopyFailed
 from worker.replicated_volumes.stamps import Stamps, touch_changed
@@ -210,18 +209,20 @@ class Contents(Storage):
         remove_tree(path.parent)
         self._remove(doomed)
 
-    def discard_former_copies(self) -> bool:
-        """Remove the copies from before a conversion, and tell whether there were any."""
-        former = [each.id for each in self.set_aside() if each.reason == FORMER_COPY]
+    def discard_former_copies(self, conversion: str) -> bool:
+        """Remove the copies that were set aside for this conversion, and tell whether there were any."""
+        former = [each.id for each in self.set_aside() if conversion and each.conversion == conversion]
         for id in former:
             self.discard(id)
         return bool(former)
 
 
-def new_set_aside(reason: str, now: int) -> SetAside:
+def new_set_aside(reason: str, now: int, conversion: str = "") -> SetAside:
     """Return the record of data that is set aside now (ns); its id is that time, in UTC."""
     moment = datetime.fromtimestamp(now // SECOND, UTC)
-    return SetAside(id=f"{moment:%Y%m%d-%H%M%S}-{now % SECOND // 10**5:04d}", at=now, reason=reason)
+    return SetAside(
+        id=f"{moment:%Y%m%d-%H%M%S}-{now % SECOND // 10**5:04d}", at=now, reason=reason, conversion=conversion
+    )
 
 
 def _checked(name: str) -> str:

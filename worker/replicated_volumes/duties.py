@@ -182,7 +182,7 @@ class VolumeDuties:
         async with self._asking:
             age = self._clock.monotonic() - moment
             await self._managers.ask("/copied", Copied(duty.volume, duty.generation, age), Nothing)
-        await blocking(self._local.contents(duty.volume).discard_former_copies)
+        await blocking(self._local.contents(duty.volume).discard_former_copies, duty.converted_from)
 
     async def _tidy(self, duty: Duty) -> None:
         """Set aside what is overtaken; if the folder is not needed, remove all but that."""
@@ -193,7 +193,7 @@ class VolumeDuties:
         if not contents.is_empty():  # an ended container may keep the folder for long
             await self._managers.ask("/vacate", Named(duty.volume), Nothing)
             await blocking(contents.empty)
-        await blocking(contents.discard_former_copies)
+        await blocking(contents.discard_former_copies, duty.converted_from)
         if not contents.set_aside():
             await self.remove(duty.volume)
 

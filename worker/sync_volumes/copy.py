@@ -162,7 +162,8 @@ class Copy:
                 await self.store(replace(self.obeyed, linked=None))
             case "set-aside":
                 reason = "repair" if order.repair else "failover" if order.set_aside else FORMER_COPY
-                await drbd.set_aside(new_set_aside(reason, self._clock.now()))
+                conversion = "" if order.set_aside else order.converted_from
+                await drbd.set_aside(new_set_aside(reason, self._clock.now(), conversion))
                 await self._begin_anew()
             case "delete":
                 await self.delete()

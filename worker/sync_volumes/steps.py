@@ -48,6 +48,7 @@ class Obeyed(msgspec.Struct, frozen=True):
     twin: str = ""
     paired_in: int = 0
     minor: int = 0
+    cluster: str = ""
     formatted: bool = False
     unwanted: bool = False
     """The order was to keep nothing, so the folder goes once nothing else needs it."""
@@ -89,7 +90,8 @@ class Seen(msgspec.Struct, frozen=True):
 
 def obey(obeyed: Obeyed, order: Order) -> Obeyed | None:
     """Return what to store before acting on an order; None if the order is to be ignored."""
-    if not order.epoch or order.epoch < obeyed.epoch:
+    moved = "" != obeyed.cluster != order.cluster != ""  # the epochs of two clusters are unrelated
+    if not order.epoch or (order.epoch < obeyed.epoch and not moved):
         return None
     return replace(
         obeyed,
@@ -98,6 +100,7 @@ def obey(obeyed: Obeyed, order: Order) -> Obeyed | None:
         twin=order.twin.node_id if order.twin else "",
         paired_in=order.twin.paired_in if order.twin else 0,
         minor=order.minor or obeyed.minor,
+        cluster=order.cluster or obeyed.cluster,
         unwanted=order.role == "none" or order.removed or (order.role == "keep" and obeyed.unwanted),
         formatted=obeyed.formatted or order.formatted,
     )
@@ -114,6 +117,7 @@ def report(volume: str, obeyed: Obeyed, order: Order | None, seen: Seen) -> Repo
         twin=obeyed.twin,
         paired_in=obeyed.paired_in,
         minor=obeyed.minor,
+        cluster=obeyed.cluster,
         disk=seen.disk,
         peer_disk=seen.peer_disk if connected else "unknown",
         connected=connected,
@@ -172,6 +176,8 @@ def next_step(obeyed: Obeyed, order: Order, seen: Seen) -> Step | None:
         return _as_primary(obeyed, order, seen)
     if order.role == "secondary":
         return _as_secondary(obeyed, order, seen)
+    if order.check and seen.disk != "missing" and seen.link == "standalone":
+        return None if seen.up else "up"
     if seen.up:
         return _stop(seen)
     if order.role == "none":

@@ -255,11 +255,11 @@ class SyncVolume:
             return
         if not order.converted:
             await self._leave_async(order)
+        if self._seen.disk != "missing" and order.minor not in (0, copy.obeyed.minor) and copy.obeyed.epoch:
+            await self._stop()
+            if self._seen.up:
+                raise Conflict("its device has another number now, and the former one is still in use")
         if order.role in ("primary", "secondary"):
-            if self._seen.disk != "missing" and order.minor != copy.obeyed.minor and copy.obeyed.epoch:
-                await self._stop()
-                if self._seen.up:
-                    raise Conflict("its device has another number now, and the former one is still in use")
             self.folder(dict(order.labels), order.size)
             if self._seen.disk == "missing" and order.minor != copy.obeyed.minor:  # an import begins it anew
                 await copy.store(replace(copy.obeyed, formatted=False, grown=0))
@@ -276,7 +276,7 @@ class SyncVolume:
         elif order.redundant and (home := copy.home) is not None:
             if order.role != "primary":
                 await blocking(folders.end_filling, home)
-            if await blocking(self._local.contents(self.name).discard_former_copies):
+            if await blocking(self._local.contents(self.name).discard_former_copies, order.converted_from):
                 self._changed()
 
     async def _leave_async(self, order: Order) -> None:
@@ -292,7 +292,10 @@ class SyncVolume:
         ):
             raise Conflict("this node has it as an async volume, with newer data than the managers know")
         async with local.lock(name):
-            await folders.drop_async(local.contents(name), self._clock.now(), keep_copy=not order.redundant)
+            keep = not (order.redundant and order.converted_from)
+            await folders.drop_async(
+                local.contents(name), self._clock.now(), keep_copy=keep, conversion=order.converted_from
+            )
             self.folder(dict(order.labels), order.size or MIN_SIZE)
         self._changed()
 

@@ -167,7 +167,7 @@ async def test_another_node_drops_its_async_copy_and_keeps_what_it_had_set_aside
     b.contents.swap(b.contents.stage(), SetAside(id="old"), b.contents.state)
     await b.take(a.node, image=True)
     await SyncVolume(NAME, b.local, None, None, lambda: None, SystemClock())._leave_async(
-        Order(NAME, "secondary", generation=2, redundant=True)
+        Order(NAME, "secondary", generation=2, redundant=True, converted_from="x")
     )
     assert (b.local.is_sync(NAME), b.contents.storage, b.contents.is_empty()) == (True, "folder", True)
     assert [tree(b.contents.path_of(each.id)) for each in b.contents.set_aside()] == [before]
@@ -177,10 +177,10 @@ async def test_another_node_keeps_its_async_copy_until_the_mirror_has_the_data(a
     before = await a.begin(image=True)
     await (b := node("b")).take(a.node, image=True)
     await SyncVolume(NAME, b.local, None, None, lambda: None, SystemClock())._leave_async(
-        Order(NAME, "secondary", generation=2)
+        Order(NAME, "secondary", generation=2, converted_from="x")
     )
     assert [tree(b.contents.path_of(each.id)) for each in b.contents.set_aside()] == [before]
-    assert b.contents.discard_former_copies()
+    assert b.contents.discard_former_copies("x")
     assert b.contents.set_aside() == ()
 
 

@@ -265,7 +265,8 @@ def test_a_former_secondary_does_not_hide_the_present_pair_from_restored_manager
         await a.send(Report(NAME, later, twin="c", disk="inconsistent"))
         assert (world.primary, world.volume.sync.unheard) == (c, ("c",))
         await c.send(Report(NAME, later - 1, was_primary=True, twin="a", disk="uptodate"))
-        assert (await b.send(Report(NAME, later + 5, disk="unknown"))).epoch > later + 5
+        assert (await b.send(Report(NAME, later + 5, disk="unknown"))).epoch == later + 5
+        assert world.volume.sync.epoch < later + 5
 
     run(scenario)
 
@@ -340,5 +341,35 @@ def test_a_secondary_that_was_replaced_amid_a_resync_is_no_last_resort(run):
         await until(lambda: world.volume.left_behind)
         await b.send(replace(b.reports[-1], disk="inconsistent"))
         assert not world.volume.left_behind
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("whole", [True, False])
+def test_a_left_behind_copy_that_has_rebooted_is_looked_at_before_it_is_offered(run, whole):
+    async def scenario(world, a, b, c):
+        for host in (a, b):
+            host.lose_power()
+        b.kernel.files[NAME].state = "consistent" if whole else "inconsistent"
+        world.change(ReplicatedVolume, NAME, lambda volume: _with_secondary(volume, "c", world.clock.now()))
+        await until(lambda: world.volume.left_behind)
+        b.start()
+        await asyncio.sleep(20)
+        assert (device(b), NAME in b.kernel.files) == (None, True)
+        with nullcontext() if whole else pytest.raises(FailedPrecondition, match="no whole copy"):
+            assert by_hand(world.view(), world.volume, "", "user", 1, force=True)[0].node_id == "b"
+
+    run(scenario)
+
+
+def test_a_volume_goes_on_under_another_device_number(run):
+    async def scenario(world, a, b, c):
+        backup = list(world.store.snapshot())
+        await world.restore(backup)
+        await world.store.update(
+            lambda tx: tx.update(replace(world.volume, sync=replace(world.volume.sync, minor=1009)))
+        )
+        await until(lambda: all(device(each) and device(each).minor == 1009 for each in (a, b)))
+        await world.settle()
 
     run(scenario)

@@ -176,6 +176,7 @@ async def test_a_task_on_a_third_node_makes_that_the_secondary(m):
 async def test_a_replaced_secondary_is_the_last_resort_until_the_new_one_is_in_sync(m):
     await m.task("u", "c")
     await m.use("u")
+    await m.report("b")
     await m.set("a")
     assert (await by_hand(m, force=True)).to_host == "b"
 
@@ -272,6 +273,7 @@ async def test_restored_managers_go_on_without_a_node_only_by_force(m):
 
 async def test_a_volume_that_is_newer_than_the_backup_is_found_on_its_nodes():
     m = await Managers().begin(used=False)
+    await m.restore()
     assert (await m.report("c", disk="missing")).epoch == 0
     assert m.volume is None
     await m.report("c", epoch=9, twin="b", minor=1003, formatted=True)
