@@ -31,9 +31,10 @@ from shoal.daemon.agent.task_volumes import TaskVolumes
 from tests.simulator.clock import NodeClock
 from tests.simulator.devices import devices_of
 from tests.simulator.disk import Disk
+from tests.simulator.executor import SimExecutor, SimPlane
 from tests.simulator.http import Caller, Request
 from tests.simulator.loop import Process
-from tests.simulator.machine import Machine, SimExecutor, SimPlane
+from tests.simulator.machine import Machine
 from tests.simulator.manager import RAFT, SimCore, manage
 from tests.simulator.moves import SimMoves
 from tests.simulator.network import Certificate

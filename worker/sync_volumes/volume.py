@@ -7,35 +7,20 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import aclosing, suppress
-from pathlib import Path
 
 from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import Conflict, ShoalError
 from cluster.seams import SECOND, Clock
-from cluster.volumes.replicated import (
-    DRIVER,
-    FOLDER,
-    MIN_SIZE,
-    REPLICATION,
-    SIZE,
-    SYNC,
-    size_option,
-    volume_size,
-)
 from cluster.volumes.sync import Order, Report
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.managers import Managers
-from worker.replicated_volumes.state import State
-from worker.replicated_volumes.storage import ASIDE
-from worker.runtime.copy_up import MIRROR
-from worker.runtime.rootfs import remove_tree
-from worker.sync_volumes import folders, health, set_aside, steps
+from worker.sync_volumes import health, steps
 from worker.sync_volumes.copy import Copy
 from worker.sync_volumes.drbd import Drbd
+from worker.sync_volumes.home import Home
 from worker.sync_volumes.steps import Seen, Step
-from worker.sync_volumes.threads import blocking
 from worker.sync_volumes.tunnels import Tunnels
 
 log = logging.getLogger("shoal.volumes")
@@ -43,7 +28,6 @@ log = logging.getLogger("shoal.volumes")
 SETTLED, UNSETTLED, MIN_PAUSE = 20 * SECOND, 2 * SECOND, SECOND // 10
 """Without an event, the next round comes after one of these times."""
 _ASK_TIMEOUT_SECONDS = 5.0
-_UNPACK_EVERY = 600 * SECOND
 
 
 class SyncVolume:
@@ -60,8 +44,8 @@ class SyncVolume:
     ) -> None:
         """`changed` has the node tell the managers of its folders."""
         self.name, self._local, self._managers = name, local, managers
-        self._tunnels, self._changed, self._clock = tunnels, changed, clock
-        self.copy = Copy(name, local, tunnels, clock)
+        self._tunnels, self._clock = tunnels, clock
+        self.home = Home(name, local, tunnels, changed, clock)
         self.wake, self.progress = asyncio.Event(), asyncio.Event()
         """`progress` is set when a round has ended."""
         self.error = self._no_key = ""
@@ -70,7 +54,11 @@ class SyncVolume:
         self._turn = asyncio.Lock()
         self._stepping = False
         self._watch: tuple[Drbd, asyncio.Task[None]] | None = None
-        self._unpack_at = 0
+
+    @property
+    def copy(self) -> Copy:
+        """Return this node's copy."""
+        return self.home.copy
 
     @property
     def usable(self) -> bool:
@@ -82,30 +70,6 @@ class SyncVolume:
         """Say what is wrong with this node's copy; "" if nothing is."""
         fault = "" if self._seen.disk == "missing" else health.fault(self.copy.observed)  # it is made anew
         return self.error or fault or self._no_key
-
-    def folder(self, labels: dict[str, str], size: int) -> None:
-        """Make the volume's folder, or take over an empty one. Raises Conflict, OSError."""
-        name, store = self.name, self._local.store
-        options = {REPLICATION: SYNC, SIZE: size_option(size)}
-        if not self._local.driver(name):
-            store.create(name, driver=DRIVER, labels=labels, options=options)
-        elif not self._local.is_sync(name):
-            contents = self._local.contents(name) if self._local.driver(name) == DRIVER else None
-            if not (contents and contents.storage == FOLDER and contents.is_empty()) or self._local.running(
-                name
-            ):
-                raise Conflict(f"this node has another volume of the name {name}: remove that first")
-            store.convert(name, options)
-        elif not (data := store.get(name).path).parent.exists():  # somebody has deleted the folder
-            data.parent.mkdir(mode=0o700)
-            data.mkdir()
-            store.convert(name, options)
-        elif size > volume_size(store.get(name).options[SIZE]):
-            with suppress(OSError):  # the option only informs, and a full disk must not keep an order back
-                store.convert(name, options)
-        if not (mark := store.get(name).path.with_name(MIRROR)).exists():
-            mark.touch()
-            self.copy.obeyed = steps.Obeyed()
 
     async def run(self) -> None:
         """Go round until the node has nothing of the volume, and is not wanted for it."""
@@ -157,7 +121,7 @@ class SyncVolume:
             if (order := await self._ask(report)) is None:
                 return SECOND
             await self._obey_or_stop(order)
-            await self._tidy()
+            await self.home.tidy(self._seen)
         except (ShoalError, OSError) as error:
             if self.error != (said := str(error) or type(error).__name__):
                 log.warning("volume %s: %s", self.name, said)
@@ -218,13 +182,8 @@ class SyncVolume:
             used=self.copy.observed.used,
             in_use=bool(plain) and bool(self.copy.holds or plain.intersection(local.running(name))),
             error=self.trouble,
-            unfinished=folders.filling(home) if (home := self._folder_here()) else "",
+            unfinished=self.home.filling(),
         )
-
-    def _folder_here(self) -> Path | None:
-        """Return the volume's folder, also if that is still an async volume's."""
-        here = self._local.driver(self.name) == DRIVER
-        return self._local.store.get(self.name).path.parent if here else None
 
     async def _ask(self, report: Report) -> Order | None:
         try:
@@ -254,13 +213,13 @@ class SyncVolume:
                 await self._take("up", order)  # managers in doubt need to know whether the copy is whole
             return
         if not order.converted:
-            await self._leave_async(order)
+            await self.home.leave_async(order)
         if self._seen.disk != "missing" and order.minor not in (0, copy.obeyed.minor) and copy.obeyed.epoch:
             await self._stop()
             if self._seen.up:
                 raise Conflict("its device has another number now, and the former one is still in use")
         if order.role in ("primary", "secondary"):
-            self.folder(dict(order.labels), order.size)
+            self.home.make(dict(order.labels), order.size)
             if self._seen.disk == "missing" and order.minor != copy.obeyed.minor:  # an import begins it anew
                 await copy.store(replace(copy.obeyed, formatted=False, grown=0))
         await copy.store(steps.obey(copy.obeyed, order) or copy.obeyed)
@@ -269,50 +228,7 @@ class SyncVolume:
             await self._tunnels.open(order.minor, order.twin)  # a firewall's reload may have harmed it
         if self._seen.up and (drbd := copy.drbd):
             await drbd.keep_reserved(copy.observed)
-        if order.converted:
-            await self._become_async()
-        elif order.removed and (home := copy.home) is not None:
-            await blocking(remove_tree, home / ASIDE)
-        elif order.redundant and (home := copy.home) is not None:
-            if order.role != "primary":
-                await blocking(folders.end_filling, home)
-            if await blocking(self._local.contents(self.name).discard_former_copies, order.converted_from):
-                self._changed()
-
-    async def _leave_async(self, order: Order) -> None:
-        """Clear and take over the folder that the volume had here before it was converted."""
-        local, name = self._local, self.name
-        if local.driver(name) != DRIVER or local.is_sync(name):
-            return
-        if local.running(name) or local.lock(name).locked():
-            raise Conflict("its former folder on this node is still in use")
-        if (
-            local.contents(name).state.generation > order.generation
-            and local.contents(name).state.role != "blank"
-        ):
-            raise Conflict("this node has it as an async volume, with newer data than the managers know")
-        async with local.lock(name):
-            keep = not (order.redundant and order.converted_from)
-            await folders.drop_async(
-                local.contents(name), self._clock.now(), keep_copy=keep, conversion=order.converted_from
-            )
-            self.folder(dict(order.labels), order.size or MIN_SIZE)
-        self._changed()
-
-    async def _become_async(self) -> None:
-        """Hand the folder over, once the device and its files are gone."""
-        if (home := self.copy.home) is not None and self._seen.disk == "missing" and not self._seen.up:
-            await self._tunnels.release(self.name)
-            for image in set_aside.images(home):
-                try:
-                    await blocking(set_aside.unpack, image)
-                except (ShoalError, OSError) as error:  # the image stays, and the volume needs this node
-                    log.warning("%s is not unpacked: %s", image, error)
-            await blocking(self._local.contents(self.name).note, State("blank"))
-            (home / MIRROR).unlink(missing_ok=True)
-            self._local.store.convert(self.name, {})
-            self.copy = Copy(self.name, self._local, self._tunnels, self._clock)
-            self._changed()
+        await self.home.finish(order, self._seen)
 
     async def _follow(self, order: Order) -> None:
         """Take each step at most once, so that one without effect is reported and not repeated."""
@@ -331,24 +247,3 @@ class SyncVolume:
             self._seen = replace(self._seen, mounted=False)
             self._stepping = False
         self._seen = await self.copy.observe()
-
-    async def _tidy(self) -> None:
-        """Unpack what was set aside, and remove a folder that has nothing left."""
-        if (home := self.copy.home) is None or self._seen.promoted:
-            return
-        if self._seen.disk == "missing":
-            await self._tunnels.release(self.name)  # before the folder goes, as in `remove`
-        if (images := set_aside.images(home)) and self._unpack_at <= self._clock.monotonic():
-            self._unpack_at = self._clock.monotonic() + _UNPACK_EVERY
-            try:
-                for image in images:
-                    await blocking(set_aside.unpack, image)
-                self._unpack_at = 0
-            finally:
-                self._changed()
-        elif self.copy.obeyed.unwanted and self._seen.disk == "missing" and not images:
-            contents = self._local.contents(self.name)
-            needed = self._local.store.users(self.name) or self._local.lock(self.name).locked()
-            if not needed and not contents.set_aside() and contents.is_empty():
-                self._local.drop(self.name)
-                self._changed()

@@ -92,7 +92,7 @@ class SyncVolumes:
 
     def folder(self, name: str, labels: Collection[tuple[str, str]]) -> None:
         """Make a volume's folder; the first order gives it its size. Raises ShoalError, OSError."""
-        self._volume(name).folder(dict(labels), MIN_SIZE)
+        self._volume(name).home.make(dict(labels), MIN_SIZE)
 
     def usable(self, name: str) -> bool:
         """Tell whether this node is a volume's primary, and has it mounted."""

@@ -25,8 +25,9 @@ from worker import syscalls
 from worker.replicated_volumes import disk, freezer, rsync
 from worker.replicated_volumes.freezer import Freezer
 from worker.sync_volumes import devices, folders, orders
+from worker.sync_volumes.home import Home
+from worker.sync_volumes.steps import Seen
 from worker.sync_volumes.tunnels import Tunnels
-from worker.sync_volumes.volume import SyncVolume
 
 pytestmark = pytest.mark.host
 TO_SYNC, TO_ASYNC = {"replication": "sync", "size": "64m"}, {"replication": "async"}
@@ -59,17 +60,15 @@ class Primary:
         return await self.node.order(action, archive, sync=True, **fields)
 
     def folder(self, name, labels):
-        SyncVolume(name, self.node.local, None, None, lambda: None, SystemClock()).folder({}, 64 << 20)
+        Home(name, self.node.local, None, lambda: None, SystemClock()).make({}, 64 << 20)
 
     def follow(self, names):
         files = devices.Files(self.node.data.parent)
         if self.record is not None and self.record.sync is None and files.room():
             disk.unmount(self.node.data)
             files.remove()
-            loop = SyncVolume(
-                NAME, self.node.local, None, Tunnels(lambda: None, None), lambda: None, SystemClock()
-            )
-            self.ending = asyncio.create_task(loop._become_async())
+            home = Home(NAME, self.node.local, Tunnels(lambda: None, None), lambda: None, SystemClock())
+            self.ending = asyncio.create_task(home._become_async(Seen()))
 
     def usable(self, name):
         return self.node.data.is_mount()
@@ -81,8 +80,8 @@ class Primary:
         if self.broken:
             raise ShoalError("no device")
         if not (files := devices.Files(self.node.data.parent)).room():
-            loop = SyncVolume(name, self.node.local, None, None, lambda: None, SystemClock())
-            await loop._leave_async(
+            home = Home(name, self.node.local, None, lambda: None, SystemClock())
+            await home.leave_async(
                 Order(name, "primary", generation=self.record.generation, size=self.record.sync.size)
             )
             files.begin(self.record.sync.size)
@@ -166,7 +165,7 @@ async def test_another_node_drops_its_async_copy_and_keeps_what_it_had_set_aside
     await b.take(a.node, image=True)
     b.contents.swap(b.contents.stage(), SetAside(id="old"), b.contents.state)
     await b.take(a.node, image=True)
-    await SyncVolume(NAME, b.local, None, None, lambda: None, SystemClock())._leave_async(
+    await Home(NAME, b.local, None, lambda: None, SystemClock()).leave_async(
         Order(NAME, "secondary", generation=2, redundant=True, converted_from="x")
     )
     assert (b.local.is_sync(NAME), b.contents.storage, b.contents.is_empty()) == (True, "folder", True)
@@ -176,7 +175,7 @@ async def test_another_node_drops_its_async_copy_and_keeps_what_it_had_set_aside
 async def test_another_node_keeps_its_async_copy_until_the_mirror_has_the_data(a, node):
     before = await a.begin(image=True)
     await (b := node("b")).take(a.node, image=True)
-    await SyncVolume(NAME, b.local, None, None, lambda: None, SystemClock())._leave_async(
+    await Home(NAME, b.local, None, lambda: None, SystemClock()).leave_async(
         Order(NAME, "secondary", generation=2, converted_from="x")
     )
     assert [tree(b.contents.path_of(each.id)) for each in b.contents.set_aside()] == [before]
@@ -188,7 +187,7 @@ async def test_a_node_does_not_obey_managers_from_before_a_conversion(a):
     before = await a.begin()
     a.node.contents.own(9)
     with pytest.raises(ShoalError, match="newer data than the managers know"):
-        await SyncVolume(NAME, a.node.local, None, None, lambda: None, SystemClock())._leave_async(
+        await Home(NAME, a.node.local, None, lambda: None, SystemClock()).leave_async(
             Order(NAME, "primary", generation=8)
         )
     assert "has replication=async" in await _without_managers(a.node)
