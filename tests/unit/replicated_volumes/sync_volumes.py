@@ -2,9 +2,10 @@
 
 from msgspec.structs import replace
 
-from cluster.objects import SYNC_VOLUMES, Mirror, ReplicatedVolume
+from cluster.objects import SYNC_VOLUMES, Mirror, ReplicatedVolume, VolumeCopy
 from cluster.seams import SECOND
 from cluster.states import NodeState
+from cluster.volumes.sync import Refill
 from tests.fakes.world import World
 from tests.unit.replicated_volumes.volumes import KNOWS, node
 
@@ -25,3 +26,10 @@ def view_of(*objects):
     for each in objects:
         world.put(each)
     return world.view
+
+
+NOW = 1000 * SECOND
+COPIED = ReplicatedVolume(id="data", node_id="a", generation=3, copies=(VolumeCopy(node_id="b", at=1),))
+TO_SYNC = Refill("data", "", "begin", "x", convert=True, options={"replication": "sync", "size": "1g"})
+TO_ASYNC = replace(TO_SYNC, options={"replication": "async", "copies": "2"})
+PAIR = (capable("a"), capable("b"))

@@ -4,8 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument
-from cluster.objects import ReplicatedVolume, SetAside, VolumeCopy
-from cluster.seams import SECOND
+from cluster.objects import SetAside, VolumeCopy
 from cluster.states import NodeState
 from cluster.volumes.replicated import Folder, Locate, Replace
 from cluster.volumes.sync import Refill, Report
@@ -14,15 +13,18 @@ from manager.replicated_volumes.problems import problems
 from manager.sync_volumes import tasks
 from manager.sync_volumes.orders import order
 from manager.sync_volumes.refill import after_conversion, refilled
-from tests.unit.replicated_volumes.sync_volumes import MIRRORED, capable, view_of
+from tests.unit.replicated_volumes.sync_volumes import (
+    COPIED,
+    MIRRORED,
+    NOW,
+    PAIR,
+    TO_ASYNC,
+    TO_SYNC,
+    capable,
+    view_of,
+)
 from tests.unit.replicated_volumes.volumes import node, task
 from worker.sync_volumes import steps
-
-NOW = 1000 * SECOND
-COPIED = ReplicatedVolume(id="data", node_id="a", generation=3, copies=(VolumeCopy(node_id="b", at=1),))
-TO_SYNC = Refill("data", "", "begin", "x", convert=True, options={"replication": "sync", "size": "1g"})
-TO_ASYNC = replace(TO_SYNC, options={"replication": "async", "copies": "2"})
-PAIR = (capable("a"), capable("b"))
 
 
 def test_no_task_gets_the_volume_until_it_is_filled():

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from msgspec.structs import replace
 
-from cluster.objects import SYNC_VOLUMES, Cluster, Node, ReplicatedVolume, Service, Task
+from cluster.objects import SYNC_VOLUMES, Cluster, Node, ReplicatedVolume, Service, Task, VolumeCopy
 from cluster.objects.formats import Format
 from cluster.states import NodeState
 from cluster.volumes.replicated import Use
@@ -105,3 +105,17 @@ class Managers:
         order = await sync_volumes.report(self.access, node_id, Report("data", **known | fields))
         await self.after(0)
         return order
+
+
+ASYNC = ReplicatedVolume(
+    id="data", node_id="a", generation=5, folders=("a", "b"), copies=(VolumeCopy(node_id="b", at=1),)
+)
+OF_A = {"epoch": 50, "was_primary": True, "twin": "b", "minor": 1000, "formatted": True}
+OF_B = OF_A | {"was_primary": False, "twin": "a"}
+
+
+async def from_backup():
+    managers = await Managers().begin(used=False)
+    await managers.put(ASYNC)
+    await managers.restore()
+    return managers

@@ -2,24 +2,10 @@
 
 from msgspec.structs import replace
 
-from cluster.objects import ReplicatedVolume, VolumeCopy
 from cluster.volumes.replicated import Folder
 from manager.replicated_volumes import decide, operations
-from tests.unit.sync_volumes.managers import GOOD, Managers
+from tests.unit.sync_volumes.managers import GOOD, OF_A, OF_B, Managers, from_backup
 from worker.sync_volumes import steps
-
-ASYNC = ReplicatedVolume(
-    id="data", node_id="a", generation=5, folders=("a", "b"), copies=(VolumeCopy(node_id="b", at=1),)
-)
-OF_A = {"epoch": 50, "was_primary": True, "twin": "b", "minor": 1000, "formatted": True}
-OF_B = OF_A | {"was_primary": False, "twin": "a"}
-
-
-async def from_backup():
-    managers = await Managers().begin(used=False)
-    await managers.put(ASYNC)
-    await managers.restore()
-    return managers
 
 
 async def test_a_mirror_is_adopted_once_both_of_its_nodes_have_reported():

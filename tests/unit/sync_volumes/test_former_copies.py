@@ -11,8 +11,16 @@ from cluster.volumes.sync import FORMER_COPY, Refill, Report
 from manager.replicated_volumes import decide, operations
 from manager.sync_volumes.orders import order
 from manager.sync_volumes.refill import after_conversion, refilled
-from tests.unit.replicated_volumes.sync_volumes import MIRRORED, capable, view_of
-from tests.unit.replicated_volumes.test_refill import COPIED, NOW, PAIR, TO_ASYNC, TO_SYNC
+from tests.unit.replicated_volumes.sync_volumes import (
+    COPIED,
+    MIRRORED,
+    NOW,
+    PAIR,
+    TO_ASYNC,
+    TO_SYNC,
+    capable,
+    view_of,
+)
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.storage import ASIDE, DATA
 

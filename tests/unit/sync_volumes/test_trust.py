@@ -9,8 +9,7 @@ from cluster.volumes.replicated import MAX_SIZE, Folder, Wanted
 from manager.replicated_volumes import decide, operations
 from manager.replicated_volumes.outage import blocked
 from manager.sync_volumes import failover, records
-from tests.unit.sync_volumes.managers import GIB, GOOD, Managers, node
-from tests.unit.sync_volumes.test_converted_since_backup import ASYNC, OF_A, from_backup
+from tests.unit.sync_volumes.managers import ASYNC, GIB, GOOD, OF_A, Managers, from_backup, node
 from worker.sync_volumes import steps
 
 LATE = 1 << 40
