@@ -28,6 +28,7 @@ SHOAL, BY_HAND, TUNNELLED, PLAIN = (
 OTHERS = (BY_HAND, TUNNELLED, PLAIN)
 LOAD = database(60 << 20, TURN_SECONDS)
 _VOLUME_BYTES = 512 << 20
+_PLACED = "docker service ps --format '{{.Node}}' db | head -n 1"
 _WAIT_SECONDS = 180
 _CALM_SECONDS = 5
 """A daemon that has just started gets this time to catch up with its node."""
@@ -48,15 +49,17 @@ class Databases:
         image = " ".join((*(f"--env {each}" for each in LOAD.container["Env"]), LOAD.image.reference))
         options = f"volume-driver=shoal,volume-opt=replication=sync,volume-opt=size={_VOLUME_BYTES}"
         create = "docker service create --detach --no-resolve-image --name"
-        # A constraint would bind both copies, so a task on the manager sends the server to the emptier node.
+        self._manager.run("docker swarm update --dispatcher-heartbeat 30s")  # the load starves a machine
+        # A constraint would bind both copies, so the manager is paused until the task has its node.
         self._manager.run(
-            f"{create} ballast --constraint node.role==manager --stop-signal KILL busybox sleep 1000; "
-            f"sleep 1; {create} db --mount type=volume,source=db,target={LOAD.target},{options} {image}"
+            f"{create} db --replicas 0 --mount type=volume,source=db,target={LOAD.target},{options} {image}; "
+            f"docker node update --availability pause {self._manager.name}; docker service scale --detach db=1"
         )
+        eventually("the task is placed", lambda: self._manager.run(_PLACED) == writer.name, _WAIT_SECONDS, 1)
+        self._manager.run(f"docker node update --availability active {self._manager.name}")
         task = eventually(
             "the task runs", lambda: writer.run("docker ps --quiet --filter name=db"), _WAIT_SECONDS, 2
         )
-        self._manager.run("docker service rm ballast")
         folders = {
             BY_HAND: drbd_by_hand.volume(pair, [each.address for each in pair], 0, _VOLUME_BYTES),
             TUNNELLED: drbd_by_hand.volume(pair, drbd_by_hand.tunnel(pair), 1, _VOLUME_BYTES),
