@@ -1,6 +1,5 @@
 """Benchmarks that need DRBD run on the machines of `tests/machines`, which have kernels of their own."""
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,15 +12,9 @@ RECORDS = Path("build/bench-machines")
 
 @contextmanager
 def machines(count: int = 3, managers: int = 3) -> Iterator[Trio]:
-    """Give a new cluster with the images of busybox and PostgreSQL, which is gone afterwards.
-
-    Each machine has a core to itself, if the host has so many.
-    """
+    """Give a new cluster with the images of busybox and PostgreSQL, which is gone afterwards."""
     RECORDS.mkdir(parents=True, exist_ok=True)
     with three_machines(RECORDS.absolute()) as three:
         cluster = three.part(count, managers)
-        if len(cores := sorted(os.sched_getaffinity(0))) >= count:
-            for machine, core in zip(cluster.machines, cores, strict=False):
-                machine.core = core
         cluster.found()
         yield cluster

@@ -53,7 +53,8 @@ class Databases:
         # A constraint would bind both copies, so the manager is paused until the task has its node.
         self._manager.run(
             f"{create} db --replicas 0 --mount type=volume,source=db,target={LOAD.target},{options} {image}; "
-            f"docker node update --availability pause {self._manager.name}; docker service scale --detach db=1"
+            f"docker node update --availability pause {self._manager.name}; "
+            "docker service scale --detach db=1"
         )
         eventually("the task is placed", lambda: self._manager.run(_PLACED) == writer.name, _WAIT_SECONDS, 1)
         self._manager.run(f"docker node update --availability active {self._manager.name}")
