@@ -97,7 +97,8 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str
         return f"{lost}; the secondary {there} takes over{after}"
     if sync.in_sync:
         return f"{lost}: bring it back, or let {there} take over without loss: `shoal volume failover {name}`"
-    if volume.left_behind or (sync.outdated_at and sync.secondary not in sync.unusable):
+    has_copy = sync.outdated_at or sync.rooms.get(sync.secondary)
+    if volume.left_behind or (has_copy and sync.secondary not in sync.unusable):
         return f"{lost}, and the other copy is outdated: bring it back, or accept the loss: {force}"
     if up and volume.failovers and (volume.overtaken or volume.set_aside):
         return (

@@ -104,6 +104,8 @@ def _copies(nodes: Nodes, volume: ReplicatedVolume, now: int) -> dict[str, int]:
         found = {each: known for each in records.members(volume) if each not in sync.unheard}
     elif sync.in_sync or sync.outdated_at:
         found[sync.secondary] = sync.outdated_at or now
+    elif sync.rooms.get(sync.secondary):  # restored managers may not know since when it is outdated
+        found[sync.secondary] = volume.created_at
     for each in sorted(volume.left_behind, key=lambda each: -each.at):
         if each.node_id not in sync.unchecked:
             found.setdefault(each.node_id, each.at)
