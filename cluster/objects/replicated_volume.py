@@ -73,6 +73,8 @@ class SetAside(Record, frozen=True):
     modified: int = 0
     conversion: str = ""
     """A former copy may go once its volume has new copies with this `ReplicatedVolume.converted_from`."""
+    incomplete: bool = False
+    """This copy of a sync volume had missed writes, so its files can't be trusted."""
 
 
 class Verification(Record, frozen=True):

@@ -140,7 +140,9 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
             "repair": "it is the copy that differed from the primary's",
             "convert": "it is the data from before a conversion",
         }.get(data.reason, "the node found it where the volume was to go")
-        if data.modified:
+        if data.incomplete:
+            why = "it is an incomplete copy, whose resync had not ended or whose disk had failed"
+        elif data.modified:
             why += f"; it was last written at {utc(data.modified)}"
         yield Problem(
             name,
@@ -168,6 +170,8 @@ def _way_back(view: View, volume: ReplicatedVolume, failover: Failover, own: lis
 
 
 def _uses(name: str, data: SetAside) -> str:
+    if data.incomplete:
+        return "It can't be exported or restored"
     return (
         f"`shoal volume export {name} FILE --set-aside {data.id}` saves it, "
         f"`shoal volume restore {name} {data.id}` makes it the present data"

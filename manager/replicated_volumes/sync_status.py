@@ -28,7 +28,7 @@ def percent(mirror: Mirror) -> int | None:
     """Return how much of the device the secondary has; None if the primary has reported no amount."""
     if mirror.in_sync:
         return 100
-    if not mirror.to_copy:
+    if not mirror.to_copy or not mirror.rooms.get(mirror.secondary, 1):  # it has reported no files
         return None
     return max(0, capacity(mirror) - mirror.to_copy) * 100 // max(1, capacity(mirror))
 

@@ -21,6 +21,8 @@ from worker.replicated_volumes import disk
 from worker.volumes.store import write_durably
 
 DATA, METADATA, ASIDE = "data.img", "metadata.img", "aside"
+_SUPERBLOCK = struct.Struct(">56xII")  # the flags and the magic of the kernel's meta_data_on_disk
+_MAGICS, _CONSISTENT = (0x8374026B, 0x8374026C), 1  # <linux/drbd.h>
 _RECORD = "record.json"
 _BLOCK, _MIB = 4096, 1 << 20
 _BYTES_A_BITMAP_BYTE = 8 * _BLOCK
@@ -106,12 +108,23 @@ class Files:
         if (place / DATA).exists():
             raise FileExistsError(f"{place / DATA} exists, and is not overwritten")
         found = self.data.stat()
-        record = msgspec.structs.replace(record, size=found.st_size, modified=found.st_mtime_ns)
+        record = msgspec.structs.replace(
+            record, size=found.st_size, modified=found.st_mtime_ns, incomplete=self._inconsistent()
+        )
         write_durably(place / _RECORD, msgspec.json.encode(record))
         self.data.rename(place / DATA)
         for folder in (place, place.parent, self.folder):
             sync_directory(folder)
         self.remove()
+
+    def _inconsistent(self) -> bool:
+        """Tell whether DRBD's metadata says that a resync has not ended, or that a write has failed."""
+        try:
+            with self.metadata.open("rb") as file:
+                flags, magic = _SUPERBLOCK.unpack(file.read(_SUPERBLOCK.size))
+        except (FileNotFoundError, struct.error):
+            return False
+        return magic in _MAGICS and not flags & _CONSISTENT
 
     def asides(self) -> tuple[SetAside, ...]:
         """Return what was set aside, the oldest first."""

@@ -127,10 +127,12 @@ class Home:
             return
         if seen.disk == "missing":
             await self._tunnels.release(self.name)  # before the folder goes, as in `remove`
-        if (images := set_aside.images(home)) and self._unpack_at <= self._clock.monotonic():
+        images = set_aside.images(home)
+        whole = [each for each in images if not set_aside.incomplete(each)]
+        if whole and self._unpack_at <= self._clock.monotonic():
             self._unpack_at = self._clock.monotonic() + _UNPACK_EVERY
             try:
-                for image in images:
+                for image in whole:
                     await blocking(set_aside.unpack, image)
                 self._unpack_at = 0
             finally:

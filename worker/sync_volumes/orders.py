@@ -210,6 +210,11 @@ class SyncOrders:
 def _unpacked(contents: Contents, id: str) -> Path:
     """Return the folder of set-aside data. Raises NotFound, Conflict."""
     if image := set_aside.packed(contents.data.parent, id):
+        if set_aside.incomplete(image):
+            raise Conflict(
+                "that copy is incomplete: its resync had not ended, or its disk had failed. To salvage "
+                f"files, run `e2fsck` on a copy of the ext4 image {image}, and mount that"
+            )
         raise Conflict(
             f"that data is still the ext4 image {image}. Its node tries to unpack it every 10 minutes, "
             "which needs room; if it is damaged, run `e2fsck` on a copy of it, and mount that"

@@ -18,6 +18,12 @@ def images(home: Path) -> list[Path]:
     return sorted(home.glob(f"{ASIDE}/*/{devices.DATA}"))
 
 
+def incomplete(image: Path) -> bool:
+    """Tell whether an image is half a copy. Such a one is never mounted: it could pass for whole."""
+    home = image.parents[2]
+    return any(each.incomplete for each in devices.Files(home).asides() if each.id == image.parent.name)
+
+
 def packed(home: Path, id: str) -> Path | None:
     """Return the image of set-aside data that is not unpacked; None if there is no such."""
     found = (each for each in images(home) if each.parent.name == id)
@@ -32,7 +38,9 @@ def discard(image: Path) -> None:
 
 
 def unpack(image: Path) -> None:
-    """Replace an image by a folder of its files. Raises ShoalError, OSError; the image stays then."""
+    """Replace a whole image by a folder of its files. Raises ShoalError, OSError; the image stays then."""
+    if incomplete(image):
+        return
     mounted, partial, whole = (image.with_name(name) for name in ("mounted", "partial", DATA))
     disk.unmount(mounted)
     if not whole.exists():

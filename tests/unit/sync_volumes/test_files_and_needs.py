@@ -6,7 +6,7 @@ import pytest
 
 from cluster.errors import Unavailable
 from cluster.objects.replicated_volume import SetAside
-from worker.sync_volumes import devices, needs
+from worker.sync_volumes import devices, needs, set_aside
 
 MIB = 1 << 20
 
@@ -34,6 +34,19 @@ def test_what_is_set_aside_outlasts_the_copy(tmp_path: Path) -> None:
     files.remove()
     assert [(each.id, each.size) for each in files.asides()] == [("a", 4)]
     assert (tmp_path / "aside/a/data.img").read_bytes() == b"mine"
+
+
+@pytest.mark.parametrize(("flags", "incomplete"), [(0x00, True), (0x08, True), (0x01, False), (0x11, False)])
+def test_half_a_copy_is_set_aside_as_such(tmp_path: Path, flags: int, incomplete: bool) -> None:
+    files = devices.Files(tmp_path)
+    files.data.write_bytes(b"mine")
+    files.metadata.write_bytes(bytes(56) + flags.to_bytes(4) + bytes.fromhex("8374026c") + bytes(4032))
+    files.set_aside(SetAside(id="a"))
+    (image,) = set_aside.images(tmp_path)
+    assert set_aside.incomplete(image) is files.asides()[0].incomplete is incomplete
+    if incomplete:
+        set_aside.unpack(image)
+        assert sorted(each.name for each in image.parent.iterdir()) == ["data.img", "record.json"]
 
 
 def node(root: Path, helper: str = "drbdadm", resources: str = "", version: str = "8.4.11") -> Path:
