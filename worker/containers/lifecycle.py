@@ -87,7 +87,7 @@ class Lifecycle:
                 await held.enter_async_context(self._locks[id])
                 root = self._running_root(id, mounts, held)
             if root is not None:
-                yield functools.partial(nullcontext, root)
+                yield lambda: nullcontext(root)
                 return
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._runtime.wait(id), _EXIT_SECONDS)
