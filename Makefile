@@ -7,7 +7,7 @@
 # sudo make test-apps  PostgreSQL, Redis and SQLite under faults, held against what they acknowledged
 # sudo make test-long  the playground's tests that `make test` leaves out for their time
 # make test-roots  the README's first commands in minimal Debian systems
-# make test-machines   a cluster of two Debian machines with kernels of their own
+# make test-machines   clusters of Debian machines with kernels of their own
 # make check       ruff, mypy, import rules, audit of code and dependencies
 # make docs        the manual as a site with search, in build/site
 # sudo make screenshots  the manual's screenshots, from a playground; needs chromium-driver

@@ -56,6 +56,8 @@ from bench import (
     scale_under_load,
     small_disk,
     stack_build,
+    sync_failover,
+    sync_speed,
     tunnels,
     two_teams,
     volume_copies,
@@ -109,10 +111,14 @@ BARS: dict[str, Callable[[Options], Bar]] = {
         web_page,
         metrics,
         volume_copies,
+        sync_failover,
+        sync_speed,
         tunnels,
         orchestrators,
     )
 } | {"own_client": daily.own_client}
+ON_MACHINES = {"sync_failover", "sync_speed"}
+"""These bars need the machines of `tests/machines`, and run only when they are named."""
 LEFTOVER_SECONDS = 5.0
 BREAKS = (
     ShoalError,
@@ -180,7 +186,7 @@ def main() -> int:
     peer.add_arguments(parser)
     given = parser.parse_args()
     peer.prefer(given.haproxy)
-    usual = [name for name in BARS if given.nomad or name != "orchestrators"]
+    usual = [name for name in BARS if name not in ON_MACHINES and (given.nomad or name != "orchestrators")]
     names = given.bars.split(",") if given.bars else usual
     if unknown := set(names) - set(BARS):
         parser.error(f"no bar {', '.join(unknown)}; there are {', '.join(BARS)}")

@@ -58,6 +58,7 @@ from manager.scheduler import Scheduler
 from manager.settings import Founding
 from manager.snapshot_settings import SnapshotSettings
 from manager.store import Store
+from manager.sync_volumes.controller import MirrorController
 from manager.tracing.collector import Collector
 from manager.tracing.task_starts import TaskStarts
 from manager.trends.day import Day
@@ -209,6 +210,7 @@ class Core(Reader):
             OneOffController(store, clock),
             VersionCollector(store, clock),
             ReplicationController(store, clock, self.agents.tell),
+            MirrorController(store, clock, self.agents.tell),
             FloatingCandidates(store, clock, self.agents.tell),
             ClusterImages(store, clock, self.agents.tell),
             scheduler,

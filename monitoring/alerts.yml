@@ -141,6 +141,29 @@ groups:
           summary: A copy of volume {{ $labels.volume }} fails, is old or is missing
           description: "A failover would lose more than it should. Type `shoal volume ls`: it names the node and the error."
 
+      - alert: ShoalVolumeNotInSync
+        expr: sum by (volume, stack) (shoal_volume_problems{kind=~"one-copy|resync|secondary"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The secondary of sync volume {{ $labels.volume }} is missing, behind or has an error
+          description: "The volume may not survive the loss of its primary. Type `shoal volume ls`: it says why."
+
+      - alert: ShoalVolumeVerificationFailed
+        expr: shoal_volume_problems{kind="verification"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The copies of sync volume {{ $labels.volume }} differ, or could not be compared
+          description: "Type `shoal volume ls`: it says what the verification found."
+
+      - alert: ShoalVolumeNearlyFull
+        expr: shoal_volume_problems{kind="nearly-full"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Sync volume {{ $labels.volume }} is nearly full
+          description: "Type `shoal volume ls` to see how much is used. `shoal volume resize` grows it."
+
       - alert: ShoalVolumeDataSetAside
         expr: shoal_volume_problems{kind="set-aside"} > 0
         for: 1h

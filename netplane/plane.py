@@ -17,6 +17,7 @@ from cluster.protocol.dataplane import DataplaneChanges, NetworkRecord
 from cluster.protocol.usage import Trial, TrialUsage
 from cluster.seams import Clock, Random, system_random
 from cluster.spec import NetworkSpec
+from cluster.volumes.tunnels import port as volume_port
 from netplane.balancing.balancers import Balancers
 from netplane.balancing.host_ports import HostPorts
 from netplane.balancing.mesh_ports import MeshPorts
@@ -501,6 +502,12 @@ class NetPlane:
     def shoal_ports(self) -> frozenset[tuple[str, int]]:
         """Return the (protocol, port) of each port that Shoal itself serves on this host."""
         return self._shoal_ports.all
+
+    async def carry_volumes(self, any_volume: bool) -> None:
+        """Say whether the node has sync volumes: their port is then reserved, and firewalls are checked."""
+        tunnel = self._cluster.tunnel
+        await self._shoal_ports.keep_volumes(volume_port(tunnel.port) if any_volume and tunnel else None)
+        await self._look_around()
 
     async def drops(self) -> tuple[dict[str, Drops], int]:
         """Return the packets that this node dropped, by network, and the count of VXLAN frames that came from

@@ -26,11 +26,14 @@ from cluster.objects.node import (
 from cluster.objects.payloads import Config, Secret
 from cluster.objects.quota import Quota, quota_of
 from cluster.objects.replicated_volume import (
+    SYNC_VOLUMES,
     VOLUME_LEASES,
     Failover,
     LeftBehind,
+    Mirror,
     ReplicatedVolume,
     SetAside,
+    Verification,
     VolumeCopy,
 )
 from cluster.objects.service import (
@@ -74,6 +77,7 @@ LATER_KINDS = (AuditRecord.kind, Volume.kind, ReplicatedVolume.kind)
 __all__ = [
     "EVERYBODY",
     "LATER_KINDS",
+    "SYNC_VOLUMES",
     "VOLUME_LEASES",
     "AcmeAccount",
     "AnyObject",
@@ -95,6 +99,7 @@ __all__ = [
     "KeyEpochs",
     "LeftBehind",
     "ManagerStatus",
+    "Mirror",
     "Network",
     "NetworkAttachment",
     "Node",
@@ -123,6 +128,7 @@ __all__ = [
     "TaskStatus",
     "UpdateStatus",
     "User",
+    "Verification",
     "VirtualIP",
     "Volume",
     "VolumeAttachment",

@@ -36,6 +36,7 @@ CLUSTER_IMAGES = "cluster images"
 TASK_RIGHTS = "the rights exec, cp, forward and run"
 AFFINITY_GROUPS = "affinity groups"
 CHANNELS = "notifications"
+SYNC_REPLICATION = "synchronous replication"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -47,6 +48,7 @@ FEATURES = {
     TASK_RIGHTS: Format.THIRD,
     CHANNELS: Format.THIRD,
     AFFINITY_GROUPS: Format.THIRD,
+    SYNC_REPLICATION: Format.THIRD,
 }
 """These features store what releases of an earlier format can't read, or give it another meaning."""
 

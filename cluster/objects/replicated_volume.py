@@ -9,6 +9,8 @@ from cluster.seams import SECOND
 
 VOLUME_LEASES = "volume_leases"
 """A node with this in `knows` fences its writers, sets overtaken data aside, and copies node to node."""
+SYNC_VOLUMES = "sync_volumes"
+"""A node with this in `knows` has all that synchronous replication needs."""
 MAX_SKIPPED = 16
 UNKNOWN_OWNER = "unknown"
 """This replaces the owner's id once the recorded owner has reported that it lacks the current data."""
@@ -69,6 +71,77 @@ class SetAside(Record, frozen=True):
     size: int = 0
     reason: str = ""
     modified: int = 0
+    conversion: str = ""
+    """A former copy may go once its volume has new copies with this `ReplicatedVolume.converted_from`."""
+    incomplete: bool = False
+    """This copy of a sync volume had missed writes, so its files can't be trusted."""
+
+
+class Verification(Record, frozen=True):
+    """A verification compares the two copies of a sync volume block by block. Times are in ns."""
+
+    asked_at: int
+    ended_at: int = 0
+    different: int = 0
+    """The copies differed in this many bytes; until it has ended, in the verification before."""
+    error: str = ""
+    repaired: str = ""
+    """A user has had this node's differing copy set aside, and made anew."""
+
+
+class Mirror(Record, frozen=True):
+    """A mirror keeps a volume on two nodes at once: its owner, the primary, and a secondary.
+
+    `epoch` rises when either node or `in_sync` changes, and with each permission to write alone.
+    """
+
+    size: int
+    """Users have asked for this many bytes."""
+    minor: int
+    """The DRBD device has this number on both nodes; no other volume has it."""
+    rebuild_after: int
+    """A secondary that is down for this long (ns) is replaced."""
+    epoch: int = 0
+    secondary: str = ""
+    paired_in: int = 0
+    """The two nodes have been a pair, in either order, since this epoch."""
+    in_sync: bool = False
+    """The secondary has every write that was acknowledged, so it may be promoted."""
+    outdated_at: int = 0
+    """The secondary has not been in sync since this time (ns); 0 while it is, or if it never was."""
+    formatted: bool = False
+    """The file system was made, so a primary without files has lost the data."""
+    grown: int = 0
+    """The device and its file system have reached this `size`."""
+    to_copy: int = 0
+    """The secondary lacks this many bytes, as the primary last reported."""
+    keys: dict[str, str] = {}
+    """This maps node ids to the public keys of their tunnels."""
+    verification: Verification | None = None
+    rooms: dict[str, int] = {}
+    """This maps node ids to the size that their files are large enough for."""
+    unusable: tuple[str, ...] = ()
+    """These nodes last reported a copy that is missing, failed or inconsistent."""
+    troubled_at: int = 0
+    """The secondary first reported an error at this time (ns), and has not been in sync without one since."""
+    refused: dict[str, int] = {}
+    """This maps the ids of former secondaries that could not keep a copy to when they were replaced (ns)."""
+    wanted_by: str = ""
+    """This task is being prepared on another node than the primary, which makes that node the secondary."""
+    failover_by: str = ""
+    """This user has asked the secondary, which is in sync, to take over."""
+    cluster_generation: int = 0
+    """The record was last checked in this `Cluster.generation`; in a later one it may be from a backup."""
+    unheard: tuple[str, ...] = ()
+    """The record may be out of date, and nothing is ordered until these nodes have reported."""
+    claimants: tuple[str, ...] = ()
+    """Meanwhile these nodes outside of the pair have reported a later one, and were not believed."""
+    parted: bool = False
+    """Meanwhile a node of the pair has reported that it is in it no more, so other nodes are believed."""
+    brought_by: str = ""
+    """This node has brought the volume from another cluster."""
+    unchecked: tuple[str, ...] = ()
+    """These former secondaries have not yet reported that the copies which they were left with are whole."""
 
 
 class ReplicatedVolume(StoreObject, frozen=True):
@@ -134,6 +207,14 @@ class ReplicatedVolume(StoreObject, frozen=True):
     set_aside: tuple[SetAside, ...] = ()
     removed: bool = False
     """A user has removed the volume; the record is deleted when no node has a folder of it."""
+    sync: Mirror | None = None
+    """The volume is replicated synchronously, and has neither periodic copies nor leases."""
+    unfinished: str = ""
+    """The volume is being filled from the set-aside data with this id; nobody may use it meanwhile."""
+    mirror_ended: int = 0
+    """A conversion ended the volume's mirror in this epoch: nodes delete their files of earlier ones."""
+    converted_from: str = ""
+    """A conversion filled the volume from the set-aside data with this id, and nothing has replaced that."""
 
     def owned_by(self, node_id: str) -> "ReplicatedVolume":
         """Return the record with another owner, in the next generation."""

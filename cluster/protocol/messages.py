@@ -279,6 +279,9 @@ class VolumeOrder(Message, frozen=True, tag="volume_order"):
 class VolumesChanged(Message, frozen=True, tag="volumes_changed"):
     """The node is to keep copies of other volumes than before, or to remove some: it asks which."""
 
+    sync: str = ""
+    """Of the node's sync volumes, only this one has a new order; "": any may have."""
+
 
 class VolumeWanted(Message, frozen=True, tag="volume_wanted"):
     """Another node copies a volume of this one's: connect to the manager, and name the transfer.

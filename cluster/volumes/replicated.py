@@ -14,16 +14,23 @@ from cluster.objects import ReplicatedVolume, SetAside, Task
 from cluster.rbac import SHOAL, Caller, owner_label
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
-from cluster.values.quantities import duration, whole
+from cluster.values.quantities import duration, duration_text, size, whole
 
 DRIVER = "shoal"
 COPIES, EVERY, MAX_AGE, STORAGE = "copies", "every", "max-age", "storage"
-OPTIONS = (COPIES, EVERY, MAX_AGE, STORAGE)
+REPLICATION, SIZE, REBUILD_AFTER = "replication", "size", "rebuild-after"
+ASYNC, SYNC = "async", "sync"
+_OPTIONS_WITH = {ASYNC: (COPIES, EVERY, MAX_AGE, STORAGE), SYNC: (SIZE, REBUILD_AFTER)}
+OPTIONS = (REPLICATION, *_OPTIONS_WITH[ASYNC], *_OPTIONS_WITH[SYNC])
 IMAGE, FOLDER = "image", "folder"
 """The two ways in which a node keeps a volume."""
 DEFAULT_MAX_AGE = 600 * SECOND
 MAX_COPIES = 10
 MIN_INTERVAL, DEFAULT_INTERVAL, MAX_INTERVAL = 5 * SECOND, 60 * SECOND, 7 * 86400 * SECOND
+MIB = 1 << 20
+MIN_SIZE, MAX_SIZE = 64 * MIB, 15 << 40
+"""A file on ext4 has less than 16 TiB."""
+MIN_REBUILD_AFTER, DEFAULT_REBUILD_AFTER = 10 * SECOND, 300 * SECOND
 
 
 class OlderManagers(NotFound):
@@ -39,6 +46,9 @@ class Wanted(NamedTuple):
     labels: tuple[tuple[str, str], ...] = ()
     max_age: int = 0
     plain: bool = False
+    size: int = 0
+    """Only a sync volume has a size, in bytes."""
+    rebuild_after: int = 0
 
 
 def options(given: Mapping[str, str] | None) -> Wanted:
@@ -46,9 +56,54 @@ def options(given: Mapping[str, str] | None) -> Wanted:
     given = given or {}
     for name in given:
         if name not in OPTIONS:
-            raise InvalidArgument(
-                f'invalid option: "{name}" (driver {DRIVER} has {COPIES}, {EVERY}, {MAX_AGE} and {STORAGE})'
-            )
+            raise InvalidArgument(f'invalid option: "{name}" (driver {DRIVER} has {", ".join(OPTIONS)})')
+    replication = given.get(REPLICATION, ASYNC).strip().lower()
+    if replication not in _OPTIONS_WITH:
+        raise InvalidArgument(f"option {REPLICATION}: write {ASYNC} or {SYNC}")
+    other = ASYNC if replication == SYNC else SYNC
+    for name in _OPTIONS_WITH[other]:
+        if name in given:
+            raise InvalidArgument(f"option {name} needs {REPLICATION}={other}: leave it out, or set that")
+    return _sync_options(given) if replication == SYNC else _async_options(given)
+
+
+def _sync_options(given: Mapping[str, str]) -> Wanted:
+    if SIZE not in given:
+        raise InvalidArgument(f"{REPLICATION}={SYNC} needs the option {SIZE}: write for example {SIZE}=10g")
+    after = duration(given[REBUILD_AFTER]) if REBUILD_AFTER in given else DEFAULT_REBUILD_AFTER
+    if not MIN_REBUILD_AFTER <= after <= MAX_INTERVAL:
+        raise InvalidArgument(f"option {REBUILD_AFTER}: write a time from 10s to 168h")
+    return Wanted(copies=0, size=volume_size(given[SIZE]), rebuild_after=after)
+
+
+def volume_size(text: str) -> int:
+    """Read the size of a sync volume, in bytes, rounded up to whole MiB. Raises InvalidArgument."""
+    found = size(text)
+    if not MIN_SIZE <= found <= MAX_SIZE:
+        raise InvalidArgument(f"option {SIZE}: write a size from 64m to 15t")
+    return -(-found // MIB) * MIB
+
+
+def size_option(count: int) -> str:
+    """Write a number of bytes as `volume_size` reads it."""
+    return f"{count >> 30}g" if count % (1 << 30) == 0 else f"{-(-count // MIB)}m"
+
+
+def options_of(volume: ReplicatedVolume) -> dict[str, str]:
+    """Return the driver options that make a volume like this one."""
+    if volume.sync is not None:
+        after = duration_text(volume.sync.rebuild_after)
+        return {REPLICATION: SYNC, SIZE: size_option(volume.sync.size), REBUILD_AFTER: after}
+    given = {
+        COPIES: str(volume.most_copies),
+        EVERY: volume.every and f"{volume.every // SECOND}s",
+        MAX_AGE: volume.max_age and f"{-(-volume.max_age // SECOND)}s",
+        STORAGE: volume.plain and FOLDER,
+    }
+    return {name: str(value) for name, value in given.items() if value}
+
+
+def _async_options(given: Mapping[str, str]) -> Wanted:
     copies = whole(given.get(COPIES, "1"), MAX_COPIES)
     if copies is None:
         raise InvalidArgument(f"option {COPIES}: write a number from 0 to {MAX_COPIES}")
@@ -75,6 +130,13 @@ def mounts(container: ContainerSpec | None) -> Iterator[Mount]:
         driver = mount.volume_options.driver_config if mount.volume_options else None
         if mount.type in ("volume", "") and driver is not None and driver.name == DRIVER:
             yield mount
+
+
+def is_sync(mount: Mount) -> bool:
+    """Return whether a mount of a replicated volume asks for synchronous replication."""
+    driver = mount.volume_options.driver_config if mount.volume_options else None
+    given = (driver.options if driver else None) or {}
+    return given.get(REPLICATION, ASYNC).strip().lower() == SYNC
 
 
 def follows(spec: ServiceSpec) -> bool:
@@ -151,11 +213,13 @@ class Use(msgspec.Struct, frozen=True):
     """A node sends this to …/find when a task is prepared, and to …/take when it is about to start.
 
     `copied`: the generation of which this node has the last copy, made after the old task had ended.
+    `spare`: the bytes that the node's disk has to spare; None if that is not known.
     """
 
     task_id: str
     volume: str
     copied: int = 0
+    spare: int | None = None
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -174,6 +238,10 @@ class Answer(msgspec.Struct, frozen=True):
     """Where `source` takes connections ("ip:port"); empty: only through the leader."""
     has_copies: bool = False
     """It was used before, so a node that has nothing has lost the data."""
+    sync: bool = False
+    """It is a sync volume, whatever the task's options say."""
+    pending: bool = False
+    """What `wait` says will pass: the task does not fail, and the node asks again."""
 
 
 class Storage(msgspec.Struct, frozen=True):
@@ -223,6 +291,8 @@ class Duty(msgspec.Struct, frozen=True):
     """The owner is down: promise it nothing more, and say when earlier promises have run out."""
     leased: int = 0
     """The longest that those may be, in ns."""
+    converted_from: str = ""
+    """The data is that of this conversion, so a new copy takes the place of one from before it."""
 
 
 class Duties(msgspec.Struct, frozen=True):
@@ -232,6 +302,8 @@ class Duties(msgspec.Struct, frozen=True):
     duties: tuple[Duty, ...] = ()
     owned: dict[str, int] = {}
     names: tuple[str, ...] = ()
+    sync: tuple[str, ...] = ()
+    """The node is to report on these sync volumes; `duties` and `owned` leave them out."""
 
 
 class Verdict(msgspec.Struct, frozen=True):
@@ -306,6 +378,7 @@ class Mounted(msgspec.Struct, frozen=True):
     empty: bool = False
     has_copies: bool = False
     plain: bool = False
+    sync: bool = False
 
 
 class Peer(msgspec.Struct, frozen=True):
@@ -331,6 +404,7 @@ class Locate(msgspec.Struct, frozen=True):
     action: str
     set_aside: str = ""
     node: str = ""
+    options: dict[str, str] = {}
 
 
 class Located(msgspec.Struct, frozen=True):
@@ -341,6 +415,8 @@ class Located(msgspec.Struct, frozen=True):
     hostname: str
     address: str = ""
     ticket: str = ""
+    sync: bool = False
+    """The volume is a sync volume, is to become one, or has not finished ceasing to be one."""
 
 
 class Replace(msgspec.Struct, frozen=True):

@@ -38,6 +38,7 @@ from manager.orchestrator.rollout import ended, slot_count
 from manager.orchestrator.start_first import check_room
 from manager.orchestrator.start_order import check_circle
 from manager.rbac.scoped import unscoped, with_references
+from manager.replicated_volumes import sync_admission
 from manager.store import Transaction
 from manager.store.format import check_allows
 from manager.store.privileges import check_privileges, withheld_warnings
@@ -84,6 +85,11 @@ _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     (_MANUAL, lambda tx, old, new: check_privileges(tx, old.spec if old else None, new.spec)),
     (_MANUAL, lambda tx, old, new: check_affinity(tx, old.spec if old else None, new.spec)),
     (_MANUAL, lambda tx, old, new: _check_replicated_volumes(tx, old, new.spec)),
+    (Origin.USER, lambda tx, old, new: sync_admission.check_service(unscoped(tx), old, new, shrinking=False)),
+    (
+        Origin.ROLLBACK,
+        lambda tx, old, new: sync_admission.check_service(unscoped(tx), old, new, shrinking=True),
+    ),
     (_MANUAL, lambda tx, old, new: check_images(tx, old.spec if old else None, new.spec)),
     (Origin.USER, lambda _, old, new: check_trial(old, new)),
     # A rollback does not follow the update's order, and a rotation has not chosen it.

@@ -6,10 +6,11 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.networks.encryption import data_path_ports
-from cluster.objects import Node, Service
+from cluster.objects import Node, ReplicatedVolume, Service
 from cluster.objects.user import team_stacks
 from cluster.rbac import STACK
 from cluster.spec import EndpointSpec, PortConfig
+from cluster.volumes import tunnels
 from manager.store import View
 
 DYNAMIC_PORTS = range(30000, 32768)
@@ -33,6 +34,8 @@ def shoal_ports(view: View) -> dict[Port, str]:
     data_path = cluster.data_path_port if cluster is not None else 0
     found = {("udp", port): "" for port in data_path_ports(data_path)}
     found |= {("tcp", port): "" for port in (cluster.ingress.ports if cluster is not None else ())}
+    if _has_sync_volumes(view):  # any node may become a secondary
+        found |= {(protocol, tunnels.port(data_path)): "" for protocol in ("tcp", "udp")}
     for node in view.all(Node):
         needed = {*node.description.shoal_ports}
         if node.manager_status is not None:
@@ -40,6 +43,10 @@ def shoal_ports(view: View) -> dict[Port, str]:
         for port in needed:
             found.setdefault(port, node.description.hostname)
     return found
+
+
+def _has_sync_volumes(view: View) -> bool:
+    return any(each.sync is not None for each in view.all(ReplicatedVolume))
 
 
 def check_conflicts(view: View, spec: EndpointSpec | None, service_id: str = "") -> None:
@@ -82,6 +89,13 @@ def _check_shoal_ports(view: View, wanted: Set[Port], service_id: str) -> None:
 
 def check_ingress_ports(view: View, ports: Set[int]) -> None:
     """Raise InvalidArgument if the HTTP ingress can't have these TCP ports: a service or Shoal has one."""
+    cluster = view.cluster()
+    if (
+        cluster is not None
+        and (tunnel := tunnels.port(cluster.data_path_port)) in ports
+        and _has_sync_volumes(view)
+    ):
+        raise InvalidArgument(f"the ingress can't have port {tunnel}: sync volumes need it")
     for service in view.all(Service):
         for port in ports_of(service):
             if port.protocol == "tcp" and port.published_port in ports:

@@ -12,7 +12,7 @@ from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import DRIVER
-from manager.audit.volumes import missing, new_failovers, newly_acknowledged
+from manager.audit.volumes import missing, new_failovers, newly_acknowledged, taken_over
 from manager.store import Event
 
 
@@ -34,6 +34,9 @@ def volume_events(event: Event) -> Iterator[tuple[str, dict[str, str]]]:
     if not isinstance(old, ReplicatedVolume) or not isinstance(new, ReplicatedVolume):
         return
     common = {"name": new.id, "driver": DRIVER, "version": str(event.index)}
+    if taken_over(old, new):
+        hosts = {"node.old": old.hostname or old.node_id, "node.new": new.hostname or new.node_id}
+        yield "failover", common | hosts | {"missing.seconds": "0.000"}
     for failover in new_failovers(old, new):
         yield "failover", common | _of_failover(failover, failover.by)
     for failover in newly_acknowledged(old, new):

@@ -11,7 +11,7 @@ from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import NotFound
 from cluster.objects import Node, Service, Task
-from cluster.objects.replicated_volume import Failover, ReplicatedVolume
+from cluster.objects.replicated_volume import Failover, Mirror, ReplicatedVolume
 from cluster.rbac import UserRole
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import max_age
@@ -65,20 +65,28 @@ async def inspect_volume(request: web.Request) -> web.Response:
 async def fail_over(request: web.Request) -> web.Response:
     """Fail a volume over to a copy.
 
-    The response describes the failover, with the span of time that is missing.
+    The response describes the failover, with the span of time that is missing. With `Lossless`, nothing is
+    missing: a sync volume's secondary was asked to take over.
     """
     who, name, clock = caller(request), request.match_info["name"], request.app[ACCESS].clock
     who.require(UserRole.OPERATOR)
     wanted = await body(request, _FailoverRequest)
 
-    def write(tx: Transaction) -> Failover:
+    def write(tx: Transaction) -> Json:
         volume = _found(tx.get(ReplicatedVolume, name), name)
         node_id = find_node(tx, wanted.node).id if wanted.node else ""
+        if volume.sync is not None:
+            from manager.sync_volumes import failover
+
+            user, now = who.name or "a user", clock.now()
+            changed, made = failover.by_hand(tx, volume, node_id, user, now, force=wanted.force)
+            tx.update(changed)
+            return _failover_json(made) if made in changed.failovers else _lossless_json(made)
         changed = by_hand(tx, volume, node_id, who.name or "a user", clock.now(), force=wanted.force)
         tx.update(changed)
-        return changed.failovers[-1]
+        return _failover_json(changed.failovers[-1])
 
-    return answer(_failover_json(await writes(request).update_retrying(write)))
+    return answer(await writes(request).update_retrying(write))
 
 
 @documented(returns=Json)
@@ -128,10 +136,7 @@ def _volume_json(view: View, volume: ReplicatedVolume, services: Sequence[Servic
         "Error": printable(volume.errors.get(volume.node_id, "")),
         "Services": sorted(service.spec.name for service in services),
         "TaskID": volume.task_id if uses else "",
-        "WantedCopies": volume.most_copies,
-        "Every": volume.every,
-        "MaxAge": max_age(volume),
-        "Copies": _copies_json(view, volume, now),
+        **(_sync_json(view, volume, volume.sync, now) if volume.sync else _async_json(view, volume, now)),
         "Failovers": [_failover_json(each) for each in volume.failovers],
         "SetAside": [
             {
@@ -152,6 +157,53 @@ def _volume_json(view: View, volume: ReplicatedVolume, services: Sequence[Servic
     }
 
 
+def _async_json(view: View, volume: ReplicatedVolume, now: int) -> Json:
+    return {
+        "Replication": "async",
+        "WantedCopies": volume.most_copies,
+        "Every": volume.every,
+        "MaxAge": max_age(volume),
+        "Copies": _copies_json(view, volume, now),
+    }
+
+
+def _sync_json(view: View, volume: ReplicatedVolume, mirror: Mirror, now: int) -> Json:
+    """Return the mirror's state. The secondary is among `Copies` too, which earlier clients read."""
+    from manager.replicated_volumes.sync_status import capacity, percent, state
+
+    last = mirror.verification
+    at = now if mirror.in_sync else mirror.outdated_at
+    secondary = {
+        "Node": hostname(view, mirror.secondary),
+        "NodeID": mirror.secondary,
+        "Time": rfc3339(at) if at else None,
+        "Age": max(0, now - at) if at else None,
+        "Error": printable(volume.errors.get(mirror.secondary, "")),
+    }
+    return {
+        "Replication": "sync",
+        "Copies": [secondary] if mirror.secondary else [],
+        "Sync": {
+            "Secondary": secondary["Node"],
+            "State": state(view.by_id(Node), mirror),
+            "InSync": mirror.in_sync,
+            "Percent": percent(mirror),
+            "ToCopy": mirror.to_copy,
+            "OutdatedSince": rfc3339(mirror.outdated_at) if mirror.outdated_at else None,
+            "Capacity": capacity(mirror),
+            "WantedCapacity": mirror.size,
+            "RebuildAfter": mirror.rebuild_after,
+            "Verification": last
+            and {
+                "AskedAt": rfc3339(last.asked_at),
+                "EndedAt": rfc3339(last.ended_at) if last.ended_at else None,
+                "Different": last.different,
+                "Error": printable(last.error),
+            },
+        },
+    }
+
+
 def _copies_json(view: View, volume: ReplicatedVolume, now: int) -> list[Json]:
     """Return the copies, the newest first; one that is wanted and not whole yet has no time and no age."""
     times = {copy.node_id: copy.at for copy in volume.copies}
@@ -166,6 +218,11 @@ def _copies_json(view: View, volume: ReplicatedVolume, now: int) -> list[Json]:
         }
         for node_id in sorted(nodes, key=lambda node_id: (-times.get(node_id, 0), node_id))
     ]
+
+
+def _lossless_json(failover: Failover) -> Json:
+    text = f"is failing over from {failover.from_host} to {failover.to_host}: no synced write is missing"
+    return _failover_json(failover) | {"Lossless": True, "Message": printable(text)}
 
 
 def _failover_json(failover: Failover) -> Json:

@@ -115,6 +115,9 @@ ROUTES = (
     Route(
         "POST", "/shoal/volumes/{name}/acknowledge", OPERATOR, Where.LEADER, "replicated_volumes:acknowledge"
     ),
+    Route("POST", "/shoal/volumes/{name}/resize", OPERATOR, Where.LEADER, "sync_volumes:resize"),
+    Route("POST", "/shoal/volumes/{name}/verify", OPERATOR, Where.LEADER, "sync_volumes:verify"),
+    Route("POST", "/shoal/volumes/{name}/repair", OPERATOR, Where.LEADER, "sync_volumes:repair"),
     Route("GET", "/shoal/images", VIEWER, Where.LOCAL, "images:list_images"),
     Route("GET", "/shoal/images/inspect", None, Where.LOCAL, "images:inspect_image"),
     Route("POST", "/shoal/images/baseline", None, Where.LEADER, "builds:find_baseline"),

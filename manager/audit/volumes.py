@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from cluster.objects.replicated_volume import Failover, ReplicatedVolume
+from cluster.objects.replicated_volume import Failover, Mirror, ReplicatedVolume
 from cluster.seams import SECOND
 from cluster.values.quantities import duration_text
+from cluster.volumes.replicated import ASYNC, SYNC, size_option
 
 
 def missing(failover: Failover) -> int:
@@ -43,10 +44,24 @@ def newly_acknowledged(old: ReplicatedVolume, new: ReplicatedVolume) -> list[Fai
     return [each for each in new.failovers if each.acknowledged_at and each.generation not in known]
 
 
+def taken_over(old: ReplicatedVolume, new: ReplicatedVolume) -> bool:
+    """Tell whether a change is a sync volume's failover without loss, which leaves no `Failover`."""
+    was, now = old.sync, new.sync
+    if was is None or now is None or was.unheard or now.unheard or new_failovers(old, new):
+        return False
+    return was.in_sync and not now.in_sync and new.node_id == was.secondary
+
+
 def audited(old: ReplicatedVolume, new: ReplicatedVolume) -> Iterator[str]:
     """Yield what the audit log records of a change; nothing of routine copies and moves."""
     if new.removed and not old.removed:
         yield "removed, with its copies"
+    if old.sync is not None and taken_over(old, new):
+        by = f", as {old.sync.failover_by} asked" if old.sync.failover_by else ""
+        yield (
+            f"failed over from {old.hostname or old.node_id} to its secondary {new.hostname or new.node_id}"
+            f"{by}: no acknowledged write is missing"
+        )
     yield from map(failover_text, new_failovers(old, new))
     for failover in newly_acknowledged(old, new):
         yield f"acknowledged that it {failover_text(failover)}"
@@ -55,6 +70,23 @@ def audited(old: ReplicatedVolume, new: ReplicatedVolume) -> Iterator[str]:
         yield f"data set aside as {id} ({after[id].reason})"
     for id in sorted(before.keys() - after.keys()):
         yield f"data {id} is no longer set aside"
+    if old.unfinished and not (new.unfinished or new.removed):
+        yield f"filled from the data {old.unfinished}"
+    if not (old.removed or new.removed):
+        yield from _asked_of_mirror(old.sync, new.sync)
+
+
+def _asked_of_mirror(old: Mirror | None, new: Mirror | None) -> Iterator[str]:
+    if old is None or new is None:
+        if old is not new:
+            yield f"converted to replication={ASYNC if new is None else SYNC}"
+        return
+    if old.size != new.size:
+        yield f"size: {size_option(old.size)} → {size_option(new.size)}"
+    if new.verification and new.verification.asked_at != (old.verification and old.verification.asked_at):
+        yield "asked to compare its two copies"
+    if new.verification and new.verification.repaired and old.verification and old.verification.different:
+        yield "asked to set the secondary's differing copy aside, and to make it anew"
 
 
 def _rounded_up(nanoseconds: int) -> int:

@@ -58,7 +58,14 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
         then = "; else it is replaced as soon as another node can run it"
     if owned := owned_volumes(view, task, node.id):
         volume = view.get(ReplicatedVolume, owned[0])
-        if volume is not None and volume.copies:
+        if volume is not None and volume.sync is not None:
+            drain = f"`shoal volume inspect {owned[0]}` says how to go on."
+            if volume.sync.in_sync:
+                then = then and f"; else the secondary of volume {owned[0]} takes over"
+            else:
+                why = f"{waits} without a limit, as volume {owned[0]} has no secondary that is in sync"
+                then, until = "", 0
+        elif volume is not None and volume.copies:
             command = f"shoal volume failover {'--force ' if delay == NEVER else ''}{owned[0]}"
             drain = f"If node {name} is gone for good, `{command}` goes on from a copy."
             if newest_copy(view.by_id(Node), volume) is None:

@@ -7,15 +7,15 @@ from cluster.objects import Node
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.volumes.local_data import local_volumes
-from cluster.volumes.replicated import follows
+from cluster.volumes.replicated import is_sync, mounts
 from manager.constraint.enforcer import unfit
 
 LOCAL_VOLUME_DELAY, REPLICATED_VOLUME_DELAY = 60 * SECOND, 300 * SECOND
 
 
 def default_delay(spec: ServiceSpec) -> int:
-    """Return the delay that a service's volumes call for, in ns; 0 for a service without data."""
-    if follows(spec):
+    """Return the delay that a service's volumes call for, in ns; 0 if a failover loses no data."""
+    if not all(map(is_sync, mounts(spec.task_template.container_spec))):
         return REPLICATED_VOLUME_DELAY
     return LOCAL_VOLUME_DELAY if any(local_volumes(spec.task_template.container_spec)) else 0
 

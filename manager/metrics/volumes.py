@@ -5,11 +5,12 @@ from collections.abc import Iterator
 
 from prometheus_client.metrics_core import Metric
 
-from cluster.objects import ReplicatedVolume
+from cluster.objects import Node, ReplicatedVolume
 from cluster.seams import SECOND
 from cluster.telemetry.metrics import gauge
 from manager.audit.volumes import missing
 from manager.metrics.cluster_state import stack_of
+from manager.replicated_volumes.nodes import reached
 from manager.replicated_volumes.problems import hostname, problems
 from manager.store import View
 
@@ -62,6 +63,26 @@ def volume_metrics(view: View, now: int) -> Iterator[Metric]:
         "shoal_volume_set_aside_bytes",
         "Size of a volume's set-aside data",
         [(labels[each.id], sum(data.size for data in each.set_aside)) for each in volumes],
+        _OF_VOLUME,
+    )
+    mirrors = [(labels[each.id], each.sync) for each in volumes if each.sync is not None]
+    nodes = view.by_id(Node)
+    yield gauge(
+        "shoal_volume_in_sync",
+        "1 if a sync volume's secondary is up and has every acknowledged write",
+        [(of, int(mirror.in_sync and reached(nodes, mirror.secondary))) for of, mirror in mirrors],
+        _OF_VOLUME,
+    )
+    yield gauge(
+        "shoal_volume_resync_remaining_bytes",
+        "Data that a sync volume's secondary lacks",
+        [(of, mirror.to_copy) for of, mirror in mirrors],
+        _OF_VOLUME,
+    )
+    yield gauge(
+        "shoal_volume_capacity_bytes",
+        "Size of a sync volume's device",
+        [(of, mirror.grown or mirror.size) for of, mirror in mirrors],
         _OF_VOLUME,
     )
     yield gauge(

@@ -35,7 +35,9 @@ MAX_UNLIMITED_MEMORY = 2 << 30
 MIN_PREFIX = 16
 """An IPv4 subnet that a team names has at least this prefix length."""
 MOUNT_TYPES = ("volume", "tmpfs", "image", "cluster")
-REPLICATED_OPTIONS = frozenset({"copies", "every", "max-age", "storage"})
+REPLICATED_OPTIONS = frozenset(
+    {"copies", "every", "max-age", "storage", "replication", "size", "rebuild-after"}
+)
 NETWORK_OPTIONS = frozenset({"encrypted", MTU_OPTION})
 INTERFACE_OPTIONS = frozenset({"com.docker.network.endpoint.ifname", "com.docker.network.endpoint.sysctls"})
 ULIMITS = frozenset({

@@ -6,10 +6,18 @@ from cluster.errors import Forbidden
 from cluster.objects import Quota, ReplicatedVolume, Service, StoreObject, Task
 from cluster.quotas.measures import CPUS, MEMORY, VOLUME_SIZE, bounds
 from cluster.rbac import Caller
-from cluster.volumes.replicated import mounts
 from manager.rbac.priorities import check_claim
-from manager.rbac.stack_use import Use, as_service, belongs, max_tasks, object_use, stack_use, task_use
-from manager.replicated_volumes.users import volume_names
+from manager.rbac.stack_use import (
+    Use,
+    as_service,
+    belongs,
+    max_tasks,
+    object_use,
+    stack_use,
+    task_use,
+    volume_bytes,
+)
+from manager.replicated_volumes.users import wanted_volumes
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
 
@@ -43,6 +51,7 @@ def check_quota(
     if isinstance(new, Service):
         _check_measurable(view, quota, before, new)
         _check_new_volumes(view, quota, before, new)
+        _check_sync_sizes(view, quota, before, new)
     elif isinstance(new, Task) and new.one_off is not None and old is None:
         _check_measurable(view, quota, None, as_service(new))
 
@@ -108,7 +117,7 @@ def _check_new_volumes(view: View, quota: Quota, old: Service | None, new: Servi
     """Refuse new replicated volumes while no volume size is left: their own is not known beforehand."""
     if quota.volume_bytes is None:
         return
-    names = _replicated_names(new) - (_replicated_names(old) if old is not None else set())
+    names = wanted_volumes(new).keys() - (wanted_volumes(old) if old is not None else {}).keys()
     made = [name for name in names if (known := view.get(ReplicatedVolume, name)) is None or known.removed]
     if made and stack_use(view, quota)[VOLUME_SIZE] >= quota.volume_bytes:
         raise Forbidden(
@@ -118,6 +127,19 @@ def _check_new_volumes(view: View, quota: Quota, old: Service | None, new: Servi
         )
 
 
-def _replicated_names(service: Service) -> set[str]:
-    replicated = list(mounts(service.spec.task_template.container_spec))
-    return {name for name, mount in volume_names(service.id, service.spec).items() if mount in replicated}
+def _check_sync_sizes(view: View, quota: Quota, old: Service | None, new: Service) -> None:
+    """Refuse sizes of sync volumes that are more than is left."""
+    if quota.volume_bytes is None:
+        return
+    before, more = wanted_volumes(old) if old is not None else {}, 0
+    sizes = {name: each.size for name, each in wanted_volumes(new).items() if each.size}
+    for name, size in sizes.items():
+        known = view.get(ReplicatedVolume, name)
+        more += max(0, size - (0 if known is None or known.removed else volume_bytes(known)))
+    raised = any(name not in before or before[name].size < size for name, size in sizes.items())
+    if raised and more > (left := max(0, quota.volume_bytes - stack_use(view, quota)[VOLUME_SIZE])):
+        raise Forbidden(
+            f"stack {quota.stack} would exceed its quota (volume size: {VOLUME_SIZE.text(more)} more, "
+            f"{VOLUME_SIZE.text(left)} of {VOLUME_SIZE.text(quota.volume_bytes)} left). Ask for less, or "
+            f"have an admin raise it with `shoal quota set {quota.stack}`"
+        )

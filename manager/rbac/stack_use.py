@@ -47,7 +47,7 @@ Use = Counter[Measure]
 
 def stack_use(view: View, quota: Quota) -> Use:
     """Count all that the quota's stack takes."""
-    found = Use({VOLUME_SIZE: sum(volume.size for volume in _replicated_volumes(view, quota.stack))})
+    found = Use({VOLUME_SIZE: sum(map(volume_bytes, _replicated_volumes(view, quota.stack)))})
     for obj in chain[StoreObject](view.all(Service), view.all(Network), view.all(Volume), view.one_offs()):
         if belongs(view, obj, quota.stack):
             found += object_use(view, quota, obj)
@@ -154,6 +154,11 @@ def _subnets(network: Network, prefix: int) -> int:
     named = (ipaddress.ip_network(each.subnet, strict=False) for each in configs if each.subnet)
     covered = sum(1 << max(0, prefix - each.prefixlen) for each in named if each.version == 4)
     return max(1, covered + sum(not each.subnet for each in configs))
+
+
+def volume_bytes(volume: ReplicatedVolume) -> int:
+    """Return what a replicated volume counts as. A sync volume takes its whole size at once."""
+    return volume.size if volume.sync is None else volume.sync.size
 
 
 def _replicated_volumes(view: View, stack: str) -> list[ReplicatedVolume]:

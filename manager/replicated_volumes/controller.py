@@ -36,10 +36,11 @@ class Settle(Change):
     def apply(self, tx: Transaction) -> None:
         """Write the change, as the state is now."""
         volume = tx.get(ReplicatedVolume, self.name)
-        new = settled(tx, volume, self.now) if volume is not None else None
-        if volume is not None and new is None:
+        if volume is None or volume.sync is not None:
+            return
+        if (new := settled(tx, volume, self.now)) is None:
             tx.delete(ReplicatedVolume, self.name)
-        elif new is not None and new != volume:
+        elif new != volume:
             tx.update(new)
 
     def __str__(self) -> str:
@@ -96,6 +97,17 @@ def settled(view: View, volume: ReplicatedVolume, now: int = 1) -> ReplicatedVol
         left = (LeftBehind(node_id=copy.node_id, at=copy.at, newer=copy.newer) for copy in surplus)
         copies = tuple(copy for copy in volume.copies if copy not in surplus)
         volume = replace(volume, copies=copies, left_behind=(*volume.left_behind, *left))
+    volume = replace(
+        volume,
+        errors={id: text for id, text in volume.errors.items() if id in (volume.node_id, *volume.receivers)},
+        set_aside=tuple(each for each in volume.set_aside if each.node_id in folders),
+        ahead={id: each for id, each in volume.ahead.items() if id in folders and id != volume.node_id},
+    )
+    return with_owner_state(view, volume, now)
+
+
+def with_owner_state(view: View, volume: ReplicatedVolume, now: int) -> ReplicatedVolume:
+    """Return the record with its owner's name, address and outage, and its service's failover delay."""
     owner = view.get(Node, volume.node_id)
     delay, lost_at = delay_of(view, volume) if volume.node_id else 0, _lost_at(view, volume, now)
     return replace(
@@ -105,9 +117,6 @@ def settled(view: View, volume: ReplicatedVolume, now: int = 1) -> ReplicatedVol
         delay=delay,
         lost_at=lost_at,
         waited=volume.waited if (delay, lost_at) == (volume.delay, volume.lost_at) else 0,
-        errors={id: text for id, text in volume.errors.items() if id in (volume.node_id, *volume.receivers)},
-        set_aside=tuple(each for each in volume.set_aside if each.node_id in folders),
-        ahead={id: each for id, each in volume.ahead.items() if id in folders and id != volume.node_id},
     )
 
 
@@ -164,7 +173,7 @@ class ReplicationController(Controller):
         plan, now = Plan(), self.clock.now()
         volume = view.get(ReplicatedVolume, subject)
         self._announce(view, subject, exists=volume is not None and not volume.removed)
-        if volume is None:
+        if volume is None or volume.sync is not None:
             self._duties.pop(subject, None)
         elif settled(view, volume, now) != volume:
             plan.do(Settle(subject, now))

@@ -12,7 +12,7 @@ from cluster.seams import SECOND
 from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.replicated import Answer, Disown, Duty, Verdict, Wanted, volumes_of
 from manager.replicated_volumes.nodes import address, host, knows_leases, reached
-from manager.replicated_volumes.outage import blocked
+from manager.replicated_volumes.outage import blocked, unfinished
 from manager.replicated_volumes.users import using
 from manager.store import View
 
@@ -32,7 +32,7 @@ def take(
         return volume, Answer(
             wait=f"volume {volume.id} is in use by task {user.name} on {host(nodes, user.node_id)}"
         )
-    if why := blocked(nodes, volume):
+    if why := unfinished(volume) or blocked(nodes, volume):
         return volume, Answer(wait=why)
     emptied, claimed = volume.removed and node_id in volume.folders, volume.task_id == task.id
     volume = replace(with_folder(volume, node_id), task_id=task.id, service_name=task.service_name)
@@ -87,7 +87,7 @@ def copied(volume: ReplicatedVolume, node_id: str, generation: int, at: int) -> 
 def disowned(volume: ReplicatedVolume, node_id: str, request: Disown, now: int) -> ReplicatedVolume:
     """Note that the owner lacks the present data: it has lost that, or the managers are from a backup, and
     the data has moved since. Some other node may be writing to it, so only a user replaces it."""
-    if (volume.node_id, volume.generation) != (node_id, request.generation):
+    if volume.sync is not None or (volume.node_id, volume.generation) != (node_id, request.generation):
         return volume
     volume = volume.without(node_id)
     own = () if request.copy_at is None else (VolumeCopy(node_id=node_id, at=min(request.copy_at, now)),)
@@ -112,6 +112,9 @@ def with_error(volume: ReplicatedVolume, node_id: str, error: str) -> Replicated
 def removed(volume: ReplicatedVolume) -> ReplicatedVolume:
     """Note that a user removes the volume, which nobody uses, with all generations that are known."""
     latest = max((volume.generation, *volume.ahead.values()))
+    if (sync := volume.sync) is not None:
+        sync = replace(sync, epoch=sync.epoch + 1, secondary="", in_sync=False, unheard=())
+        volume = replace(volume, sync=sync)
     return replace(
         replace(volume, generation=latest, ahead={}).owned_by(""),
         removed=True,
@@ -123,6 +126,8 @@ def removed(volume: ReplicatedVolume) -> ReplicatedVolume:
         overtaken=(),
         failovers=(),
         set_aside=(),
+        unfinished="",
+        converted_from="",
     )
 
 
@@ -145,6 +150,8 @@ def gone(volume: ReplicatedVolume, node_id: str) -> ReplicatedVolume:
 def duty(view: View, volume: ReplicatedVolume, node_id: str) -> Duty | None:
     """Say what a node is to do about a volume: keep a copy, remove its folder, keep that, or nothing."""
     nodes = view.by_id(Node)
+    if volume.sync is not None:
+        return None
     if volume.removed:
         return (
             Duty(volume.id, generation=volume.generation, removed=True) if node_id in volume.folders else None
@@ -152,9 +159,13 @@ def duty(view: View, volume: ReplicatedVolume, node_id: str) -> Duty | None:
     modern = knows_leases(nodes, node_id)
     if volume.node_id in ("", node_id) or (node_id in volume.overtaken and not modern):
         return None  # the latter would overwrite what it has to set aside
-    keep = Duty(volume.id, generation=volume.generation, owner=volume.node_id)
+    keep = Duty(
+        volume.id, generation=volume.generation, owner=volume.node_id, converted_from=volume.converted_from
+    )
     if not reached(nodes, volume.node_id):
         keep = replace(keep, lost_at=volume.lost_at, leased=volume.leased)
+    elif volume.unfinished:
+        return None  # half of the data is no copy, and takes no copy's place
     elif node_id in volume.receivers:
         return replace(
             keep,
@@ -191,7 +202,7 @@ def has_its_copies(volume: ReplicatedVolume) -> bool:
 
 def may_copy(view: View, volume: ReplicatedVolume, node_id: str) -> bool:
     """Tell whether a node may be given the data: it keeps a copy, or has a task that needs it."""
-    return node_id in volume.receivers or _wanted_at(view, volume, node_id)
+    return volume.sync is None and (node_id in volume.receivers or _wanted_at(view, volume, node_id))
 
 
 def wanted(volume: ReplicatedVolume | None, name: str, asked: Wanted, now: int) -> ReplicatedVolume:

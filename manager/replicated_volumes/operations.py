@@ -5,13 +5,24 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound
-from cluster.objects import LeftBehind, Node, ReplicatedVolume
+from cluster.objects import SYNC_VOLUMES, LeftBehind, Mirror, Node, ReplicatedVolume
 from cluster.objects.replicated_volume import UNKNOWN_OWNER
 from cluster.states import Role, TaskState
-from cluster.volumes.replicated import Folder, Locate, Located, Mounted, Replace, Replaced, options
+from cluster.volumes.replicated import (
+    REPLICATION,
+    SYNC,
+    Folder,
+    Locate,
+    Located,
+    Mounted,
+    Replace,
+    Replaced,
+    Wanted,
+    options,
+)
 from manager.replicated_volumes import decide
 from manager.replicated_volumes.nodes import able, address, host, knows_leases, owner_host, reached
-from manager.replicated_volumes.outage import blocked
+from manager.replicated_volumes.outage import blocked, unfinished
 from manager.replicated_volumes.users import services_naming, using
 from manager.store import View
 
@@ -32,6 +43,11 @@ def created(volume: ReplicatedVolume | None, folder: Folder, node_id: str, now: 
 
 def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str) -> ReplicatedVolume:
     """Note that a node has a folder of the volume, what that is, and what the node has set aside."""
+    if volume.sync is not None and _converted_since(view, volume, folder, node_id):
+        volume = _without_mirror(volume, volume.sync, folder, node_id)
+    if volume.sync is not None:  # its node reports all else at …/sync
+        listed = folder.set_aside or node_id in volume.folders
+        return _with_set_aside(volume, folder, node_id) if listed and not volume.removed else volume
     unseen = any(begin <= folder.owned < end for begin, end in volume.skipped)
     if unseen:
         volume = replace(volume, obsolete=tuple(each for each in volume.obsolete if each != node_id))
@@ -43,7 +59,7 @@ def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str)
     if _has_the_data(view, volume, folder, node_id):
         old, volume = volume.node_id, replace(volume, generation=folder.owned).owned_by(node_id)
         overtaken = tuple(each for each in volume.folders if each == old or each in volume.overtaken)
-        volume = replace(volume, task_id="", overtaken=overtaken)
+        volume = replace(volume, task_id="", overtaken=overtaken, converted_from="")
     for other in volume.folders:  # the same machine before it joined anew
         if other != volume.node_id and not reached(view.by_id(Node), other) and _same(view, other, node_id):
             volume = decide.gone(_inherited(volume, folder, other, node_id), other)
@@ -54,11 +70,40 @@ def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str)
         ahead[node_id] = folder.owned
         if not reached(view.by_id(Node), volume.node_id):
             volume = replace(decide.ownerless(volume), address="")
+    return _with_set_aside(replace(volume, ahead=ahead), folder, node_id)
+
+
+def _converted_since(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str) -> bool:
+    """Tell whether a node owns a sync volume as an async one, which it became after the managers' backup."""
+    cluster = view.cluster()
+    later = cluster is not None and cluster.generation > 0 and folder.owned > volume.generation
+    trusted = node_id in holders(volume) or (volume.sync is not None and volume.sync.parted)
+    return later and trusted and exists(volume)
+
+
+def _without_mirror(volume: ReplicatedVolume, sync: Mirror, folder: Folder, node_id: str) -> ReplicatedVolume:
+    """Make a node the owner of an async volume. Whatever the mirror's nodes still have is set aside."""
+    return replace(
+        volume.owned_by(node_id),
+        generation=folder.owned,
+        sync=None,
+        mirror_ended=max(folder.owned, sync.epoch + 1),
+        most_copies=Wanted().copies,
+        every=Wanted().every,
+        left_behind=(),
+        overtaken=tuple(sorted({volume.node_id, *volume.overtaken} - {node_id})),
+        task_id="",
+        unfinished="",
+        converted_from="",
+    )
+
+
+def _with_set_aside(volume: ReplicatedVolume, folder: Folder, node_id: str) -> ReplicatedVolume:
     own = [replace(each, node_id=node_id) for each in folder.set_aside[-MAX_SET_ASIDE:]]
     ids = {(each.id, each.at) for each in own}
     others = (each for each in volume.set_aside if each.node_id != node_id and (each.id, each.at) not in ids)
     listed = sorted((*others, *own), key=lambda each: (each.at, each.id))
-    return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed), ahead=ahead)
+    return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed))
 
 
 def _inherited(volume: ReplicatedVolume, folder: Folder, old_id: str, node_id: str) -> ReplicatedVolume:
@@ -85,6 +130,13 @@ def _having(volume: ReplicatedVolume) -> set[str]:
     return {volume.node_id, *copies}
 
 
+def lists_data(volume: ReplicatedVolume, node_id: str) -> bool:
+    """Tell whether the record lists data that a node without a folder can't have."""
+    if volume.sync is not None:  # the node reports on its copy at …/sync
+        return any(each.node_id == node_id for each in volume.set_aside)
+    return no_copy(volume, node_id) != volume
+
+
 def no_copy(volume: ReplicatedVolume, node_id: str) -> ReplicatedVolume:
     """Note that a node has nothing of the data, whatever managers from a backup believe."""
     ahead = {id: generation for id, generation in volume.ahead.items() if id != node_id}
@@ -104,7 +156,7 @@ def _has_the_data(view: View, volume: ReplicatedVolume, folder: Folder, node_id:
         return True
     task = using(view, volume)
     idle = task is None or task.status.state < TaskState.STARTING
-    trusted = any(each == node_id or _same(view, each, node_id) for each in _holders(volume))
+    trusted = any(each == node_id or _same(view, each, node_id) for each in holders(volume))
     return folder.owned > volume.generation and idle and trusted
 
 
@@ -122,8 +174,10 @@ def _same(view: View, one: str, other: str) -> bool:
     return first.same_machine(second)
 
 
-def _holders(volume: ReplicatedVolume) -> set[str]:
+def holders(volume: ReplicatedVolume) -> set[str]:
     """Return the nodes that the managers have given the data."""
+    if volume.sync is not None:  # any node that reports files is among its `overtaken`
+        return {*_having(volume), volume.sync.secondary}
     return {*_having(volume), *volume.receivers, *volume.overtaken}
 
 
@@ -131,6 +185,8 @@ def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:
     """Say whether a container on a node may have the volume: only beside the present data, while that
     stays."""
     nodes, name, task = view.by_id(Node), volume.id, using(view, volume)
+    if volume.unfinished:
+        return Mounted(exists=True, refusal=unfinished(volume))
     if volume.node_id != node_id:
         why = blocked(nodes, volume) or (
             f"the data of replicated volume {name} is on {owner_host(nodes, volume)}, not on this node: "
@@ -139,12 +195,14 @@ def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:
         return Mounted(exists=True, refusal=why)
     if task is not None and task.node_id != node_id:
         return Mounted(exists=True, refusal=f"volume {name} is moving to {host(nodes, task.node_id)}")
+    if volume.sync is not None:
+        return Mounted(True, blocked(nodes, volume), volume.generation, sync=True)
     return Mounted(True, generation=volume.generation, has_copies=volume.had_data, plain=volume.plain)
 
 
 def removed(view: View, volume: ReplicatedVolume, node_id: str, *, force: bool) -> ReplicatedVolume:
     """Return the record after a user of a node has removed the volume. Raises Forbidden, Conflict."""
-    if node_id not in _holders(volume) and not is_manager(view, node_id):
+    if node_id not in holders(volume) and not is_manager(view, node_id):
         raise Forbidden(f"remove {volume.id}: it is on other nodes. Remove it there, or on a manager")
     if (user := using(view, volume)) is not None:
         raise Conflict(f"remove {volume.id}: volume is in use by task {user.name}")
@@ -182,6 +240,8 @@ def replaced(
 ) -> tuple[ReplicatedVolume | None, Replaced]:
     """Let a node put a user's data in the volume's place. Raises Conflict, InvalidArgument."""
     nodes = view.by_id(Node)
+    if volume.sync is not None if volume is not None and exists(volume) else options(asked.options).size:
+        raise Conflict(f"volume {asked.volume} has just got {REPLICATION}={SYNC}: try again")
     if volume is None or not exists(volume):
         new = created(volume, Folder(asked.volume, options=asked.options, labels=asked.labels), node_id, now)
         if volume is not None and node_id in volume.folders:
@@ -208,7 +268,7 @@ def replaced(
     after = decide.with_folder(volume, node_id).outranking(now).owned_by(node_id)
     unique = {*after.overtaken, volume.node_id} if up else set(after.folders)
     after = replace(after, task_id="", copies=(), left_behind=(), overtaken=tuple(sorted(unique - {node_id})))
-    return after, replace(response, generation=after.generation)
+    return replace(after, unfinished="", converted_from=""), replace(response, generation=after.generation)
 
 
 def located(view: View, asked: Locate) -> Located:
@@ -218,7 +278,16 @@ def located(view: View, asked: Locate) -> Located:
         raise Conflict(f"that data of volume {asked.volume} is on {host(nodes, node_id)}, which is away")
     if not knows_leases(nodes, node_id):
         raise Conflict(f"volume {asked.volume} is on {host(nodes, node_id)}: upgrade Shoal there first")
-    return Located(node_id, host(nodes, node_id), address(nodes, node_id))
+    sync = _is_sync(view, view.get(ReplicatedVolume, asked.volume), asked)
+    return Located(node_id, host(nodes, node_id), address(nodes, node_id), sync=sync)
+
+
+def _is_sync(view: View, volume: ReplicatedVolume | None, asked: Locate) -> bool:
+    if volume is None or not exists(volume):
+        return bool(options(asked.options).size)
+    becomes = asked.action == "convert" and options(asked.options).size
+    filling = volume.unfinished and reached(view.by_id(Node), volume.node_id)  # else other data replaces it
+    return volume.sync is not None or bool(filling or becomes)
 
 
 def is_manager(view: View, node_id: str) -> bool:
@@ -232,6 +301,8 @@ def _node_for(view: View, asked: Locate) -> str:
     volume = volume if exists(volume) else None
     local = [node for node in view.all(Node) if name in node.description.local_volumes]
     hosts = ", ".join(sorted(host(nodes, node.id) for node in local))
+    if _is_sync(view, volume, asked) and (found := _node_for_sync(view, volume, asked, local)):
+        return found
     if asked.action == "convert":
         if asked.node:
             return _named(view, asked.node)
@@ -256,6 +327,39 @@ def _node_for(view: View, asked: Locate) -> str:
     raise NotFound(
         f"volume {name} has no set-aside data {asked.set_aside}: see `shoal volume inspect {name}`"
     )
+
+
+def _node_for_sync(view: View, volume: ReplicatedVolume | None, asked: Locate, local: list[Node]) -> str:
+    """Return the node for an order about a sync volume; "" if it is found as for any other."""
+    name = asked.volume
+    if volume is None:
+        if local or asked.action == "convert":
+            raise Conflict(
+                f"{name} is no replicated volume: make it one with `shoal volume convert {name}`, and "
+                f"then convert that to {REPLICATION}={SYNC}"
+            )
+        return _free_node(view, None, _without_drbd(view))
+    if asked.set_aside:
+        if asked.action == "discard" and asked.set_aside == volume.unfinished:
+            raise Conflict(unfinished(volume))
+        listed = any(each.id == asked.set_aside for each in volume.set_aside)
+        return volume.node_id if asked.set_aside == volume.unfinished and not listed else ""
+    if asked.action == "export" and volume.unfinished:
+        raise Conflict(unfinished(volume))
+    if not reached(nodes := view.by_id(Node), volume.node_id):
+        if asked.action == "import" and volume.sync is not None:
+            return _free_node(view, volume, [*local, *_without_drbd(view)])
+        raise Conflict(
+            f"volume {name} is on {owner_host(nodes, volume)}, which is away: wait for it, or first run "
+            f"`shoal volume failover {name}`"
+        )
+    return volume.node_id
+
+
+def _without_drbd(view: View) -> list[Node]:
+    """Return the nodes that can't keep a sync volume; none if no node can, so that the refusal says why."""
+    lacking = [node for node in view.all(Node) if SYNC_VOLUMES not in node.description.engine.knows]
+    return lacking if any(able(node) for node in view.all(Node) if node not in lacking) else []
 
 
 def _free_node(view: View, volume: ReplicatedVolume | None, taken: list[Node]) -> str:

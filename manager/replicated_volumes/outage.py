@@ -2,7 +2,7 @@
 Pure."""
 
 from cluster.extensions.failover import NEVER
-from cluster.objects import LeftBehind, ReplicatedVolume, VolumeCopy
+from cluster.objects import LeftBehind, Mirror, ReplicatedVolume, VolumeCopy
 from cluster.objects.replicated_volume import UNKNOWN_OWNER
 from cluster.seams import SECOND
 from cluster.values.quantities import duration_text
@@ -27,6 +27,8 @@ def newest_copy(nodes: Nodes, volume: ReplicatedVolume) -> VolumeCopy | None:
 
 def blocked(nodes: Nodes, volume: ReplicatedVolume) -> str:
     """Say why nobody can have the data now, and what to do; "" if its owner is up."""
+    if volume.sync is not None and not volume.removed:
+        return _mirror_blocked(nodes, volume, volume.sync)
     if volume.removed or not volume.node_id or reached(nodes, volume.node_id):
         return ""
     name, copy = volume.id, newest_copy(nodes, volume)
@@ -63,6 +65,47 @@ def blocked(nodes: Nodes, volume: ReplicatedVolume) -> str:
         f"{away}; the copy on {there} takes over once it has been down for {duration_text(wait(volume))}. "
         f"If its machine is off for good, {by_hand} does that now"
     )
+
+
+def unfinished(volume: ReplicatedVolume) -> str:
+    """Say why nobody may use a volume that is being filled; "" if it is not."""
+    return volume.unfinished and (
+        f"volume {volume.id} is being filled: if that was interrupted, "
+        f"`shoal volume restore {volume.id} {volume.unfinished}` finishes it"
+    )
+
+
+def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str:
+    name, owner, there = volume.id, owner_host(nodes, volume), host(nodes, sync.secondary)
+    force = f"`shoal volume failover --force {name}`"
+    if sync.unheard:
+        hosts = ", ".join(host(nodes, each) for each in sync.unheard)
+        claimants = ", ".join(host(nodes, each) for each in sync.claimants)
+        later = f". A later copy is reported by {claimants}: if you trust that, name its node with --node"
+        return (
+            f"volume {name} may have changed since the managers were restored, and {hosts} has not reported "
+            f"on it: bring that back, or go on without it: {force}{later if claimants else ''}"
+        )
+    up = reached(nodes, volume.node_id)
+    if not sync.formatted or (up and volume.node_id not in sync.unusable):
+        return ""
+    lost = f"the primary of volume {name} is {owner}, " + ("whose copy has failed" if up else "which is away")
+    if sync.in_sync and not reached(nodes, sync.secondary):
+        return f"{lost}, and its secondary {there} is away: bring one of them back"
+    if sync.in_sync and (up or volume.delay < NEVER):
+        after = f" after {duration_text(volume.delay)}" if volume.delay and not up else ""
+        return f"{lost}; the secondary {there} takes over{after}"
+    if sync.in_sync:
+        return f"{lost}: bring it back, or let {there} take over without loss: `shoal volume failover {name}`"
+    has_copy = sync.outdated_at or sync.rooms.get(sync.secondary)
+    if volume.left_behind or (has_copy and sync.secondary not in sync.unusable):
+        return f"{lost}, and the other copy is outdated: bring it back, or accept the loss: {force}"
+    if up and volume.failovers and (volume.overtaken or volume.set_aside):
+        return (
+            f"{lost}. The other nodes set their data aside when they are up (`shoal volume inspect {name}`): "
+            f"scale the service to 0, then `shoal volume restore --force {name} ID`, or restore a backup"
+        )
+    return f"{lost}, and there is no other whole copy: bring it back, or restore a backup"
 
 
 def _better_than_copy(nodes: Nodes, volume: ReplicatedVolume, copy: VolumeCopy | None) -> str:

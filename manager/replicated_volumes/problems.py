@@ -8,10 +8,11 @@ from cluster.objects.replicated_volume import Failover, ReplicatedVolume, SetAsi
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
 from cluster.values.quantities import duration_text
+from cluster.volumes.sync import FORMER_COPY
 from manager.audit.volumes import failover_text, utc
 from manager.constraint.enforcer import available
 from manager.replicated_volumes.nodes import host
-from manager.replicated_volumes.outage import blocked
+from manager.replicated_volumes.outage import blocked, unfinished
 from manager.store import View
 
 Kind = Literal[
@@ -19,6 +20,11 @@ Kind = Literal[
     "newer-data",
     "failover",
     "owner",
+    "verification",
+    "secondary",
+    "one-copy",
+    "resync",
+    "nearly-full",
     "copy-failing",
     "copy-missing",
     "copy-old",
@@ -30,7 +36,8 @@ KINDS: tuple[Kind, ...] = get_args(Kind)
 FIRST_COPY_TIMEOUT = 300 * SECOND
 MIN_COPY_RATE = 5 << 20
 """A first copy is given the time that it takes at so many bytes a second, beyond FIRST_COPY_TIMEOUT."""
-_BY_USERS = ("import", "restore")
+_EXPECTED = ("import", "restore", FORMER_COPY)
+"""Data that is set aside for these reasons is no problem."""
 
 
 class Problem(NamedTuple):
@@ -75,7 +82,13 @@ def printable(text: str) -> str:
 
 def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Problem]:
     name = volume.id
-    if volume.node_id and (why := blocked(view.by_id(Node), volume)):
+    if why := unfinished(volume):
+        yield Problem(name, "unavailable", why)
+    if volume.sync is not None:
+        from manager.replicated_volumes.sync_problems import sync_problems
+
+        yield from (Problem(name, *each) for each in sync_problems(view.by_id(Node), volume, volume.sync))
+    elif volume.node_id and (why := blocked(view.by_id(Node), volume)):
         yield Problem(name, "unavailable", why)
     for node_id in sorted(volume.ahead):
         yield Problem(
@@ -94,7 +107,12 @@ def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Probl
                 f"volume {name} is replicated, and {there} has a local volume of that name with other data",
                 f"Save what you need of it, then `docker volume rm {name}` on {there}",
             )
-    owner = view.get(Node, volume.node_id)
+    if volume.sync is None:
+        yield from _of_async(view, volume, now)
+
+
+def _of_async(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Problem]:
+    name, owner = volume.id, view.get(Node, volume.node_id)
     if owner is None or owner.status.state is not NodeState.READY:
         return  # no copy can be made, for a reason that is told already
     if error := volume.errors.get(owner.id):
@@ -105,7 +123,9 @@ def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Probl
 def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
     """Yield the failovers that are not acknowledged, and the set-aside data that none of them names."""
     name = volume.id
-    waiting = [each for each in volume.set_aside if each.reason not in _BY_USERS]
+    waiting = [
+        each for each in volume.set_aside if each.reason not in _EXPECTED and each.id != volume.unfinished
+    ]
     for failover in reversed(volume.failovers):
         if failover.acknowledged_at:
             continue
@@ -114,12 +134,15 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
         advice = f"{_way_back(view, volume, failover, own)}`shoal volume acknowledge {name}` accepts the loss"
         yield Problem(name, "failover", f"volume {name} {failover_text(failover)}", advice, str(failover.at))
     for data in sorted(waiting, key=lambda each: -each.modified):
-        why = (
-            "it is not the present data"
-            if data.reason == "overtaken"
-            else "the node found it where the volume was to go"
-        )
-        if data.modified:
+        why = {
+            "overtaken": "it is not the present data",
+            "failover": "it is not the present data",
+            "repair": "it is the copy that differed from the primary's",
+            "convert": "it is the data from before a conversion",
+        }.get(data.reason, "the node found it where the volume was to go")
+        if data.incomplete:
+            why = "it is an incomplete copy, whose resync had not ended or whose disk had failed"
+        elif data.modified:
             why += f"; it was last written at {utc(data.modified)}"
         yield Problem(
             name,
@@ -147,6 +170,8 @@ def _way_back(view: View, volume: ReplicatedVolume, failover: Failover, own: lis
 
 
 def _uses(name: str, data: SetAside) -> str:
+    if data.incomplete:
+        return "It can't be exported or restored"
     return (
         f"`shoal volume export {name} FILE --set-aside {data.id}` saves it, "
         f"`shoal volume restore {name} {data.id}` makes it the present data"

@@ -28,6 +28,10 @@ def status(view: View, volume: ReplicatedVolume, now: int) -> dict[str, str]:
         found[f"error on {_host(view, node_id)}"] = error
     for each in volume.set_aside:
         found[f"set aside {each.id}"] = f"on {_host(view, each.node_id)}"
+    if volume.sync is not None:
+        from manager.replicated_volumes import sync_status
+
+        found |= sync_status.status(view.by_id(Node), volume, volume.sync)
     if why := blocked(view.by_id(Node), volume):
         found["waits"] = why
     return found
@@ -41,6 +45,10 @@ def sentences(view: View, tasks: Iterable[Task], now: int) -> Iterator[str]:
         if volume is not None and volume.node_id and not volume.removed:
             copies = [f"{_host(view, each.node_id)} ({_age(now - each.at)} old)" for each in volume.copies]
             there = f"copies are on {', '.join(copies)}" if copies else "there is no copy"
+            if volume.sync is not None:
+                from manager.replicated_volumes.sync_status import secondary_text
+
+                there = f"secondary: {secondary_text(view.by_id(Node), volume.sync)}"
             yield f"the content of volume {name} is on {_host(view, volume.node_id)}; {there}"
 
 

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from cluster.extensions.backup import EXCLUDE, excludes
 from cluster.objects import Node, ReplicatedVolume, Service
 from cluster.rbac import STACK
-from cluster.seams import SECOND
 from cluster.volumes import replicated
 from cluster.volumes.backup import Host, Survey, VolumeSource
 from cluster.volumes.local_data import local_names, local_volumes
@@ -89,7 +88,7 @@ def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
             hostname=owner_host(view.by_id(Node), volume),
             stack=stack or dict(volume.labels).get(STACK, ""),
             services=services,
-            options=_options(volume),
+            options=replicated.options_of(volume),
             labels=dict(volume.labels),
             problem=_problem(view, volume.node_id),
         )
@@ -101,13 +100,3 @@ def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
 def _owners(services: Collection[Service]) -> tuple[str, tuple[str, ...]]:
     stacks = filter(None, ((each.spec.labels or {}).get(STACK, "") for each in services))
     return min(stacks, default=""), tuple(sorted(each.spec.name for each in services))
-
-
-def _options(volume: ReplicatedVolume) -> dict[str, str]:
-    given = {
-        replicated.COPIES: str(volume.most_copies),
-        replicated.EVERY: volume.every and f"{volume.every // SECOND}s",
-        replicated.MAX_AGE: volume.max_age and f"{-(-volume.max_age // SECOND)}s",
-        replicated.STORAGE: volume.plain and replicated.FOLDER,
-    }
-    return {name: str(value) for name, value in given.items() if value}

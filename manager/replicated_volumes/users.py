@@ -8,7 +8,7 @@ from cluster.extensions.autoscaling import replicas
 from cluster.objects import Node, ReplicatedVolume, Service, Task
 from cluster.spec import Mount, ServiceSpec
 from cluster.states import TaskState
-from cluster.volumes.replicated import follows
+from cluster.volumes.replicated import Wanted, follows, mounts, options
 from manager.replicated_volumes.nodes import reached
 from manager.store import View
 
@@ -43,6 +43,16 @@ def volume_names(service_id: str, spec: ServiceSpec, more_slots: Iterable[int] =
                 found[template.expand(mount.source, fields)] = mount
             except InvalidArgument:  # its tasks are rejected for it
                 break
+    return found
+
+
+def wanted_volumes(service: Service) -> dict[str, Wanted]:
+    """Return the options of a service's replicated volumes, by name."""
+    replicated, found = list(mounts(service.spec.task_template.container_spec)), {}
+    for name, mount in volume_names(service.id, service.spec).items() if replicated else ():
+        if mount in replicated:
+            driver = mount.volume_options.driver_config if mount.volume_options else None
+            found[name] = options(driver.options if driver else None)
     return found
 
 

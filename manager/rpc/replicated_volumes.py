@@ -25,8 +25,10 @@ from cluster.volumes.replicated import (
     Peer,
     Use,
     Verdict,
+    options,
     volumes_of,
 )
+from cluster.volumes.sync import Report
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.app import Handler, not_done, on_the_leader
@@ -56,6 +58,7 @@ def routes(
     handlers = {
         "/find": find,
         "/take": take,
+        "/sync": sync,
         "/duties": duties,
         "/copied": copied,
         "/remove": volume_users.remove,
@@ -73,6 +76,7 @@ def routes(
         "/survey": volume_users.surveyed,
         "/locate": volume_users.locate,
         "/replace": volume_users.replace_data,
+        "/refill": volume_users.refill,
     }
     for path, handler in handlers.items():
         there = on_the_leader(handler)
@@ -87,6 +91,10 @@ async def find(request: web.Request) -> web.Response:
     """Tell a node where to copy a volume from, or that it must wait (POST /following/{node_id}/find)."""
     asked, node_id = await body(request, Use), request.match_info["node_id"]
     view = request.app[ACCESS].store.view()
+    if _is_sync(view, asked):
+        from manager.rpc import sync_volumes
+
+        return answer(await sync_volumes.use(request.app[ACCESS], node_id, asked, starts=False))
     volume = view.get(ReplicatedVolume, asked.volume)
     if volume is None or not operations.exists(volume):
         return answer(Answer(wait=decide.hides_data(view, asked.volume, view.get(Task, asked.task_id))))
@@ -97,8 +105,14 @@ async def take(request: web.Request) -> web.Response:
     """Decide whether a task's node may take ownership of a volume, and record that (POST …/take)."""
     asked, node_id = await body(request, Use), request.match_info["node_id"]
     access = request.app[ACCESS]
+    if _is_sync(access.store.view(), asked):
+        from manager.rpc import sync_volumes
+
+        return answer(await sync_volumes.use(access, node_id, asked, starts=True))
 
     def write(tx: Transaction) -> Answer:
+        if _is_sync(tx, asked):
+            raise Unavailable(f"volume {asked.volume} has just been created as a sync volume")
         task = tx.get(Task, asked.task_id)
         wants = volumes_of(task).get(asked.volume) if task is not None and task.node_id == node_id else None
         if task is None or wants is None or task.desired_state.stops or task.status.state.terminal:
@@ -114,6 +128,21 @@ async def take(request: web.Request) -> web.Response:
     return answer(await access.store.update_retrying(write))
 
 
+def _is_sync(view: View, asked: Use) -> bool:
+    """Tell whether a volume is a sync volume, or a task wants it to be one."""
+    volume, task = view.get(ReplicatedVolume, asked.volume), view.get(Task, asked.task_id)
+    wants = volumes_of(task).get(asked.volume) if task is not None else None
+    return (volume is not None and volume.sync is not None) or (wants is not None and wants.size > 0)
+
+
+async def sync(request: web.Request) -> web.Response:
+    """Record a node's report on a sync volume, and answer with its order (POST …/sync)."""
+    from manager.rpc import sync_volumes
+
+    said, node_id = await body(request, Report), request.match_info["node_id"]
+    return answer(await sync_volumes.report(request.app[ACCESS], node_id, said))
+
+
 async def duties(request: web.Request) -> web.Response:
     """Record a node's volume folders, and return what it must do with them (POST …/duties)."""
     asked, node_id, access = await body(request, Ask), request.match_info["node_id"], request.app[ACCESS]
@@ -126,9 +155,7 @@ async def duties(request: web.Request) -> web.Response:
     lacking = [
         Folder(each.id, blank=True)
         for each in view.all(ReplicatedVolume)
-        if asked.names is not None
-        and each.id not in asked.names
-        and operations.no_copy(each, node_id) != each
+        if asked.names is not None and each.id not in asked.names and operations.lists_data(each, node_id)
     ]
     news = [each for each in (*asked.folders, *lacking) if _with_report(view, each, node_id, now) is not None]
     if news:
@@ -140,10 +167,16 @@ async def duties(request: web.Request) -> web.Response:
     return answer(
         Duties(
             duties=tuple(duty for duty in found if duty is not None),
-            owned={each.id: each.generation for each in volumes if each.node_id == node_id},
+            owned={each.id: each.generation for each in volumes if _owns(node_id, each)},
+            sync=tuple(each.id for each in volumes if each.sync is not None and node_id in each.folders),
             names=tuple(each.id for each in volumes if operations.exists(each)),
         )
     )
+
+
+def _owns(node_id: str, volume: ReplicatedVolume) -> bool:
+    """Tell whether a node owns an asynchronously replicated volume."""
+    return volume.node_id == node_id and volume.sync is None
 
 
 def _with_report(view: View, folder: Folder, node_id: str, now: int) -> ReplicatedVolume | None:
@@ -155,6 +188,8 @@ def _with_report(view: View, folder: Folder, node_id: str, now: int) -> Replicat
         if not folder.present or not allows(view, REPLICATED_VOLUMES) or records.older_managers(view):
             return None
         try:
+            if options(folder.options).size:  # a report at …/sync brings a sync volume back
+                return None
             known = operations.created(None, folder, node_id, now)
         except InvalidArgument:  # options of a later version
             return None
@@ -177,7 +212,7 @@ async def lease(request: web.Request) -> web.Response:
 
     def owned(view: View) -> list[ReplicatedVolume]:
         up = reached(view.by_id(Node), node_id)
-        return [volume for volume in view.all(ReplicatedVolume) if up and volume.node_id == node_id]
+        return [volume for volume in view.all(ReplicatedVolume) if up and _owns(node_id, volume)]
 
     def renew(tx: Transaction, name: str) -> None:
         if (known := tx.get(ReplicatedVolume, name)) is not None and known.node_id == node_id:

@@ -17,12 +17,15 @@ from cluster.volumes.replicated import (
     Replaced,
     Status,
     Storage,
+    options,
 )
+from cluster.volumes.sync import Refill, Refilling
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.replicated_volumes import operations
 from manager.replicated_volumes.status import status
 from manager.replicated_volumes.survey import survey
+from manager.replicated_volumes.sync_admission import check_possible, check_replication, check_size
 from manager.replicated_volumes.tickets import check_ticket, ticket
 from manager.rpc import volume_records as records
 from manager.store import Transaction
@@ -35,10 +38,19 @@ async def mount(request: web.Request) -> web.Response:
     view = await access.confirmed()
     volume = view.get(ReplicatedVolume, asked.volume)
     if volume is not None and operations.exists(volume):
+        if asked.options and not asked.create:  # a user's; with `create` they may be a folder's old ones
+            check_replication(volume, wanted := options(asked.options))
+            check_size(volume, wanted.size)
         return answer(operations.mounted(view, volume, node_id))
+    if asked.options and options(asked.options).size:
+        check_possible(view, asked.volume, node_id=node_id)
     if not asked.create or records.older_managers(view):
         return answer(Mounted())
     check_allows(view, REPLICATED_VOLUMES)
+    if options(asked.options).size or (volume is not None and volume.sync is not None):
+        from manager.rpc import sync_volumes
+
+        return answer(await sync_volumes.create(access, node_id, asked))
 
     def create(tx: Transaction) -> Mounted:
         before = tx.get(ReplicatedVolume, asked.volume)
@@ -91,6 +103,24 @@ async def replace_data(request: web.Request) -> web.Response:
         if after is not None:
             records.put(tx, before, after, by=asked.user if asked.commit else None)
         return said
+
+    return answer(await access.store.update_retrying(write))
+
+
+async def refill(request: web.Request) -> web.Response:
+    """Let the node that got a manager's ticket fill a sync volume, or convert a volume (POST …/refill)."""
+    from manager.sync_volumes.refill import refilled
+
+    asked, node_id, access = await body(request, Refill), request.match_info["node_id"], request.app[ACCESS]
+    await access.confirmed()
+
+    def write(tx: Transaction) -> Refilling:
+        before, now = tx.get(ReplicatedVolume, asked.volume), access.clock.now()
+        check_ticket(tx, asked.ticket, asked.volume, node_id, now)
+        after, said = refilled(tx, before, asked, node_id, now)
+        if asked.step != "check":
+            records.put(tx, before, after, by=asked.user)
+        return replace(said, ticket=ticket(tx, asked.volume, node_id, now))
 
     return answer(await access.store.update_retrying(write))
 

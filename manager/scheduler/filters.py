@@ -8,11 +8,13 @@ from msgspec import Struct
 
 from cluster.extensions.container import ContainerOptions, container_options
 from cluster.extensions.registry import node_features
-from cluster.objects import VOLUME_LEASES, ClusterImage, Node, Task
+from cluster.objects import SYNC_VOLUMES, VOLUME_LEASES, ClusterImage, Node, Task
 from cluster.objects.cluster_image import names_in
 from cluster.protocol.one_offs import ONE_OFFS
 from cluster.quotas.task_limits import limits_with
 from cluster.spec import Platform
+from cluster.volumes.replicated import is_sync
+from cluster.volumes.replicated import mounts as replicated_mounts
 from manager.constraint import expression
 from manager.constraint.enforcer import available
 from manager.scheduler.nodes import HostPort, NodeInfo, generic_amounts, host_ports, reservations
@@ -21,7 +23,7 @@ from manager.scheduler.volumes import Volumes, WantedVolumes
 READY, RESOURCES, PLUGINS, ENCRYPTION, DEVICES, CONSTRAINTS, PLATFORM, HOST_PORTS, MAX_REPLICAS, VOLUMES = (
     range(10)
 )
-VERSION, DISK = 10, 11
+VERSION, DISK, DRBD = 10, 11, 12
 
 _NAMES = (
     "ready",
@@ -36,6 +38,7 @@ _NAMES = (
     "volumes",
     "version",
     "disk",
+    "DRBD",
 )
 _WORDS = {
     READY: ("1 node not available for new tasks", "{} nodes not available for new tasks"),
@@ -55,6 +58,7 @@ _WORDS = {
         "cannot fulfill requested CSI volume mounts on {} nodes",
     ),
     VERSION: ("Shoal is too old on 1 node", "Shoal is too old on {} nodes"),
+    DRBD: ("sync volumes not possible on 1 node", "sync volumes not possible on {} nodes"),
     DISK: ("disk too full on 1 node", "disk too full on {} nodes"),
 }
 _MAX_ERRORS, _MAX_ERROR_LENGTH = 2, 160
@@ -79,6 +83,7 @@ class Requirements(Struct, frozen=True):
     volumes: WantedVolumes | None = None
     features: Mapping[str, str] = {}
     """The node must announce these features; the keys are the labels that ask for them."""
+    sync_volumes: bool = False
     ran_on: str = ""
     """This node takes the task even if its disk is too full, since it ran the task before it."""
 
@@ -116,6 +121,7 @@ class Requirements(Struct, frozen=True):
             max_replicas=placement.max_replicas if placement else 0,
             volumes=(volumes or Volumes()).wanted(task),
             features=_features(task),
+            sync_volumes=any(map(is_sync, replicated_mounts(task.spec.container_spec))),
             ran_on=task.ran_on,
         )
 
@@ -178,6 +184,8 @@ def refusal(info: NodeInfo, needs: Requirements, already: int = 0) -> int | None
         return VOLUMES
     if needs.features and ignored_labels(node.description.engine.knows, needs):
         return VERSION
+    if needs.sync_volumes and SYNC_VOLUMES not in node.description.engine.knows:
+        return DRBD
     return DISK if node.description.disk_full and node.id != needs.ran_on else None
 
 

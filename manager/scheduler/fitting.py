@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from cluster.objects import SYNC_VOLUMES
 from manager.scheduler import filters
 from manager.scheduler.bitmaps import Bits, positions
 from manager.scheduler.filters import Requirements
@@ -109,6 +110,10 @@ def _version(index: NodeIndex, needs: Requirements, running: Levels, among: Bits
     return among & index.kinds.where(lambda kind: not filters.ignored_labels(kind.knows, needs))
 
 
+def _drbd(index: NodeIndex, needs: Requirements, running: Levels, among: Bits) -> Bits:
+    return among & index.kinds.where(lambda kind: SYNC_VOLUMES in kind.knows) if needs.sync_volumes else among
+
+
 def _disk(index: NodeIndex, needs: Requirements, running: Levels, among: Bits) -> Bits:
     """A full node is left out even if it ran the task before: it is the last resort, which `decide` tries."""
     return among & index.kinds.where(lambda kind: not kind.disk_full)
@@ -126,6 +131,7 @@ _FILTERS: Sequence[tuple[int, Callable[[NodeIndex, Requirements, Levels, Bits], 
     (filters.MAX_REPLICAS, _max_replicas),
     (filters.VOLUMES, _volumes),
     (filters.VERSION, _version),
+    (filters.DRBD, _drbd),
     (filters.DISK, _disk),
 )
 """In the order in which they refuse."""

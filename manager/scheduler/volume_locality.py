@@ -1,9 +1,11 @@
 """A task prefers the nodes that have the data of its replicated volumes. Pure."""
 
-from cluster.objects import Node, Task
+from cluster.objects import Node, ReplicatedVolume, Task
 from cluster.volumes.local_data import has_local_volumes
 from cluster.volumes.replicated import follows_task, volumes_of
+from manager.replicated_volumes.nodes import able
 from manager.replicated_volumes.outage import blocked
+from manager.scheduler.nodes import host_ports, reservations
 from manager.scheduler.table import NodeTable
 
 Alike = tuple[str, int, int, str]
@@ -32,6 +34,8 @@ def nearness(table: NodeTable, task: Task) -> dict[str, int]:
             continue
         for copy in volume.copies:
             found[copy.node_id] = found.get(copy.node_id, 0) + _COPY
+        if volume.sync is not None:  # also if it is outdated: it lacks only what has changed
+            found[volume.sync.secondary] = found.get(volume.sync.secondary, 0) + _COPY
         found[volume.node_id] = found.get(volume.node_id, 0) + _CONTENT
     return {node_id: near for node_id, near in found.items() if table.get(node_id) is not None}
 
@@ -42,8 +46,22 @@ def waits_for(table: NodeTable, task: Task) -> str:
         return RESTORING
     names = volumes_of(task) if table.replicated and follows_task(task) else ()
     volumes = (table.replicated.get(name) for name in names)
-    reasons = (blocked(_Nodes(table), volume) for volume in volumes if volume is not None)
+    reasons = (blocked(_Nodes(table), each) or _making_room(table, each) for each in volumes if each)
     return next(filter(None, reasons), "")
+
+
+def _making_room(table: NodeTable, volume: ReplicatedVolume) -> str:
+    """Name the task that is about to free its ports or reservations on the only node with all of a sync
+    volume. On another node, its successor would wait for the whole resync."""
+    info = table.get(volume.node_id)
+    if volume.sync is None or volume.sync.in_sync or info is None or not able(info.node):
+        return ""
+    for task in info.tasks.values():
+        reserved = reservations(task)
+        holds = host_ports(task) or reserved.nano_cpus or reserved.memory_bytes or reserved.generic_resources
+        if holds and task.desired_state.stops and volume.id in volumes_of(task):
+            return f"task {task.id} is still stopping on the only node with all of volume {volume.id}"
+    return ""
 
 
 class _Nodes:

@@ -96,6 +96,8 @@ def _reason(info: NodeInfo, needs: Requirements, refused: int) -> str:
         case filters.VERSION:
             ignored = filters.ignored_labels(info.node.description.engine.knows, needs)
             return f"its version of Shoal would ignore {', '.join(ignored)}: upgrade it"
+        case filters.DRBD:
+            return "it can't keep sync volumes: `shoal doctor` there says what it lacks"
         case filters.DISK:
             return f"its disk is too full ({info.node.description.disk_full})"
         case filters.DEVICES:

@@ -47,6 +47,8 @@ class Peer:
     """If set, send keepalives, so that a session exists before any packet needs it."""
     keep_endpoint: bool = False
     """If set, a change leaves the endpoint that the device has, which it may have learned from packets."""
+    prefix: int = 128
+    """The peer has all addresses that share this many bits with `inside`."""
 
 
 @dataclass
@@ -164,7 +166,7 @@ class Kernel:
             if not peer.keep_endpoint:
                 wanted |= {"endpoint_addr": peer.address, "endpoint_port": peer.port}
             if peer in new:
-                wanted["allowed_ips"] = [f"{peer.inside}/128"]
+                wanted["allowed_ips"] = [f"{peer.inside}/{peer.prefix}"]
             self._set(device, peer=wanted)
 
     def read(self, device: str) -> Device:
@@ -244,7 +246,7 @@ class Userspace:
                 f"persistent_keepalive_interval={_keepalive(peer)}",
             ]
             if peer in new:
-                lines.append(f"allowed_ip={peer.inside}/128")
+                lines.append(f"allowed_ip={peer.inside}/{peer.prefix}")
         if lines:
             self._set(device, lines)
 

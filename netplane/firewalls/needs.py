@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cluster.networks.encryption import TUNNELS
+from cluster.volumes.tunnels import TUNNELS as VOLUME_TUNNELS
 from netplane.firewalls.ruleset import Table, Verdict
 from netplane.firewalls.trial import Obstacle, Packet, stopped
 
@@ -93,6 +94,17 @@ def in_the_tunnel(port: int, device: str = "shs0") -> Need:
     packet = Packet("input", "udp", port, device, source=address, destination=address)
     cost = "containers of encrypted networks can't talk across nodes"
     return Need(f"what encrypted networks carry ({port}/udp on {device})", cost, packet, f"{port}/udp")
+
+
+def for_volumes(protocol: str, port: int, peer: str = "") -> Need:
+    """Describe the traffic of sync volumes from other nodes: WireGuard's UDP, or DRBD's TCP inside."""
+    address = str(VOLUME_TUNNELS[1])
+    if protocol == "tcp":
+        packet = Packet("input", protocol, port, "shs0", source=address, destination=address)
+    else:
+        packet = Packet("input", protocol, port, source=peer)
+    what = f"what sync volumes replicate ({port}/{protocol})"
+    return Need(what, "their second copies fall behind", packet, f"{port}/{protocol}")
 
 
 def judge(tables: Sequence[Table], needs: Sequence[Need]) -> list[Blocked]:

@@ -15,7 +15,7 @@ from netplane.errors import NetworkError
 from netplane.firewalls.iptables import read_saved
 from netplane.firewalls.ruleset import Table, read_table
 
-_OURS = ("shoal", "shoal_encryption")
+_OURS = ("shoal", "shoal_encryption", "shoal_volumes")
 _FAMILIES = ("ip", "ip6", "inet")
 _HOOKED = re.compile(r'"hook": ?"(input|forward)"')
 _SECONDS = 10.0

@@ -1,7 +1,7 @@
 """This module manages the node's WireGuard links, addresses and routes. It runs in worker threads.
 
-All tunnel endpoints are in one subnet. The host has a route to each peer that it has a tunnel to, and the
-rest of the subnet is unreachable, whatever other routes the host has.
+The tunnel endpoints of encrypted networks are in one subnet, those of sync volumes in another. The host has
+a route to each peer that it has a tunnel to, and the rest is unreachable, whatever other routes it has.
 """
 
 import errno
@@ -53,16 +53,28 @@ def delete(name: str) -> None:
                     raise
 
 
-def present() -> dict[str, tuple[int, str]]:
+def present(names: re.Pattern[str] = _OWN) -> dict[str, tuple[int, str]]:
     """Return Shoal's WireGuard links by name, with index and kind. A user's similar names do not match."""
     found = {}
     with _route("listing links") as route:
         for each in route.get_links():
             name = each.get_attr("IFLA_IFNAME")
-            info = each.get_attr("IFLA_LINKINFO") if _OWN.fullmatch(name) else None
+            info = each.get_attr("IFLA_LINKINFO") if names.fullmatch(name) else None
             if info and (kind := info.get_attr("IFLA_INFO_KIND")) in _KINDS:
                 found[name] = each["index"], kind
     return found
+
+
+def kind_of(name: str) -> str:
+    """Return a link's kind; "" if it has none, or is missing."""
+    with _route(f"looking for {name}") as route:
+        try:
+            (link,) = route.link("get", ifname=name)
+        except RouteError as error:
+            if error.code != _NO_DEVICE:
+                raise
+            return ""
+    return str(link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") or "")
 
 
 def bring_up(name: str, address: str, mtu: int) -> int:
@@ -78,13 +90,24 @@ def bring_up(name: str, address: str, mtu: int) -> int:
     return int(index)
 
 
-def routes() -> dict[str, int]:
+def delete_address(name: str, address: str) -> None:
+    """Take an address from a link; a missing one is no error."""
+    with _route(f"deleting {address} from {name}") as route:
+        for index in route.link_lookup(ifname=name):
+            try:
+                route.addr("del", index=index, family=socket.AF_INET6, address=address, prefixlen=128)
+            except RouteError as error:
+                if error.code != errno.EADDRNOTAVAIL:
+                    raise
+
+
+def routes(subnet: ipaddress.IPv6Network = TUNNELS) -> dict[str, int]:
     """Return the host's routes to peers: tunnel address → link index."""
     found = {}
     with _route("listing the tunnels' routes") as route:
         for each in route.get_routes(family=socket.AF_INET6, table=254):
             address, link = each.get_attr("RTA_DST"), each.get_attr("RTA_OIF")
-            if each["dst_len"] == 128 and link and _inside(address):
+            if each["dst_len"] == 128 and link and _inside(address, subnet):
                 found[str(ipaddress.IPv6Address(address))] = int(link)
     return found
 
@@ -105,14 +128,14 @@ def delete_route(address: str) -> None:
                 raise
 
 
-def refuse_rest(*, refuse: bool) -> None:
+def refuse_rest(*, refuse: bool, subnet: ipaddress.IPv6Network = TUNNELS) -> None:
     """Add or delete the unreachable route that covers tunnel addresses without a route of their own."""
     with _route("setting the tunnels' unreachable route") as route:
         try:
             route.route(
                 "add" if refuse else "del",
                 family=socket.AF_INET6,
-                dst=str(TUNNELS),
+                dst=str(subnet),
                 type="unreachable",
                 priority=_LAST,
             )
@@ -144,5 +167,5 @@ def check_port(port: int) -> None:
                 ) from error
 
 
-def _inside(address: str | None) -> bool:
-    return address is not None and ipaddress.IPv6Address(address) in TUNNELS
+def _inside(address: str | None, subnet: ipaddress.IPv6Network) -> bool:
+    return address is not None and ipaddress.IPv6Address(address) in subnet

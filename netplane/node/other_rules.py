@@ -2,7 +2,7 @@
 
 from cluster.networks.encryption import tunnel_port
 from netplane.firewalls.inspection import Firewalls
-from netplane.firewalls.needs import Need, between_nodes, in_the_tunnel
+from netplane.firewalls.needs import Need, between_nodes, for_volumes, in_the_tunnel
 from netplane.node.cluster_networks import ClusterNetworks
 from netplane.node.shared import Shared
 from netplane.node.shoal_ports import ShoalPorts
@@ -38,4 +38,7 @@ class OtherRules:
         listening = SystemKernel(self._shared.backends).listening
         ports = {each for each in ports if each[0] == "udp" or await listening(None, *each)}  # a manager's
         found = [between_nodes(port, protocol, peer) for protocol, port in sorted(ports)]
+        found += [
+            for_volumes(protocol, port, peer) for protocol, port in sorted(self._shoal_ports.of_volumes)
+        ]
         return [*found, in_the_tunnel(tunnel.port)] if encrypted else found

@@ -20,6 +20,7 @@ class ShoalPorts:
         self._api_ports = api_ports
         self._always = frozenset(("tcp", port) for port in (*api_ports, *metrics_ports))
         self._ingress: frozenset[tuple[str, int]] = frozenset()
+        self._volumes: frozenset[tuple[str, int]] = frozenset()
         self._others = self.all = self._always
         """This set holds the (protocol, port) of each of Shoal's ports."""
         host_ports.keep(self.all)
@@ -28,6 +29,11 @@ class ShoalPorts:
     def of_cluster(self) -> frozenset[tuple[str, int]]:
         """Return the ports at which other nodes reach this one."""
         return self._others - self._always
+
+    @property
+    def of_volumes(self) -> frozenset[tuple[str, int]]:
+        """Return the ports of the sync volumes' tunnels; none while the node has no such volume."""
+        return self._volumes
 
     def holder(self, port: int) -> str:
         """Return the container or program that has a TCP port of this host, or "". It blocks."""
@@ -45,13 +51,19 @@ class ShoalPorts:
 
     async def leave(self) -> None:
         """Release the cluster's ports, now that the node has left."""
+        self._volumes = frozenset()
         await self._keep(self._api_ports, self._always)
 
     async def keep_ingress(self, ports: Collection[int]) -> None:
         """Reserve the TCP ports that the HTTP ingress has opened, in place of those that it had."""
         self._ingress = frozenset(("tcp", port) for port in ports)
-        if self.all != self._others | self._ingress:
+        if self.all != self._others | self._ingress | self._volumes:
             await self._apply()
+
+    async def keep_volumes(self, port: int | None) -> None:
+        """Reserve the port of the sync volumes' tunnels, for WireGuard and DRBD. None releases it."""
+        self._volumes = frozenset() if port is None else frozenset((("udp", port), ("tcp", port)))
+        await self._apply()
 
     async def _keep(self, protected: Collection[int], ports: Collection[tuple[str, int]]) -> None:
         self._others = frozenset(ports)
@@ -59,6 +71,6 @@ class ShoalPorts:
         await self._work.run(self._balancers.host.protect, protected)
 
     async def _apply(self) -> None:
-        self.all = self._others | self._ingress
+        self.all = self._others | self._ingress | self._volumes
         self._host_ports.keep(self.all)
         await self._work.run(self._balancers.host.keep, self.all)

@@ -8,6 +8,7 @@ import socket
 from collections.abc import Iterable
 
 from cluster.networks.encryption import TUNNELS
+from cluster.volumes.tunnels import TUNNELS as VOLUME_TUNNELS
 from netplane.kernel.tunnel_links import PREFIX
 
 TABLE = "inet shoal_encryption"
@@ -33,6 +34,7 @@ def table(port: int, vnis: Iterable[int]) -> str:
             *(f"    {foreign} udp dport {port} @th,96,24 {vni} counter drop" for vni in ids),
             f'    iifname "{PREFIX}*" meta l4proto {socket.IPPROTO_ICMPV6:d} accept',
             f'    iifname "{PREFIX}*" ip6 daddr {TUNNELS} udp dport {port} accept',
+            f'    iifname "{PREFIX}*" ip6 saddr {VOLUME_TUNNELS} accept',  # their own table judges these
             f'    iifname "{PREFIX}*" counter drop',
             "  }",
             "  chain leaving {",

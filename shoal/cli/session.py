@@ -25,7 +25,8 @@ _OF_THE_CLUSTER = frozenset(
         *("plan", "quota", "release", "rollback", "run", "secret", "service", "stack", "task", "top", "user"),
         *("cluster backup", "cluster finalize", "swarm ca", "swarm join-token", "swarm unlock-key"),
         *("swarm update", "volume acknowledge", "volume export", "volume failover", "volume import"),
-        *("volume inspect", "volume ls", "volume restore"),
+        *("volume inspect", "volume ls", "volume repair", "volume resize", "volume restore"),
+        "volume verify",
     }
 )
 """Any manager may answer these commands. Every other one is about the node that the user has named."""

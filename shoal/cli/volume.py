@@ -102,7 +102,15 @@ def _row(found: Json) -> Record:
         "SetAside": ", ".join(each["ID"] for each in found["SetAside"]),
         "Status": ", ".join(dict.fromkeys(each["Kind"] for each in found["Problems"])) or "ok",
     }
+    if sync := found.get("Sync"):
+        fields["Size"] = f"{size(found['Size'])} / {size(sync['Capacity'])}"
+        fields["Copies"] = _secondary(sync)
     return Record(fields)
+
+
+def _secondary(sync: Json) -> str:
+    done = f" {sync['Percent']}%" if sync["State"] == "syncing" and sync["Percent"] is not None else ""
+    return f"{sync['Secondary']} ({sync['State']}{done})" if sync["Secondary"] else "none"
 
 
 def _copy(copy: Json) -> str:
@@ -127,10 +135,12 @@ def _readable(found: Json) -> Json:
     """Return the object with its durations and sizes in words."""
     shown = dict(found)
     for key, value in found.items():
-        if key in ("Age", "Every", "MaxAge", "Missing") and value is not None:
+        if key in ("Age", "Every", "MaxAge", "Missing", "RebuildAfter") and value is not None:
             shown[key] = duration_text(value // SECOND * SECOND)
-        elif key == "Size":
+        elif key in ("Size", "Capacity", "WantedCapacity", "ToCopy", "Different"):
             shown[key] = size(value)
+        elif key in ("Sync", "Verification") and value is not None:
+            shown[key] = _readable(value)
         elif key in ("Copies", "Failovers", "SetAside"):
             shown[key] = [_readable(each) for each in value]
     return shown
@@ -174,12 +184,16 @@ def import_(session: Session, name: str, file: str, force: bool) -> None:
 @volume.command()
 @click.argument("name", metavar="VOLUME")
 @click.option("--node", default="", help="The node whose local volume has the data, if several have one.")
-@many("-o --opt", "An option of the driver shoal: copies=2, every=30s, max-age=1h or storage=folder")
+@many(
+    "-o --opt",
+    "An option of the driver shoal: copies=2, storage=folder, replication=sync, size=10g",
+)
 @pass_session
 def convert(session: Session, name: str, node: str, opt: tuple[str, ...]) -> None:
     """Make the local volume VOLUME a replicated one, with its data.
 
-    A replicated volume in a plain folder moves into a disk image.
+    A replicated volume in a plain folder moves into a disk image. With the option replication, a replicated
+    volume becomes a sync or an async one, and a copy of its data is set aside.
     """
     options = {}
     for given in opt:
@@ -202,7 +216,8 @@ def failover(session: Session, name: str, node: str, force: bool) -> None:
     """
     done = session.engine.post(_path(name, "failover"), {"Node": _node(session, node), "Force": force})
     print_line(f"Volume {name} {done['Message']}.")
-    say(f"it counts as a problem until `shoal volume acknowledge {name}`")
+    if not done.get("Lossless"):
+        say(f"it counts as a problem until `shoal volume acknowledge {name}`")
 
 
 @volume.command()
@@ -219,6 +234,37 @@ def acknowledge(session: Session, names: tuple[str, ...]) -> None:
             say(f"volume {name} has no failover to acknowledge")
 
     remove_each(names, one)
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@click.argument("wanted", metavar="SIZE")
+@pass_session
+def resize(session: Session, name: str, wanted: str) -> None:
+    """Grow the sync volume VOLUME to SIZE, such as 20g, while it is in use."""
+    answer = session.engine.post(_path(name, "resize"), {"Size": wanted})
+    print_line(name)
+    say(f"it grows to {size(answer['Size'])} once both nodes have room: see `shoal volume inspect {name}`")
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@pass_session
+def verify(session: Session, name: str) -> None:
+    """Compare the two copies of the sync volume VOLUME block by block, while it is in use."""
+    session.engine.post(_path(name, "verify"))
+    print_line(name)
+    say(f"its copies are being compared: `shoal volume inspect {name}` shows the result")
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@pass_session
+def repair(session: Session, name: str) -> None:
+    """Make the differing copies of the sync volume VOLUME equal: the secondary's is set aside and rebuilt."""
+    answer = session.engine.post(_path(name, "repair"))
+    print_line(name)
+    say(f"{answer['Secondary']} sets its copy aside and gets a new one: see `shoal volume inspect {name}`")
 
 
 @volume.command()

@@ -12,6 +12,7 @@ _GIB = 2**30
 _INSTALL = "install Shoal anew with its dependencies: `pip install .` in its virtual environment"
 _SUPERFLUOUS = frozenset({"wireguard-go", "apparmor_parser"})
 """Programs that are only for kernels without, or with, something: what was tried tells if one is wanted."""
+_SYNC_PROGRAMS = frozenset({"drbdsetup", "mkfs.ext4"})
 
 
 def privileges(machine: Machine) -> Iterator[Finding]:
@@ -88,6 +89,19 @@ def tools(machine: Machine) -> Iterator[Finding]:
         )
 
 
+def sync_volumes(machine: Machine) -> Iterator[Finding]:
+    """Check what sync volumes need beyond their programs, whose absence `tools` reports."""
+    if machine.sync_volumes is None or any(
+        _SYNC_PROGRAMS.intersection(need.names) for need in machine.missing
+    ):
+        return
+    if not machine.sync_volumes:
+        yield Finding("tools", "DRBD", Level.OK)
+        return
+    cost, remedy = "this node keeps no sync volumes", "correct that, then restart shoald"
+    yield Finding("tools", "DRBD", Level.NOTE, machine.sync_volumes, cost, remedy)
+
+
 def _name(need: Need) -> str:
     first = need.names[0]
     return first.rpartition("/")[2] if need.kind is Kind.FILE else first.partition(".so")[0]
@@ -161,6 +175,6 @@ def examine(machine: Machine) -> list[Finding]:
     """Run all checks, and return the findings in reading order."""
     return [
         finding
-        for check in (privileges, manager, kernel, cgroups, tools, others, ports, resources)
+        for check in (privileges, manager, kernel, cgroups, tools, sync_volumes, others, ports, resources)
         for finding in check(machine)
     ]

@@ -28,6 +28,7 @@ from shoal.doctor import listening, trials
 from shoal.doctor.kernel import TRIALS
 from shoal.doctor.machine import CAPABILITIES, Machine, ManagerProcess, Obstacle, Place
 from worker.runtime import cgroups, controllers
+from worker.sync_volumes.needs import lacking
 
 _TIME_ERROR = 5  # adjtimex(2): nothing keeps the clock right
 _IMPORT_SECONDS = 20
@@ -60,6 +61,7 @@ def look(place: Place | None = None) -> Machine:
         untried=untried,
         missing=needs.missing(*needs.Level),
         packages=needs.manager(),
+        sync_volumes=lacking() if seen.may_try else None,
         runtimes=[name for name in ("crun", "runc") if shutil.which(name)],
         imports=imports.result() if imports is not None else "",
         configuration=objection,

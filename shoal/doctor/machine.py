@@ -58,6 +58,8 @@ class Machine:
     missing: Sequence[Need] = ()
     packages: str | None = None
     """This is the package manager, as `shoal.needs` names it."""
+    sync_volumes: str | None = None
+    """This is why the node can't keep sync volumes, or ""; None if that was not checked."""
     runtimes: Sequence[str] = ("crun",)
     imports: str = ""
     """This is why shoald's modules can't be imported."""

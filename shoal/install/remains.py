@@ -8,8 +8,11 @@ import signal
 from collections.abc import Iterator
 from pathlib import Path
 
+from cluster.networks import encryption
+from cluster.volumes import tunnels
+from netplane.errors import NetworkError
 from netplane.firewalls.inspection import close_up
-from netplane.kernel import links
+from netplane.kernel import links, tunnel_links
 from netplane.kernel.libnftables import LibNftables
 from netplane.kernel.storage import Storage
 from netplane.networks.drivers import bridge
@@ -19,11 +22,12 @@ from shoal.daemon.settings.config import DaemonConfig
 from shoal.playground import cgroups
 from worker import syscalls
 from worker.docker_root import DockerRoot
+from worker.runtime.copy_up import MIRROR
 
-_LINKS = re.compile(r"sh[bdopvwx][0-9a-f]{10}[0-9a-fp]*|shs[0-9a-f]{6}e[0-9]{1,5}")
+_LINKS = re.compile(r"sh[bdopvwx][0-9a-f]{10}[0-9a-fp]*|shs[0-9a-f]{6}(?:e[0-9]{1,5}|v)")
 """Names that netplane makes up: the kind, and a digest of the network or sandbox."""
 _ALIAS = "shoal:"
-_TABLES = re.compile(r"table (\w+ (?:shoal|shoal_encryption))$", re.MULTILINE)
+_TABLES = re.compile(r"table (\w+ (?:shoal|shoal_encryption|shoal_volumes))$", re.MULTILINE)
 
 
 def running(config: DaemonConfig) -> bool:
@@ -45,6 +49,7 @@ def remove(config: DaemonConfig) -> None:
     data, run = Path(config.data_root).absolute(), Path(config.exec_root).absolute()
     end_all(run / "network")
     named = {network.bridge for network in Storage(data / "network", run / "network").load_networks()}
+    _stop_sync_volumes(data)
     unmount_below(run)
     unmount_below(data)
     DockerRoot(data).hide()
@@ -58,6 +63,9 @@ def remove(config: DaemonConfig) -> None:
         ]
     )
     links.set_local_route(str(REDIRECT_SUBNET), there=False)
+    for subnet in (encryption.TUNNELS, tunnels.TUNNELS):
+        with contextlib.suppress(NetworkError):  # the kernel has no IPv6
+            tunnel_links.refuse_rest(refuse=False, subnet=subnet)
     rules = LibNftables()
     try:
         for table in _TABLES.findall(rules.list("tables")):
@@ -67,6 +75,13 @@ def remove(config: DaemonConfig) -> None:
     close_up()
     cgroups.remove(config.container_cgroup.strip("/"))
     shutil.rmtree(run, ignore_errors=True)
+
+
+def _stop_sync_volumes(data: Path) -> None:
+    if marks := sorted(data.glob(f"volumes/*/{MIRROR}")):
+        from worker.sync_volumes.leftovers import stop_devices
+
+        stop_devices(each.parent for each in marks)
 
 
 def unmount_below(folder: Path) -> None:

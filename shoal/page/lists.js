@@ -21,7 +21,10 @@ class List {
   }
 }
 
-const copies = (row) => row.Copies.map(({ Node, Age }) => `${Node}: ${Age === null ? "not yet" : `${ago(Date.now() * 1e6 - Age)} old`}`);
+const age = ({ Age }) => (Age === null ? "not yet" : `${ago(Date.now() * 1e6 - Age)} old`);
+const syncState = ({ State, Percent }) => (State === "syncing" && Percent !== null ? `syncing ${Percent}%` : State);
+const copies = (row) => row.Copies.map((copy) => `${copy.Node}: ${row.Sync ? syncState(row.Sync) : age(copy)}`);
+const used = (row) => (row.Sync ? `${size(row.Size)} / ${size(row.Sync.Capacity)}` : size(row.Size));
 const problems = (row) => row.Problems.map(({ Message, Advice }) => `${Message}. ${Advice}`).join(" ");
 
 const lastBackup = (row) => (row.LastBackup ? since(row.LastBackup) : row.LeftOut ? badge("left out", "warn") : badge("none", "bad"));
@@ -38,7 +41,7 @@ const VOLUMES = [
 const REPLICATED = [
   { name: "Volume", value: (row) => row.Name },
   { name: "Node", value: (row) => row.Node },
-  { name: "Size", number: true, value: (row) => row.Size, text: (row) => size(row.Size) },
+  { name: "Size", number: true, value: (row) => row.Size, text: used },
   { name: "Services", wide: true, value: (row) => row.Services.join(", ") },
   { name: "Copies", value: (row) => copies(row).join(" "), text: (row) => (row.Copies.length ? lines(copies(row)) : "none") },
   { name: "Status", why: true, value: problems, text: (row) => (row.Problems.length ? make("span", { class: "bad" }, problems(row)) : badge("ok", "good")) },

@@ -16,14 +16,21 @@ Writer = Callable[[int], str]
 """Stores a number, and returns the name of the instance that acknowledged it."""
 
 PASSWORD = secrets.token_hex(16)
-_CONNECT_SECONDS, _ANSWER_SECONDS = 1.0, 5.0
+_CONNECT_SECONDS, _ANSWER_SECONDS, _PATIENT_SECONDS = 1.0, 5.0, 300.0
+_KEEPALIVE = {socket.TCP_KEEPIDLE: 2, socket.TCP_KEEPINTVL: 2, socket.TCP_USER_TIMEOUT: 10_000}
 _POSTGRES_PROTOCOL, _CLEARTEXT_PASSWORD = 3 << 16, struct.pack("!i", 3)
 
 
 @contextmanager
-def _connection(address: str, port: int) -> Iterator[tuple[socket.socket, BufferedReader]]:
+def _connection(
+    address: str, port: int, patient: bool = False
+) -> Iterator[tuple[socket.socket, BufferedReader]]:
     with socket.create_connection((address, port), _CONNECT_SECONDS) as link, link.makefile("rb") as answers:
-        link.settimeout(_ANSWER_SECONDS)
+        link.settimeout(_PATIENT_SECONDS if patient else _ANSWER_SECONDS)
+        if patient:
+            link.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            for option, value in _KEEPALIVE.items():
+                link.setsockopt(socket.IPPROTO_TCP, option, value)
         yield link, answers
 
 
@@ -34,9 +41,12 @@ def _exactly(answers: BufferedReader, count: int) -> bytes:
 
 
 @contextmanager
-def postgres_writer(address: str, port: int) -> Iterator[Writer]:
-    """Connect to PostgreSQL (its manual, "Frontend/Backend Protocol")."""
-    with _connection(address, port) as (link, answers):
+def postgres_writer(address: str, port: int, *, patient: bool = False) -> Iterator[Writer]:
+    """Connect to PostgreSQL (its manual, "Frontend/Backend Protocol").
+
+    A `patient` writer waits for as long as the server's kernel answers, so it hears late acknowledgements.
+    """
+    with _connection(address, port, patient) as (link, answers):
 
         def send(kind: bytes, body: bytes) -> None:
             link.sendall(kind + struct.pack("!i", len(body) + 4) + body)

@@ -36,8 +36,8 @@ def names_of(path: Path) -> set[str]:
     return {function.name for function in functions if function.name.startswith("test_")}
 
 
-def test_all_eleven_promises_are_there() -> None:
-    assert len(PROMISES) == 11
+def test_all_twelve_promises_are_there() -> None:
+    assert len(PROMISES) == 12
 
 
 @pytest.mark.parametrize("title", PROMISES)

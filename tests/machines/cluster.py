@@ -4,25 +4,29 @@ import json
 import re
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
-from tests.machines import lan
+from tests.machines.group import Group
 from tests.machines.image import image
 from tests.machines.machine import CommandFailed, Machine
 from tests.machines.workshop import scratch, workshop
 from tests.manual.blocks import block
 from tests.support.cluster import eventually
 
-T = TypeVar("T")
 WAIT_SECONDS = 180.0
 """For what takes some seconds on a real machine."""
 CLONE = "/root/clone"
 NETWORKS = ("plain", "secret")
 WEB = "docker ps --quiet --filter label=com.docker.swarm.service.name=web"
+
+
+def from_wheel() -> str:
+    """What the manual has one type to install Shoal from a wheel."""
+    text = block("docs/how-to/install.md", "sudo apt-get install python3-venv").text
+    return text.replace("SOURCE", "/srv/wheels/shoal-*.whl")
 
 
 def joining(printed: str) -> str:
@@ -59,26 +63,12 @@ class Task(NamedTuple):
         return f"docker exec {self.container} timeout 10 wget -q -O - '{address}'"
 
 
-class Cluster:
+class Cluster(Group):
     """A manager and a worker with a web server on each, on a plain and on an encrypted overlay."""
 
     def __init__(self, manager: Machine, worker: Machine) -> None:
+        super().__init__(manager, worker)
         self.manager, self.worker = manager, worker
-        self.machines = (manager, worker)
-
-    def each(self, action: Callable[[Machine], T]) -> list[T]:
-        """Do something with both machines at once."""
-        with ThreadPoolExecutor(2) as pool:
-            return list(pool.map(action, self.machines))
-
-    def run(self, script: str) -> list[str]:
-        """Run a script on both machines at once; their outputs."""
-        return self.each(lambda machine: machine.run(script))
-
-    def start(self) -> None:
-        """Give both machines power."""
-        for machine in self.machines:
-            machine.start()
 
     # --- from nothing to a service ------------------------------------------------------------------------
 
@@ -101,8 +91,7 @@ class Cluster:
         """What to type, and where: the manager installs Shoal from a clone, the worker from a wheel."""
         if machine is self.manager:
             return block("README.md", "sudo make install").text, CLONE
-        text = block("docs/how-to/install.md", "sudo apt-get install python3-venv").text
-        return text.replace("SOURCE", "/srv/wheels/shoal-*.whl"), "/root"
+        return from_wheel(), "/root"
 
     # --- what must hold, whatever happened ------------------------------------------------------------------
 
@@ -151,10 +140,5 @@ def two_machines(directory: Path) -> Iterator[Cluster]:
     """Two machines without power, which are gone afterwards. What they print stays in `directory`."""
     with workshop(), scratch() as disks:
         start = image()
-        machines = [Machine(number, start, disks, directory) for number in (1, 2)]
-        lan.join([machine.name for machine in machines])
-        try:
-            yield Cluster(*machines)
-        finally:
-            for machine in machines:
-                machine.cut_power()
+        with Cluster(*(Machine(number, start, disks, directory) for number in (1, 2))) as cluster:
+            yield cluster

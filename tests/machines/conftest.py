@@ -1,4 +1,7 @@
-"""One cluster of two machines for all tests; after one that failed, it is made anew."""
+"""A module's tests share a cluster of two machines, made anew after a failure, or each get one of three.
+
+A module can't use both kinds: each holds the cache for itself.
+"""
 
 import shutil
 from collections.abc import Generator, Iterator
@@ -7,13 +10,15 @@ from pathlib import Path
 import pytest
 
 from tests.machines.cluster import Cluster, two_machines
+from tests.machines.group import Group
 from tests.machines.machine import CommandFailed
+from tests.machines.trio import Trio, three_machines
 
 RECORDS = Path("build/machines")
 """What the machines printed: their consoles, and their logs after each failed test."""
 
 
-TOOLS = ("debootstrap", "setpriv", "ip")
+TOOLS = ("debootstrap", "setpriv", "ip", "nft")
 
 
 class Formed:
@@ -34,14 +39,32 @@ class Formed:
 
 
 @pytest.fixture(scope="session")
-def machines() -> Iterator[Formed]:
-    """Two machines, which are gone afterwards."""
+def records() -> Path:
+    """The folder for what the machines print, emptied."""
     if missing := [tool for tool in TOOLS if shutil.which(tool) is None]:
         pytest.exit(f"these tests need {', '.join(missing)}", returncode=2)
     shutil.rmtree(RECORDS, ignore_errors=True)
     RECORDS.mkdir(parents=True)
-    with two_machines(RECORDS.absolute()) as cluster:
+    return RECORDS.absolute()
+
+
+@pytest.fixture(scope="module")
+def machines(records: Path) -> Iterator[Formed]:
+    """Two machines, which are gone afterwards."""
+    with two_machines(records) as cluster:
         yield Formed(cluster)
+
+
+@pytest.fixture
+def trio(records: Path) -> Iterator[Trio]:
+    """A new cluster of three managers."""
+    with three_machines(records) as three:
+        try:
+            three.found()
+        except BaseException:
+            _keep_logs(three, "forming")
+            raise
+        yield three
 
 
 @pytest.fixture
@@ -59,14 +82,15 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Keep the machines' logs of a test that failed."""
     report = yield
-    if report.failed and isinstance(cluster := item.funcargs.get("cluster"), Cluster):
-        report.sections.append(("the machines", _keep_logs(cluster, item.name)))
+    group = item.funcargs.get("cluster") or item.funcargs.get("trio")
+    if report.failed and isinstance(group, Group):
+        report.sections.append(("the machines", _keep_logs(group, item.name)))
     return report
 
 
-def _keep_logs(cluster: Cluster, test: str) -> str:
-    """Write both machines' journals to files; says where they are."""
-    for machine in cluster.machines:
+def _keep_logs(group: Group, test: str) -> str:
+    """Write the journals of the machines that have power to files; says where they are."""
+    for machine in (each for each in group.machines if each.has_power):
         try:
             log = machine.run("journalctl --boot --no-pager --output short-monotonic | tail -n 3000", 60)
         except (CommandFailed, OSError) as error:

@@ -135,7 +135,7 @@ def _release(system: Path, source: Path, directory: Path) -> None:
     shutil.copy(docker_cli() or "", root / "usr/local/bin/docker")
     (root / "etc/systemd/system/agent.service").write_text(AGENT)
     in_root(root, "systemctl enable agent")
-    (root / "etc/hosts").write_text("127.0.0.1 localhost\n127.0.1.1 machine1 machine2\n")  # sudo asks
+    (root / "etc/hosts").write_text("127.0.0.1 localhost\n127.0.1.1 machine1 machine2 machine3\n")  # for sudo
     (root / "srv/images").mkdir()
     build_image(root / "srv/images", "web", WEB)
     run("mke2fs", "-q", "-t", "ext4", "-d", str(root), str(directory / "disk"), SIZE)

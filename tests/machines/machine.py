@@ -9,9 +9,12 @@ import base64
 import json
 import os
 import shlex
+import shutil
 import signal
 import socket
 import subprocess
+import tempfile
+import threading
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -19,8 +22,11 @@ from typing import Any
 
 from tests.machines.image import Image
 from tests.machines.lan import GATEWAY
+from tests.machines.workshop import run
 
 MEMORY_MIB = 2048
+MEMORY_FOLDER = Path("/dev/shm")
+"""A machine's memory is a file without a name here: on a disk, the host would keep writing it out."""
 BOOT_SECONDS = 900.0
 COMMAND_SECONDS = 300.0
 INSTALLATION_SECONDS = 900.0
@@ -35,19 +41,32 @@ class CommandFailed(AssertionError):
 class Machine:
     """One machine. `address` is its address on the LAN that it shares with the others and the tests."""
 
-    def __init__(self, number: int, image: Image, directory: Path, records: Path) -> None:
+    def __init__(
+        self, number: int, image: Image, directory: Path, records: Path, memory_mib: int = MEMORY_MIB
+    ) -> None:
         self.name = f"machine{number}"
         self.address = f"192.0.2.{10 + number}"
         self.console = records / f"{self.name}.console"
+        self.core: int | None = None
+        """From its next start it runs only on this core of the host, which makes its system calls cheaper."""
         self._directory, self._number, self._image = directory, number, image
         self._disk = directory / f"{self.name}.disk"
+        self._memory_mib = memory_mib
+        self._inbox = directory / f"{self.name}.inbox"
+        self._inbox.mkdir(exist_ok=True)
         self._process: subprocess.Popen[bytes] | None = None
         self._line = _Line()
 
     # --- power --------------------------------------------------------------------------------------------
 
+    @property
+    def has_power(self) -> bool:
+        """Whether its kernel runs."""
+        return self._process is not None and self._process.poll() is None
+
     def start(self) -> None:
         """Give it power. It answers `run` when it has booted, and loses power when this thread ends."""
+        memory = self._directory if os.statvfs(MEMORY_FOLDER).f_flag & os.ST_NOEXEC else MEMORY_FOLDER
         ours, its = socket.socketpair()
         with its, self.console.open("ab") as console:
             self._process = subprocess.Popen(
@@ -56,7 +75,7 @@ class Machine:
                 stdout=console,
                 stderr=console,
                 pass_fds=(console.fileno(), its.fileno()),
-                env={**os.environ, "TMPDIR": str(self._directory)},  # where its memory is
+                env={**os.environ, "TMPDIR": str(memory)},
                 start_new_session=True,
             )
         self._line = _Line(ours)
@@ -83,15 +102,27 @@ class Machine:
         self.cut_power()
         self._disk.unlink(missing_ok=True)
 
+    def save(self, folder: Path) -> None:
+        """Shut it down, and copy its disk into a folder."""
+        self.shut_down()
+        run("cp", "--sparse=always", str(self._disk), str(folder))
+
+    def restore(self, folder: Path) -> None:
+        """Cut its power, and give it the disk that `save` left in a folder."""
+        self.reset()
+        run("cp", "--sparse=always", str(folder / self._disk.name), str(self._disk))
+
     def _command(self, console: int, agent: int) -> list[str]:
         link = f"mac=52:54:00:56:00:{self._number:02x}"
         return [
+            *(() if self.core is None else ("taskset", "--cpu-list", str(self.core))),
             *("setpriv", "--pdeathsig", "KILL"),
             *(
                 str(self._image.kernel),
-                f"mem={MEMORY_MIB}M",
+                f"mem={self._memory_mib}M",
                 f"uml_dir={self._directory}",
                 f"umid={self.name}",
+                f"hostfs={self._inbox}",
             ),
             *(f"ubd0={self._disk},{self._image.disk}", "root=/dev/ubda", "rw"),
             *("con=null", f"con0=null,fd:{console}", "ssl=null", f"ssl1=fd:{agent}"),
@@ -120,6 +151,14 @@ class Machine:
             raise CommandFailed(f"{self.name}: {script}\nended with {how}:\n{output}")
         return output
 
+    def put(self, file: Path, destination: str) -> None:
+        """Copy a file of the host's onto it; this needs no network."""
+        with tempfile.TemporaryDirectory(dir=self._inbox) as folder:
+            shutil.copy(file, folder)
+            source = f"/mnt/{Path(folder).name}/{file.name}"
+            copy = f"mount -t hostfs -o ro none /mnt; {shlex.join(('cp', source, destination))}"
+            self.run(f"unshare --mount sh -ec {shlex.quote(copy)}")
+
     def type(self, text: str, folder: str = "/root") -> str:
         """Type a block of the manual at root's shell, in a folder; what it prints. Raises CommandFailed."""
         shell = f"export HOME=/root; cd {folder}; bash -eo pipefail -c {shlex.quote(text)}"
@@ -132,11 +171,13 @@ class _Line:
     def __init__(self, end: socket.socket | None = None) -> None:
         self._end = end
         self._unread = b""
+        self._turn = threading.Lock()
 
     def ask(self, command: str, **arguments: Any) -> Any:
         """The answer to a command."""
-        self.tell(command, **arguments)
-        answer = self._answer(COMMAND_SECONDS)
+        with self._turn:
+            self.tell(command, **arguments)
+            answer = self._answer(COMMAND_SECONDS)
         if "error" in answer:
             raise CommandFailed(f"{command}: {answer['error']}")
         return answer["return"]
@@ -155,11 +196,12 @@ class _Line:
         while time.monotonic() < deadline:
             mark = time.monotonic_ns()
             try:
-                self._send(_MARK)
-                self.tell("guest-sync-delimited", id=mark)
-                while True:
-                    if self._answer(patience).get("return") == mark:
-                        return
+                with self._turn:
+                    self._send(_MARK)
+                    self.tell("guest-sync-delimited", id=mark)
+                    while True:
+                        if self._answer(patience).get("return") == mark:
+                            return
             except TimeoutError:  # it did not listen yet; a full line would never move again
                 patience = min(2 * patience, 30.0)
         raise TimeoutError(f"no answer within {BOOT_SECONDS:.0f} s")

@@ -21,6 +21,7 @@ from tests.simulator.lost_nodes import LostNodes
 from tests.simulator.moves import MovePromises
 from tests.simulator.periodic import SchedulePromises
 from tests.simulator.start_order import StartOrder
+from tests.simulator.sync_volumes import SyncPromises
 
 if TYPE_CHECKING:
     from cluster.protocol.messages import Assignments
@@ -71,6 +72,7 @@ class Checks:
         self.lost = LostNodes(world)
         self.containers = Containers(self)
         self.contents = ContentPromises(self)
+        self.sync = SyncPromises(self)
         self.leases = LeasePromises(self)
         self.moves = MovePromises(self)
         self.releases = ReleasePromises(world)
@@ -146,6 +148,7 @@ class Checks:
                 self._used[version] = index
             self.lost.committed(old, new)
             self.contents.committed(old, new, after)
+            self.sync.committed(old, new)
             self._waiting.committed(old, new, after)
             self.releases.committed(old, new)
             self.containers.committed(old, new, before)

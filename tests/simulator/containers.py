@@ -77,6 +77,7 @@ class Containers:
             self._violated(f"{task.name} runs on {name}, which has no {missing[0]}")
         self._checks.contents.started(container)
         self._checks.leases.started(container)
+        self._checks.sync.started(container)
         self._checks.moves.answers(container)
         self._world.storage.started(container)
         self._numbers.check_surge(task)

@@ -40,7 +40,7 @@ class ContentPromises:
 
     def committed(self, old: StoreObject | None, new: StoreObject | None, view: View) -> None:
         """Note that an object was written."""
-        if not isinstance(new, ReplicatedVolume):
+        if not isinstance(new, ReplicatedVolume) or new.sync is not None:
             return
         if new.removed:
             self._lives.pop(new.id, None)
@@ -61,7 +61,7 @@ class ContentPromises:
 
     def started(self, container: "Container") -> None:
         """Check that a container is its volumes' only writer, and finds what was written."""
-        for name in container.volumes:
+        for name in container.copied:
             folder, who = container.machine.folders.get(name), _who(container)
             if (container.task.id, name) not in self._given:
                 self._checks.violated(f"{who} runs on {name}, which the managers never gave it")
@@ -95,7 +95,7 @@ class ContentPromises:
 
     def ended(self, container: "Container") -> None:
         """Note a container's last write, unless it stood still."""
-        for name in () if container.frozen else container.volumes:
+        for name in () if container.frozen else container.copied:
             self.writes(container, container.machine.folders.get(name))
 
     def writes(self, container: "Container", folder: Folder) -> None:
@@ -142,7 +142,8 @@ class ContentPromises:
         if volume is None:
             return "data" if set().union(*folder.contents()) - self._brought else ""
         listed = {each.id for each in volume.set_aside if each.node_id == node_id}
-        if listed != {each.id for each in folder.aside}:
+        aside = (*folder.aside, *folder.machine.kernel.aside.get(folder.name, ()))
+        if listed != {each.id for each in aside}:
             return "other set-aside data than is listed"
         return "data" if folder.data.content and node_id not in volume.folders else ""
 

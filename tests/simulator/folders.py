@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -12,9 +13,11 @@ from cluster.objects import SetAside
 from cluster.volumes.leases import Grant
 from cluster.volumes.replicated import DRIVER, FOLDER, IMAGE, Duty
 from tests.simulator.loop import PROCESS
+from tests.simulator.runtime import File
 from worker.model.task_ids import container_id
 from worker.replicated_volumes.pipes import CopyFailed, Stream
 from worker.replicated_volumes.state import State
+from worker.runtime.copy_up import MIRROR
 
 if TYPE_CHECKING:
     from tests.simulator.machine import Container, Machine
@@ -33,8 +36,11 @@ class Tree:
     def __str__(self) -> str:
         return f"{self.parent.name}/{self.name}"
 
-    def with_name(self, name: str) -> "Tree":
-        return Tree(self.parent, name)
+    def with_name(self, name: str) -> "Tree | File":
+        return self.parent / name if name == MIRROR else Tree(self.parent, name)
+
+    def is_mount(self) -> bool:
+        return False
 
     def written(self) -> Content:
         """Return the content. Containers that run write all the time, so they have done so again."""
@@ -75,6 +81,22 @@ class Folder:
         """The snapshots, by name."""
         self._whole: set[str] = set()
         self._incoming = Tree(self, "incoming")
+        self._files: dict[str, bytes] = {}
+
+    def __truediv__(self, name: str) -> File:
+        """Return a small file beside the data, as sync volumes have."""
+        return File(self.machine, self._files, PurePosixPath(name))
+
+    def exists(self) -> bool:
+        return True
+
+    def glob(self, pattern: str) -> list[File]:
+        """The images that sync volumes set aside are not unpacked here."""
+        return []
+
+    def discard_former_copies(self, conversion: str) -> bool:
+        """No volume is converted here."""
+        return False
 
     def users(self) -> "list[Container]":
         """Return the containers that have it, also those that have ended."""
@@ -200,6 +222,8 @@ class Folder:
 class Folders:
     """Stands in for worker.volumes.store.VolumeStore."""
 
+    root = PurePosixPath("/volumes")
+
     def __init__(self, machine: "Machine") -> None:
         self._machine = machine
         self.by_name: dict[str, Folder] = {}
@@ -218,6 +242,9 @@ class Folders:
         if name not in self.by_name:
             self.by_name[name] = Folder(self._machine, name, labels or {}, options or {})
         return self.by_name[name]
+
+    def convert(self, name: str, options: Mapping[str, str]) -> None:
+        self.get(name).options = dict(options)
 
     def users(self, name: str) -> set[str]:
         found = self.by_name[name].users() if name in self.by_name else ()

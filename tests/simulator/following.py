@@ -10,6 +10,7 @@ from cluster.volumes.replicated import DRIVER, volumes_of
 from manager.replicated_volumes.outage import newest_copy, too_old, wait
 from manager.replicated_volumes.users import using
 from manager.store import View
+from tests.simulator.sync_volumes import stranded
 from tests.simulator.workload import OwnService
 
 if TYPE_CHECKING:
@@ -63,14 +64,18 @@ async def _remove(following: Any, name: str, force: bool) -> None:
 
 def copying(view: View) -> bool:
     """Whether copies are made from time to time, or old ones may be removed."""
-    return any(each.receivers or len(each.folders) > 1 for each in view.all(ReplicatedVolume))
+    copied = (each for each in view.all(ReplicatedVolume) if each.sync is None)
+    return any(each.receivers or len(each.folders) > 1 for each in copied)
 
 
 def without_content(view: View, service: Service) -> bool:
     """Whether a task of the service waits for a node that was removed, and no copy takes over unasked."""
     names = {name for task in view.tasks_of_service(service.id) for name in volumes_of(task)}
     for volume in view.all(ReplicatedVolume):
-        if volume.id in names and volume.node_id and view.get(Node, volume.node_id) is None:
+        if volume.sync is not None:
+            if volume.id in names and stranded(view, volume):
+                return True
+        elif volume.id in names and volume.node_id and view.get(Node, volume.node_id) is None:
             copy = newest_copy(view.by_id(Node), volume)
             if copy is None or too_old(volume, copy) or wait(volume) >= NEVER:
                 return True
@@ -80,7 +85,7 @@ def without_content(view: View, service: Service) -> bool:
 def uncopied(world: "World", view: View) -> str:
     """A volume in use that has fewer copies than it should, or a removed one that is left, or data that is
     astray; empty if none."""
-    if why := world.checks.contents.astray(view):
+    if why := world.checks.contents.astray(view) or world.checks.sync.unsettled(view):
         return why
     for volume in view.all(ReplicatedVolume):
         if volume.removed:

@@ -33,7 +33,7 @@ class LeasePromises:
 
     def started(self, container: "Container") -> None:
         """Watch a container's volumes while it runs."""
-        for name in container.volumes:
+        for name in container.copied:
             self._since[container, name] = {}
             self._look(container, name)
 

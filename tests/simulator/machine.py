@@ -5,37 +5,25 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from functools import cached_property
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from cluster.errors import ShoalError
-from cluster.objects import ContainerStatus, Task
-from cluster.protocol.dataplane import DataplaneChanges
+from cluster.objects import Task
 from cluster.protocol.messages import UsageRequest
 from cluster.protocol.usage import NodeUsage, TaskUsage
-from cluster.seams import MILLISECOND, SECOND, Clock
+from cluster.seams import MILLISECOND, SECOND
 from cluster.volumes.replicated import volumes_of
+from tests.fakes.drbd.kernel import Kernel
 from tests.simulator.door import ERRING, Door
 from tests.simulator.folders import Folders
 from tests.simulator.loop import Process, VirtualLoop
-from tests.simulator.moves import addresses
 from tests.simulator.network import NOBODY
-from tests.simulator.readiness import is_ready
-from tests.simulator.runtime import SimRuntime
 from tests.simulator.watchdog import SimWatchdog
-from worker.agent.cluster_volumes import ClusterVolumes
-from worker.agent.executor import ContainerPresence, Ended, Started, TaskFailed, TaskRejected
-from worker.agent.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.records import DataplaneRecords
-from worker.model.task_ids import container_id
-from worker.replicated_volumes.live_migration import LiveMigrations
-from worker.replicated_volumes.volumes import ReplicatedVolumes
 
 if TYPE_CHECKING:
     from tests.simulator.world import World
 
 GRACE = 10 * SECOND
-PLANE = 40 * MILLISECOND
-"""How long the kernel may take for a batch of records."""
 
 
 @dataclass(frozen=True)
@@ -90,11 +78,23 @@ class Container:
     memory_of: str = ""  # the task from which it goes on
     with_connections: bool = False
     files: dict[str, bytes] = field(default_factory=dict)  # those beside it
+    writing: bool = False  # it waits for a sync volume, and no signal ends that
+    ends_with: int | None = None  # its exit code, once that write is complete
 
     @cached_property
     def volumes(self) -> tuple[str, ...]:
         """The names of its replicated volumes."""
         return tuple(volumes_of(self.task))
+
+    @cached_property
+    def mirrored(self) -> tuple[str, ...]:
+        """Those of them that are sync volumes."""
+        return tuple(name for name, wanted in volumes_of(self.task).items() if wanted.size)
+
+    @cached_property
+    def copied(self) -> tuple[str, ...]:
+        """The others."""
+        return tuple(name for name in self.volumes if name not in self.mirrored)
 
     @property
     def running(self) -> bool:
@@ -112,6 +112,7 @@ class Machine:
     def __init__(self, world: "World", number: int, loop: VirtualLoop, rng: Random) -> None:
         self.world, self.number, self.name, self.loop, self.rng = world, number, f"h{number}", loop, rng
         self.folders = Folders(self)
+        self.kernel = Kernel(world.checks.sync.wire, self.name, f"192.0.2.{number}", self._uses)
         self.watchdog = SimWatchdog(self)
         self.door = Door(self, number)
         self.containers: dict[str, Container] = {}
@@ -121,12 +122,15 @@ class Machine:
         self.hangs_until = 0
         self.plane_slow = 0
 
+    def _uses(self, volume: str) -> bool:
+        return any(each.running and volume in each.mirrored for each in self.containers.values())
+
     def start(self, container: Container) -> None:
         """The container's process begins."""
         container.state, container.started_at = "running", self.loop.now
         self.world.checks.containers.started(self.name, container)
         self.watchdog.started()
-        behaviour = behaviour_of(_image(container.task))
+        behaviour = behaviour_of(image_of(container.task))
         if behaviour.lives:
             fails = behaviour.fails and not self.world.healing and self.rng.random() < behaviour.fails
             exit_code = 1 if fails else behaviour.exit_code
@@ -138,6 +142,9 @@ class Machine:
     def exit(self, container: Container, exit_code: int) -> None:
         """The container's process ended."""
         if not container.running:
+            return
+        if container.writing:
+            container.ends_with = exit_code
             return
         container.state, container.exit_code = "exited", exit_code
         self.world.checks.containers.ended(self.name, container)
@@ -154,7 +161,7 @@ class Machine:
         """SIGTERM, and SIGKILL when its grace period is over."""
         if container.running and not container.stopping:
             container.stopping = True
-            takes = behaviour_of(_image(container.task)).stops_after
+            takes = behaviour_of(image_of(container.task)).stops_after
             self._later(min(takes, grace), container, 137 if takes >= grace else 0)
 
     async def usage(self, request: UsageRequest) -> NodeUsage:
@@ -180,8 +187,17 @@ class Machine:
             if record.awaited and self.world.connections.get(record.name)
         }
 
+    def stop_devices(self) -> None:
+        """DRBD's devices are gone, and so are the containers that had them."""
+        self.kernel.lose_power()
+        for container in self.containers.values():
+            if container.mirrored:
+                container.writing = False
+                self.exit(container, 255)
+
     def lose_power(self) -> None:
         """Processes and kernel state are gone; images and containers' files stay."""
+        self.stop_devices()
         for container in self.containers.values():
             if container.running:
                 self.exit(container, 255)
@@ -197,182 +213,6 @@ def _resolve(future: "asyncio.Future[None]") -> None:
         future.set_result(None)
 
 
-def _image(task: Task) -> str:
+def image_of(task: Task) -> str:
     spec = task.spec.container_spec
     return spec.image if spec is not None else ""
-
-
-class SimExecutor:
-    """Implements worker.agent.executor.Executor on a machine, in shoald's process."""
-
-    def __init__(
-        self,
-        machine: Machine,
-        process: Process,
-        following: ReplicatedVolumes,
-        moves: LiveMigrations,
-        volumes: ClusterVolumes,
-        clock: Clock,
-    ) -> None:
-        self.machine, self.process = machine, process
-        self._following, self._moves, self._volumes = following, moves, volumes
-        self._runtime: Any = SimRuntime(machine)
-        self._clock = clock
-        self.secrets: dict[str, object] = {}
-
-    async def _work(self, nanoseconds: int) -> None:
-        machine = self.machine
-        while (left := machine.hangs_until - machine.loop.now) > 0:
-            await asyncio.sleep(left / SECOND)
-        await asyncio.sleep(nanoseconds / SECOND)
-        self.process.check()
-
-    async def prepare(self, task: Task) -> None:
-        machine, image = self.machine, _image(task)
-        if image not in machine.images:
-            await self._work(100 * MILLISECOND + machine.rng.randrange(2 * SECOND))
-            if machine.pulls_fail:
-                raise TaskRejected(f"No such image: {image}")
-            machine.images.add(image)
-        try:
-            await self._following.prepare(task)
-        except (ShoalError, OSError) as error:
-            raise TaskRejected(f"copying its volumes: {error}") from error
-        if task.volumes:
-            await self._volumes(task)
-        await self._work(20 * MILLISECOND)
-        spec = task.spec.container_spec
-        for reference in (spec.secrets or ()) if spec is not None else ():
-            if reference.secret_id not in self.secrets:
-                raise TaskRejected(f"secret {reference.secret_name} is not on this node")
-        old = machine.containers.get(task.id)
-        if old is not None and old.running:
-            machine.exit(old, 137)
-        machine.containers[task.id] = Container(task, machine, addresses(task))
-        for name in volumes_of(task):
-            machine.folders.create(name)
-
-    async def take_over(self, task: Task) -> None:
-        try:
-            await self._following.take_over(task)
-            await self._moves.take_over(task)
-        except (ShoalError, OSError) as error:
-            raise TaskFailed(str(error)) from error
-
-    async def start(self, task: Task) -> Started:
-        container = self.machine.containers.get(task.id)
-        if container is None:
-            raise TaskFailed("the container is gone")
-        if not container.running:
-            try:
-                async with self._following.gate.starting(container.volumes, container.volumes):
-                    await self._start(container)
-            except ShoalError as error:
-                raise TaskFailed(str(error), _status(container)) from error
-        try:
-            await self._moves.arrived(container_id(task.id))
-        except ShoalError as error:
-            self.machine.exit(container, 137)
-            raise TaskFailed(str(error), _status(container)) from error
-        return Started(_status(container))
-
-    async def _start(self, container: Container) -> None:
-        behaviour = behaviour_of(_image(container.task))
-        await self._work(behaviour.start_takes)
-        if behaviour.start_fails:
-            container.state, container.exit_code = "exited", 127
-            raise TaskFailed("exec: no such file", _status(container))
-        with self._moves.taken(container_id(container.task.id)) as memory:
-            if memory is not None:
-                container.memory_of = (memory / "pages").read_text()
-                container.with_connections = container.silent
-            if container.state == "created":
-                self.machine.start(container)
-
-    async def healthy(self, task: Task) -> bool | None:
-        id = container_id(task.id)
-        if not self._moves.goes_on(id):
-            try:
-                await after_start(self._runtime, id, hooks_of(task).post_start, self._clock)
-            except HookFailed as error:
-                self.machine.world.checks.containers.hook_failed(task)
-                raise TaskFailed(str(error), (await self.stop(task)).container) from error
-        container = self.machine.containers.get(task.id)
-        return True if container is not None and container.running else None
-
-    async def unhealthy(self, task: Task) -> None:
-        await asyncio.get_running_loop().create_future()
-
-    async def turned(self, task: Task, *, ready: bool) -> None:
-        container = self.machine.containers.get(task.id)
-        if container is None or not behaviour_of(_image(task)).busy:
-            await asyncio.get_running_loop().create_future()
-            return
-        while is_ready(self.machine.loop.now - container.started_at) is ready:
-            await asyncio.sleep(0.25)
-        self.process.check()
-        if not ready:
-            self.machine.world.checks.containers.ready_again(task)
-
-    async def wait(self, task: Task) -> Ended:
-        container = self.machine.containers.get(task.id)
-        if container is None:
-            return Ended(ContainerStatus(exit_code=137), "the container is gone")
-        while container.running:
-            future = asyncio.get_running_loop().create_future()
-            container.waiters.append((self.process, future))
-            await future
-        return Ended(_status(container))
-
-    async def stop(self, task: Task) -> Ended:
-        container = self.machine.containers.get(task.id)
-        if container is None:
-            return Ended(ContainerStatus())
-        await self._work(MILLISECOND)
-        if container.state == "created":
-            container.state = "exited"
-        elif container.running and not await self._moves.ends(task.id) and container.running:
-            self.machine.world.checks.containers.stopping(self.machine.name, container)
-            id, hooks = container_id(task.id), hooks_of(task).pre_stop
-            self.machine.signal(container, await before_stop(self._runtime, id, hooks, GRACE, self._clock))
-        return await self.wait(task)
-
-    async def remove(self, task: Task) -> None:
-        container = self.machine.containers.get(task.id)
-        if container is not None:
-            await self._work(10 * MILLISECOND)
-            if container.running:
-                self.machine.world.checks.containers.stopping(self.machine.name, container)
-                self.machine.exit(container, 137)
-            self.machine.containers.pop(task.id, None)
-
-    async def find(self, task: Task) -> ContainerPresence:
-        container = self.machine.containers.get(task.id)
-        if container is None:
-            return ContainerPresence.NOTHING
-        return {
-            "created": ContainerPresence.CREATED,
-            "running": ContainerPresence.RUNNING,
-            "exited": ContainerPresence.ENDED,
-        }[container.state]
-
-    def remains(self) -> list[str]:
-        return list(self.machine.containers)
-
-
-def _status(container: Container) -> ContainerStatus:
-    return ContainerStatus(container_id=container.task.id, pid=1, exit_code=container.exit_code)
-
-
-class SimPlane:
-    """Implements worker.agent.agent.NetworkPlane: the machine's kernel state follows the batches."""
-
-    def __init__(self, machine: Machine, process: Process) -> None:
-        self.machine, self.process = machine, process
-
-    async def apply(self, changes: DataplaneChanges) -> None:
-        machine = self.machine
-        await asyncio.sleep((MILLISECOND + machine.rng.randrange(PLANE) + machine.plane_slow) / SECOND)
-        self.process.check()
-        machine.door.count()
-        machine.records.apply(changes)

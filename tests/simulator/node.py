@@ -10,7 +10,15 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from cluster.errors import ShoalError
-from cluster.objects import LATER_KINDS, VOLUME_LEASES, Cluster, CSIDriver, EngineDescription, NodeDescription
+from cluster.objects import (
+    LATER_KINDS,
+    SYNC_VOLUMES,
+    VOLUME_LEASES,
+    Cluster,
+    CSIDriver,
+    EngineDescription,
+    NodeDescription,
+)
 from cluster.objects.formats import NEWEST_FORMAT
 from cluster.protocol.join import JoinAnswer, JoinRequest, RenewAnswer, RenewRequest
 from cluster.protocol.messages import ManagerAddress
@@ -23,9 +31,10 @@ from shoal.daemon.agent.task_volumes import TaskVolumes
 from tests.simulator.clock import NodeClock
 from tests.simulator.devices import devices_of
 from tests.simulator.disk import Disk
+from tests.simulator.executor import SimExecutor, SimPlane
 from tests.simulator.http import Caller, Request
 from tests.simulator.loop import Process
-from tests.simulator.machine import Machine, SimExecutor, SimPlane
+from tests.simulator.machine import Machine
 from tests.simulator.manager import RAFT, SimCore, manage
 from tests.simulator.moves import SimMoves
 from tests.simulator.network import Certificate
@@ -39,7 +48,10 @@ from worker.agent.agent import Agent
 from worker.agent.records import DataplaneRecords
 from worker.agent.session import Session, former_managers
 from worker.agent.state import AgentState
+from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.volumes import ReplicatedVolumes
+from worker.sync_volumes.tunnels import Tunnels
+from worker.sync_volumes.volumes import SyncVolumes
 
 if TYPE_CHECKING:
     from tests.simulator.world import World
@@ -144,8 +156,14 @@ class SimNode:
         driver: Any = SimDriver(machine)
         managers: Any = SimManagers(store, store.load, clock)
         folders: Any = machine.folders
-        following = self.following = ReplicatedVolumes(folders, runtime, managers, clock, machine.watchdog)
-        self._port = SimPort(self, process, store, following) if "following" in self.world.parts else None
+
+        def mirrors(local: LocalVolumes) -> SyncVolumes:
+            tunnels = Tunnels(lambda: (self.node_id, 4789), lambda used: asyncio.sleep(0))
+            return SyncVolumes(local, managers, tunnels, following.changed, clock)
+
+        following = ReplicatedVolumes(folders, runtime, managers, clock, machine.watchdog, mirrors=mirrors)
+        self.following, used = following, self.world.parts & {"following", "sync"}
+        self._port = SimPort(self, process, store, following) if used else None
         moves = SimMoves(runtime, runtime, managers, clock)
         executor = SimExecutor(machine, process, following, moves, TaskVolumes(driver, store, clock), clock)
         agent = Agent(
@@ -196,11 +214,12 @@ class SimNode:
             self.world.checks.violated(f"{self.name}: the agent died of {text}")
 
     def _describe(self) -> NodeDescription:
+        knows = (*LATER_KINDS, VOLUME_LEASES, *((SYNC_VOLUMES,) if "sync" in self.world.parts else ()))
         return NodeDescription(
             hostname=self.name,
             platform=Platform(architecture="amd64", os="linux"),
             resources=Resources(nano_cpus=8 * 10**9, memory_bytes=16 << 30),
-            engine=EngineDescription(version="0", plugins=PLUGINS, knows=(*LATER_KINDS, VOLUME_LEASES)),
+            engine=EngineDescription(version="0", plugins=PLUGINS, knows=knows),
             csi_drivers=(CSIDriver(name=DRIVER, node_id=self.name, controls=True),),
             devices=devices_of(self.number),
             volume_port=self._port.port if self._port is not None and self._port.listening else 0,
@@ -309,6 +328,7 @@ class SimNode:
         self.end_manager("removed")
         self.disk.wipe(RAFT)
         self.disk.damaged = False
+        self.machine.stop_devices()
         await agent.abandon()
         self.machine.records = DataplaneRecords()  # as NetPlane.leave does
         self.machine.watchdog.clear()  # outside of a cluster, shoald forgets its leases

@@ -24,19 +24,22 @@ class Outages(Faults):
     def __init__(self, world: "World", kinds: frozenset[str] | None = None) -> None:
         super().__init__(world, kinds)
         self.rng = Random(f"{world.seed} outages")
-        self._wanted = "following" in world.parts and (kinds is None or OUTAGE in kinds)
+        self._wanted = bool(world.parts & {"following", "sync"}) and (kinds is None or OUTAGE in kinds)
 
     async def work(self) -> None:
         """Inject one after the other."""
         world, rng = self.world, self.rng
         while self._wanted:
             await asyncio.sleep(rng.expovariate(PACE))
-            volumes = [each for each in world.checks.newest().all(ReplicatedVolume) if each.copies]
+            volumes = [
+                each for each in world.checks.newest().all(ReplicatedVolume) if each.copies or each.sync
+            ]
             volume = rng.choice(volumes) if volumes else None
             owner = world.node_of(volume.node_id) if volume is not None else None
             if volume is None or owner is None or not owner.powered:
                 continue
-            holders = list(filter(None, (world.node_of(each.node_id) for each in volume.copies)))
+            others = [volume.sync.secondary] if volume.sync else [each.node_id for each in volume.copies]
+            holders = list(filter(None, map(world.node_of, filter(None, others))))
             delay = volume.delay / SECOND if fences(volume.delay) else 10
             seconds = delay * rng.uniform(0.7, 1.5) + rng.uniform(0, 15)
             ways = (self._alone, self._with_holders, self._without_managers, self._stopped, self._off)

@@ -16,10 +16,14 @@ SHARES = {
     "http": 0.25,
     "moves": 0.25,
     "hooks": 0.3,
+    "sync": 0.2,
 }
 """In how many of the seeds each has its client."""
+FIRST_SEED = {"sync": 101}
+"""Earlier seeds lack these parts, which have tests of their own."""
 
 
 def parts_of(seed: int) -> frozenset[str]:
     """Those of one seed."""
-    return frozenset(name for name, share in SHARES.items() if Random(f"{seed} has {name}").random() < share)
+    chosen = (name for name, share in SHARES.items() if Random(f"{seed} has {name}").random() < share)
+    return frozenset(name for name in chosen if seed >= FIRST_SEED.get(name, seed))

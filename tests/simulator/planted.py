@@ -213,7 +213,7 @@ PLANTS: dict[str, Plant] = {
         first=3,
     ),
     "set-aside data is not listed": Plant(
-        lambda: [rewritten(manager.replicated_volumes.operations, "reported", "tuple(listed)", "()")],
+        lambda: [rewritten(manager.replicated_volumes.operations, "_with_set_aside", "tuple(listed)", "()")],
         OUTAGES,
         50.0,
         parts=FOLLOWING,
@@ -259,8 +259,8 @@ def _begin_unless_new(withdrawals: Any, task: Task, now: int) -> None:
         _begin(withdrawals, task, now)
 
 
-def _holding_alone(still: Freezer, groups: Any) -> Any:
-    return _holding(Freezer(still._watchdog, still._clock), groups)
+def _holding_alone(still: Freezer, groups: Any, seconds: float | None = None) -> Any:
+    return _holding(Freezer(still._watchdog, still._clock), groups, seconds)
 
 
 def _waited(nodes: Any, volume: ReplicatedVolume, copy: Any) -> bool:

@@ -57,6 +57,9 @@ class File:
     def write_bytes(self, data: bytes) -> None:
         self._files[str(self._path)] = data
 
+    def touch(self) -> None:
+        self._files.setdefault(str(self._path), b"")
+
     def read_text(self) -> str:
         return self.read_bytes().decode()
 
@@ -101,7 +104,7 @@ def _members(group: Path) -> "list[Container]":
     return [containers[group.name]] if group.name in containers else []
 
 
-async def freeze(group: Path) -> None:
+async def freeze(group: Path, seconds: float) -> None:
     """Stands in for that of worker.replicated_volumes.freezer."""
     for container in _members(group):
         container.frozen = True
@@ -148,7 +151,12 @@ class SimRuntime:
         return nullcontext()
 
     def cgroup(self, id: str) -> tuple[Any, str]:
-        return SimpleNamespace(processes=lambda group: (), freezer=Path), self._find(id).task.id
+        container = self._find(id)
+        return SimpleNamespace(
+            processes=lambda group: {1} if container.mirrored and container.running else set(),
+            kill=lambda group: self._machine.exit(container, 137),
+            freezer=Path,
+        ), container.task.id
 
     def upper(self, id: str) -> File:
         try:

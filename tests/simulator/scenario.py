@@ -24,6 +24,7 @@ from tests.simulator.parts import parts_of
 from tests.simulator.periodic import PeriodicClient, scheduled
 from tests.simulator.priorities import PriorityClient
 from tests.simulator.storage import DiskUser
+from tests.simulator.sync_volumes import SyncWriter
 from tests.simulator.workload import Client
 from tests.simulator.world import Violation, World
 
@@ -86,6 +87,7 @@ def simulate(
             PriorityClient(world),
             *(client(world) for client in (DeviceUser, DiskUser, Writer, LocalWriter, SiteOwner, Mover)),
         ]
+        workers += [SyncWriter(world)] if SyncWriter.part in parts else []
         operator = Operator(world, changes=changes)
         if kinds and ROLE_CHANGES in kinds:
             operator.pace, operator.amid = OFTEN, faults.cut_amid

@@ -13,7 +13,9 @@ from manager.dispatcher.relay import relays
 from manager.rpc import live_migration, peers, relay, replicated_volumes
 from shoal.daemon.agent import volume_port
 from shoal.daemon.manager import client
+from tests.fakes.drbd import seam
 from tests.simulator import door, folders, http, runtime, streams
+from tests.simulator.loop import PROCESS
 from tests.simulator.root_ca import Roots
 from tests.simulator.story import Story, StoryHandler
 from worker.replicated_volumes import (
@@ -64,6 +66,7 @@ def simulated(story: Story, many: int = relays.MANY) -> Iterator[None]:
         (freezer, "_frozen", runtime.frozen),
         (freezer, "thaw", runtime.thaw),
         (volumes, "let_go", _nothing),
+        (volumes, "spare", lambda root: 1 << 40),
         (point_in_time, "sync_file_system", _nothing),
         (snapshot, "possible", folders.has_reflinks),
         (snapshot, "make", folders.make_reflinks),
@@ -73,6 +76,7 @@ def simulated(story: Story, many: int = relays.MANY) -> Iterator[None]:
         (memory, "made_of", runtime.made_of),
         (memory, "thaw", runtime.thaw),
         (memory, "_check_programs", _nothing),
+        *seam.stand_ins(lambda: PROCESS.get().machine.kernel),
     ]
     before = [(module, name, getattr(module, name)) for module, name, _ in replaced]
     logger = logging.getLogger("shoal")

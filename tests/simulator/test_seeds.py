@@ -45,6 +45,11 @@ def test_a_seed_keeps_every_promise_while_roles_change(run: Run, seed: int) -> N
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--role-changes")
 
 
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_a_seed_keeps_every_promise_with_sync_volumes(run: Run, seed: int) -> None:
+    assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=sync")
+
+
 def test_a_seed_replays_exactly_whatever_ran_before(run: Run) -> None:
     def traces(output: str) -> list[str]:
         return [line.split()[-1] for line in output.splitlines() if " trace " in line]

@@ -67,8 +67,8 @@ class NetworkPlane(Protocol):
 class Volumes(Protocol):
     """The agent notifies this node's replicated volumes through this interface."""
 
-    def changed(self) -> None:
-        """Note that the managers changed which copies this node should hold."""
+    def changed(self, sync: str = "") -> None:
+        """Note that the managers changed which copies this node should hold, or a sync volume's order."""
 
     def reconnected(self) -> None:
         """Note that a new session has opened; the managers' messages since the last one are lost."""
@@ -316,7 +316,7 @@ class Agent:
             case VolumeOrder():
                 self._volume_orders.begin(message, self._channel)
             case VolumesChanged() if self._volumes is not None:
-                self._volumes.changed()
+                self._volumes.changed(message.sync)
             case VolumeWanted() if self._volumes is not None:
                 self._volumes.wanted(message.transfer, message.volume, still=message.still, peer=message.peer)
             case TaskWanted() if self._moves is not None:

@@ -209,11 +209,20 @@ class Contents(Storage):
         remove_tree(path.parent)
         self._remove(doomed)
 
+    def discard_former_copies(self, conversion: str) -> bool:
+        """Remove the copies that were set aside for this conversion, and tell whether there were any."""
+        former = [each.id for each in self.set_aside() if conversion and each.conversion == conversion]
+        for id in former:
+            self.discard(id)
+        return bool(former)
 
-def new_set_aside(reason: str, now: int) -> SetAside:
+
+def new_set_aside(reason: str, now: int, conversion: str = "") -> SetAside:
     """Return the record of data that is set aside now (ns); its id is that time, in UTC."""
     moment = datetime.fromtimestamp(now // SECOND, UTC)
-    return SetAside(id=f"{moment:%Y%m%d-%H%M%S}-{now % SECOND // 10**5:04d}", at=now, reason=reason)
+    return SetAside(
+        id=f"{moment:%Y%m%d-%H%M%S}-{now % SECOND // 10**5:04d}", at=now, reason=reason, conversion=conversion
+    )
 
 
 def _checked(name: str) -> str:

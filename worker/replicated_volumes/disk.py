@@ -50,10 +50,10 @@ def mount(image: Path, target: Path) -> None:
     """Mount an image, which grows with the node's disk. Raises CopyFailed, OSError."""
     target.mkdir(mode=0o700, exist_ok=True)
     with image.open("r+b", buffering=0) as file:
-        _lock(file.fileno(), image)
+        lock(file.fileno(), image)
         if grows := os.fstat(file.fileno()).st_size < _size_for(image):
             file.truncate(_size_for(image))
-        device, descriptor = _attach(file.fileno())
+        device, descriptor = attach(file.fileno())
         try:
             syscalls.mount(device, str(target), "btrfs", _MS_NOATIME, _OPTIONS)
         finally:
@@ -138,7 +138,7 @@ def _size_for(image: Path) -> int:
     return max(MIN_SIZE, min(MAX_SIZE, disk.f_blocks * disk.f_frsize >> 20 << 20))
 
 
-def _lock(descriptor: int, image: Path) -> None:
+def lock(descriptor: int, image: Path) -> None:
     """Lock an image. The loop device keeps the lock for as long as it has the file, so that an image that is
     still mounted in some namespace is never mounted a second time."""
     deadline = time.monotonic() + _LOCK_TIMEOUT_SECONDS
@@ -151,7 +151,7 @@ def _lock(descriptor: int, image: Path) -> None:
             time.sleep(0.05)  # the kernel tells nobody when an unmount is through
 
 
-def _attach(descriptor: int) -> tuple[str, int]:
+def attach(descriptor: int) -> tuple[str, int]:
     """Give a file a loop device; return its path, and a descriptor that keeps it until it is mounted."""
     config = bytearray(304)  # struct loop_config
     struct.pack_into("I", config, 0, descriptor)

@@ -113,6 +113,10 @@ class VolumeDuties:
         for name in names:
             try:
                 volume, contents = self._local.store.get(name), self._local.contents(name)
+                if self._local.is_sync(name):
+                    aside = self._local.mirrors.set_aside(name)
+                    found.append(Folder(name, False, volume.options, volume.labels, aside))
+                    continue
                 if not contents.is_open:
                     continue  # what it has set aside can't be seen, and stays listed
                 role, aside = contents.state.role, contents.set_aside()
@@ -147,6 +151,8 @@ class VolumeDuties:
 
     async def _fulfil(self, duty: Duty) -> None:
         name = duty.volume
+        if self._local.is_sync(name):
+            raise Conflict("this node still has a sync volume of that name")
         if duty.lost_at:
             state = self._local.contents(name).state if self._local.driver(name) == DRIVER else None
             if state and state.role == "present" and state.generation > duty.generation:
@@ -176,6 +182,7 @@ class VolumeDuties:
         async with self._asking:
             age = self._clock.monotonic() - moment
             await self._managers.ask("/copied", Copied(duty.volume, duty.generation, age), Nothing)
+        await blocking(self._local.contents(duty.volume).discard_former_copies, duty.converted_from)
 
     async def _tidy(self, duty: Duty) -> None:
         """Set aside what is overtaken; if the folder is not needed, remove all but that."""
@@ -186,6 +193,7 @@ class VolumeDuties:
         if not contents.is_empty():  # an ended container may keep the folder for long
             await self._managers.ask("/vacate", Named(duty.volume), Nothing)
             await blocking(contents.empty)
+        await blocking(contents.discard_former_copies, duty.converted_from)
         if not contents.set_aside():
             await self.remove(duty.volume)
 

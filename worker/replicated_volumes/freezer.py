@@ -17,6 +17,8 @@ from worker.runtime.cgroups import thaw
 
 MAX_FREEZE_SECONDS = 10.0
 """Containers are frozen at most this long for a copy of a plain folder."""
+LONG_FREEZE_SECONDS = 120.0
+"""Containers are frozen at most this long for the export of a sync volume, which can have no snapshots."""
 BRIEF_SECONDS = 1.0
 """Containers are frozen at most this long for a snapshot."""
 _WATCHDOG_DELAY = SECOND // 4
@@ -44,14 +46,15 @@ class Freezer:
         self._numbers = count()
 
     @asynccontextmanager
-    async def holding(self, groups: Sequence[Path]) -> AsyncIterator[None]:
+    async def holding(self, groups: Sequence[Path], seconds: float | None = None) -> AsyncIterator[None]:
         """Freeze control groups for all of the block. Raises Unavailable when they don't stay frozen,
-        TimeoutError when one has been so for the longest time, whichever copy began that."""
+        TimeoutError when one has been so for the longest time, whichever copy began that. `seconds` is
+        that time, if it is not the usual one."""
         sharing = (each for each in self._holds if each.needed and not set(each.groups).isdisjoint(groups))
-        until = min((each.until for each in sharing), default=_now() + MAX_FREEZE_SECONDS)
+        until = min((each.until for each in sharing), default=_now() + (seconds or MAX_FREEZE_SECONDS))
         async with self._held(groups, until, needed=True), asyncio.timeout_at(until if groups else None):
             for group in groups:
-                await _freeze(group)
+                await _freeze(group, max(_FREEZE_TIMEOUT_SECONDS, (seconds or 0) / 4))
             yield
             if not all(map(_frozen, groups)):
                 raise Unavailable("a container that uses the volume was thawed while it was copied")
@@ -64,7 +67,7 @@ class Freezer:
             with suppress(TimeoutError, Unavailable):
                 async with asyncio.timeout_at(until):
                     for group in groups:
-                        await _freeze(group)
+                        await _freeze(group, _FREEZE_TIMEOUT_SECONDS)
             yield
 
     @asynccontextmanager
@@ -105,14 +108,14 @@ def _now() -> float:
     return asyncio.get_running_loop().time()
 
 
-async def _freeze(group: Path) -> None:
+async def _freeze(group: Path, seconds: float) -> None:
     file, word = group / "cgroup.freeze", "1"
     if not file.exists():
         file, word = group / "freezer.state", "FROZEN"
     with suppress(FileNotFoundError):  # it has ended
         file.write_text(word)
         try:
-            async with asyncio.timeout(_FREEZE_TIMEOUT_SECONDS):
+            async with asyncio.timeout(seconds):
                 while not _frozen(group):  # noqa: ASYNC110 - the kernel tells nobody
                     await asyncio.sleep(_POLL_SECONDS)
         except TimeoutError as error:

@@ -46,6 +46,8 @@ class Order(msgspec.Struct, frozen=True):
     user: Caller = SHOAL
     options: dict[str, str] = {}
     labels: dict[str, str] = {}
+    sync: bool = False
+    """See `Located.sync`."""
 
 
 class Offer(msgspec.Struct, frozen=True):

@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import ParamSpec, TypeVar
 
 from cluster.cancellation import whole
-from cluster.errors import NotFound, ShoalError
-from cluster.volumes.replicated import DRIVER, FOLDER, Named, OlderManagers, Storage
+from cluster.errors import Conflict, NotFound, ShoalError
+from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SYNC, Named, OlderManagers, Storage
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.managers import Managers
+from worker.replicated_volumes.mirrors import Mirrors
 from worker.replicated_volumes.writers import Writers
 from worker.runtime.oci import OCIRuntime
 from worker.volumes.store import Volume, VolumeStore
@@ -54,6 +55,30 @@ class LocalVolumes:
         self._locks: dict[str, asyncio.Lock] = {}
         self.starts: Counter[str] = Counter()
         """This counts the container starts for each volume, including containers removed since."""
+        self.load_mirrors: Callable[[LocalVolumes], Mirrors] | None = None
+        self.has_mirrors = asyncio.Event()
+        self._mirrors: Mirrors | None = None
+
+    @property
+    def mirrors(self) -> Mirrors:
+        """Return the keeper of sync volumes, which the first call loads. Raises Conflict."""
+        if self._mirrors is None:
+            if self.load_mirrors is None:
+                raise Conflict("this node keeps no sync volumes")
+            self._mirrors = self.load_mirrors(self)
+            self.has_mirrors.set()
+        return self._mirrors
+
+    def is_sync(self, name: str) -> bool:
+        """Tell whether this node's folder of that name is a sync volume's."""
+        if self.driver(name) != DRIVER:
+            return False
+        return self.store.get(name).options.get(REPLICATION, "").strip().lower() == SYNC
+
+    def check_async(self, name: str) -> None:
+        """Raise Conflict for a sync volume, which managers from a backup may take for an async one."""
+        if self.is_sync(name):
+            raise Conflict(f"this node still has a sync volume of the name {name}")
 
     def all(self) -> list[Volume]:
         """Return the replicated volumes that have a folder here."""
@@ -80,6 +105,10 @@ class LocalVolumes:
     async def open(self, name: str) -> Contents:
         """Return a volume's files, ready for use. Raises ShoalError, OSError."""
         contents = self.contents(name)
+        if self.is_sync(name):
+            if not self.mirrors.usable(name):
+                raise Conflict(f"volume {name} is replicated synchronously, and is not mounted on this node")
+            return contents
         await blocking(contents.open, idle=not self.running(name))
         return contents
 
@@ -112,6 +141,8 @@ class LocalVolumes:
     async def try_image(self, name: str) -> None:
         """Move a volume that no container runs on into a disk image, if this node can have one."""
         contents = self.contents(name)
+        if self.is_sync(name):
+            return
         if contents.storage == FOLDER and not disk.lacking() and not self.running(name):
             try:
                 if await self.images_allowed(name) and not self.running(name):
@@ -123,8 +154,14 @@ class LocalVolumes:
         """Remove a volume's folder. Raises Conflict while a container has it, also one that has ended."""
         if self.driver(name) != DRIVER:
             return
-        if not self.store.users(name):
+        if self.is_sync(name):
+            await self.mirrors.remove(name)
+        elif not self.store.users(name):
             await blocking(self.contents(name).close)
+        self.drop(name)
+
+    def drop(self, name: str) -> None:
+        """Remove a folder on which nothing is mounted. Raises Conflict while a container has it."""
         self.store.remove(name, force=True)
         self._contents.pop(name, None)
 

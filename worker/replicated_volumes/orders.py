@@ -47,7 +47,8 @@ class Orders:
         async with self._local.lock(name):
             said = await self._ask(name, order)
             new = not self._local.driver(name)
-            contents = await self._local.create(name, order.labels, order.options)
+            given = {} if options(order.options).size else order.options  # a backup's, of before a conversion
+            contents = await self._local.create(name, order.labels, given)
             try:
                 if contents.is_empty() and not said.plain:
                     await self._local.try_image(name)

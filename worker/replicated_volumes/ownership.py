@@ -11,7 +11,7 @@ import msgspec
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.protocol.codec import UNREADABLE
 from cluster.spec import Mount
-from cluster.volumes.replicated import DRIVER, Disown, Mounted, Mounting, OlderManagers, options
+from cluster.volumes.replicated import DRIVER, REPLICATION, Disown, Mounted, Mounting, OlderManagers, options
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes, blocking
@@ -52,6 +52,7 @@ class Ownership:
 
         `empty`: it is of a volume that was removed. Raises Conflict if it is gone or has moved on.
         """
+        self._local.check_async(name)
         contents = await self._local.open(name)
         state = contents.state
         owned = state.role == "present" or (not state.role and state.generation > 0)  # by an earlier release
@@ -70,6 +71,10 @@ class Ownership:
         await blocking(contents.own, generation)
         await self._leases.acquire(name)
 
+    def forget(self, name: str) -> None:
+        """Drop the lease of a volume that has become a sync volume, which needs none."""
+        self._leases.forget(name)
+
     async def _disown(self, said: Disown) -> ShoalError:
         """Tell the managers that the present data is not here; return the error for whoever wanted it."""
         with suppress(OlderManagers):
@@ -81,7 +86,9 @@ class Ownership:
         """Return the files of a volume whose owner this node is. Raises ShoalError, OSError."""
         if self._local.driver(name) != DRIVER:
             raise _gone(name)
-        if self._local.contents(name).state.role != "present":
+        if self._local.is_sync(name):
+            await self._local.mirrors.mounted(name)
+        elif self._local.contents(name).state.role != "present":
             await self.confirm(name)
         return await self._local.open(name)
 
@@ -122,20 +129,35 @@ class Ownership:
         try:
             if self._managers.present:
                 # First without the lock, which a copy may hold for long.
-                said = await self._ask(
-                    Mounting(name), START_TIMEOUT_SECONDS if known else ASK_TIMEOUT_SECONDS
+                first = Mounting(
+                    name, options=dict(given) if driver == DRIVER and REPLICATION in given else {}
                 )
+                said = await self._ask(first, START_TIMEOUT_SECONDS if known else ASK_TIMEOUT_SECONDS)
                 if said.refusal or not (said.exists or replicated):
                     return said.refusal
                 async with self._local.lock(name):
-                    asked = Mounting(name, replicated, dict(given), dict(labels))
+                    create = replicated and (REPLICATION in given or not self._local.is_sync(name))
+                    asked = Mounting(name, create, dict(given), dict(labels))
                     said = await self._ask(asked, START_TIMEOUT_SECONDS)
                     if said.exists:
                         return await self._obey(asked, said)
         except (Unavailable, TimeoutError, OlderManagers):
             if name in self.names and not here:
                 return f"volume {name} is replicated, and its data is on another node"
+        if self._local.is_sync(name) and not self._local.mirrors.usable(name):
+            return f"volume {name} has replication=sync, and is not mounted on this node"
+        if (
+            driver == here == DRIVER
+            and REPLICATION in given
+            and options(given).size
+            and not self._local.is_sync(name)
+        ):
+            return f"volume {name} has replication=async: `shoal volume convert {name}` changes that"
         if driver == DRIVER and not self._local.driver(name):
+            if options(given).size:
+                raise Unavailable(
+                    f"volume {name}: replication=sync needs a cluster of two nodes whose managers answer"
+                )
             async with self._local.lock(name):
                 await self._local.create(name, labels, given)
                 if not options(given).plain:
@@ -154,6 +176,14 @@ class Ownership:
             for name in sorted({name for name in names if self._local.driver(name) == DRIVER}):
                 if name not in own:
                     await stack.enter_async_context(self._local.lock(name))
+                if self._local.is_sync(name):
+                    if name not in own and self._managers.present:
+                        with suppress(Unavailable, TimeoutError):  # only the primary has it mounted
+                            if why := (await self._ask(Mounting(name), START_TIMEOUT_SECONDS)).refusal:
+                                raise Conflict(why)
+                    await stack.enter_async_context(self._local.mirrors.serving(name))
+                    stack.callback(self._local.starts.update, [name])
+                    continue
                 stack.enter_context(self._leases.starting(name))
                 await self._local.open(name)
                 if self._managers.present:
@@ -190,7 +220,12 @@ class Ownership:
     async def _obey(self, asked: Mounting, said: Mounted) -> str:
         """Own the volume if the managers say so; else return their refusal."""
         name = asked.volume
-        if said.exists and not said.refusal:
+        if said.exists and not said.refusal and said.sync:
+            self._local.mirrors.folder(name, asked.labels.items())
+            await self._local.mirrors.mounted(name)
+        elif said.exists and not said.refusal:
+            if self._local.is_sync(name):
+                return f"this node still has a sync volume of the name {name}"
             if said.has_copies and not self._local.driver(name):
                 raise await self._disown(Disown(name, said.generation))
             contents = await self._local.create(name, asked.labels, asked.options)

@@ -1,14 +1,15 @@
 """This module provides point-in-time views of a replicated volume, for copies and exports."""
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Collection
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import IMAGE
-from worker.replicated_volumes import freezer, rsync, snapshot, stamps
+from worker.replicated_volumes import freezer, patching, rsync, snapshot, stamps
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.local import LocalVolumes, blocking
@@ -19,6 +20,8 @@ from worker.syscalls import sync_file_system
 
 SNAPSHOT_RETENTION = 900 * SECOND
 """A snapshot that is no base of a copy is kept this long, for a move that resumes from it."""
+_MAX_PASSES = 5
+_BY_DUMP = "back it up by a dump, or while less is written"
 
 
 class PointInTime(NamedTuple):
@@ -79,14 +82,59 @@ class PointInTimeViews:
             async with self.of(name, contents, stamped=False) as moment:
                 yield moment.folder
             return
-        async with self._turn(name), snapshot.place_for(contents.data) as place:
-            await blocking(contents.check_room, await blocking(contents.size))
-            before = await self.live(contents)
-            await rsync.mirror(contents.data, place, changing=True)
-            async with self.of(name, contents, stamped=True) as moment:
-                await blocking(stamps.outdate, place, before.stamps, moment.stamps)
-                await rsync.mirror(moment.folder, place, changing=False)
+        async with self.copied(name, contents, nullcontext()) as place:
             yield place
+
+    @asynccontextmanager
+    async def copied(
+        self,
+        name: str,
+        contents: Contents,
+        reading: AbstractAsyncContextManager[None],
+        *,
+        patient: bool = False,
+    ) -> AsyncIterator[Path]:
+        """Yield a copy of one moment; containers are frozen for what changed while most of it was made.
+
+        The volume's own folder is read only within `reading`. With `patient`, the freeze may be a long one.
+        """
+        async with self._turn(name), snapshot.place_for(contents.data) as place:
+            async with reading:
+                await blocking(contents.check_room, await blocking(contents.size))
+                before = await self.live(contents)
+                await rsync.mirror(contents.data, place, changing=True)
+                if patient and self._local.running(name):
+                    before = await self._catch_up(contents, place, before)
+                since = await self._synced(contents)
+                async with self._frozen(name, freezer.LONG_FREEZE_SECONDS if patient else None):
+                    now = await self._stamps(contents, contents.data, since)
+                    await blocking(patching.prepare, contents.data, place, before.stamps, now)
+                    await rsync.mirror(contents.data, place, changing=False)
+            yield place
+
+    async def _catch_up(self, contents: Contents, place: Path, before: PointInTime) -> PointInTime:
+        """Copy what has changed, for as long as that gets quicker; return the view before the last pass.
+
+        Raises CopyFailed if even that pass took longer than a freeze may: nobody is frozen in vain.
+        """
+        took = math.inf
+        for _ in range(_MAX_PASSES):
+            await blocking(sync_file_system, str(place))  # so that no pass waits for an earlier one's writes
+            now, begun = await self.live(contents), self._clock.monotonic()
+            await blocking(patching.prepare, contents.data, place, before.stamps, now.stamps)
+            await rsync.mirror(contents.data, place, changing=True)
+            before, earlier, took = now, took, (self._clock.monotonic() - begun) / SECOND
+            if took < freezer.BRIEF_SECONDS or took > earlier / 2:
+                break
+        if took > freezer.LONG_FREEZE_SECONDS:
+            raise CopyFailed(_too_long(freezer.LONG_FREEZE_SECONDS, _BY_DUMP))
+        await blocking(sync_file_system, str(place))
+        return before
+
+    async def clear(self, name: str) -> None:
+        """Remove the copy that a killed shoald has left beside a volume. Raises NotFound, OSError."""
+        async with self._turn(name), snapshot.place_for(self._local.store.get(name).path):
+            pass
 
     @asynccontextmanager
     async def snapshot(self, name: str, contents: Contents, peer: str) -> AsyncIterator[Path]:
@@ -135,19 +183,19 @@ class PointInTimeViews:
                     await blocking(contents.drop_snapshot, label)
 
     @asynccontextmanager
-    async def _frozen(self, name: str) -> AsyncIterator[Writers]:
+    async def _frozen(self, name: str, seconds: float | None = None) -> AsyncIterator[Writers]:
         starts = self._local.starts[name]
         try:
             async with (
                 self._quiet(name) as writers,
-                self._freezer.holding(self._local.groups(writers.running)),
+                self._freezer.holding(self._local.groups(writers.running), seconds),
             ):
                 yield writers
         except TimeoutError as error:
-            raise CopyFailed(
-                f"its containers would be frozen for more than {freezer.MAX_FREEZE_SECONDS:.0f} s: in a disk "
-                f"image they are not, see `shoal volume convert {name}`"
-            ) from error
+            cure = f"in a disk image they are not, see `shoal volume convert {name}`"
+            if self._local.store.get(name).path.is_mount():
+                cure = _BY_DUMP
+            raise CopyFailed(_too_long(seconds or freezer.MAX_FREEZE_SECONDS, cure)) from error
         await writers.check()
         if self._local.starts[name] != starts:
             raise CopyFailed("a container began to use it while it was copied")
@@ -169,3 +217,7 @@ class PointInTimeViews:
 
     async def _stamps(self, contents: Contents, folder: Path, since: int) -> Stamps:
         return await asyncio.to_thread(stamps.of, folder, since, contents.state.generation)
+
+
+def _too_long(seconds: float, cure: str) -> str:
+    return f"its containers would be frozen for more than {seconds:.0f} s: {cure}"

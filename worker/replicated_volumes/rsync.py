@@ -15,6 +15,8 @@ __all__ = ["CopyFailed", "Stream", "give", "mirror", "take"]
 
 _VANISHED = 24
 """rsync's exit code when files were deleted while they were read."""
+_PARTIAL = 23
+"""rsync's exit code when some files were not copied, such as one that shrank while it was read."""
 _BETWEEN = "{ cat <&3; kill $$; } 4>&- 2>&- & exec cat >&4 3<&-"
 """What rsync starts in place of a connection: descriptors 3 and 4 are this process's pipes. When the other
 node is through, rsync has to see the end, and when rsync is, this process."""
@@ -54,9 +56,9 @@ async def take(stream: Stream, target: Path, like: Sequence[Path], *, changing: 
 
 
 async def mirror(source: Path, target: Path, *, changing: bool) -> None:
-    """Mirror one local folder into another. Raises CopyFailed."""
+    """Mirror one local folder into another, in part if it is `changing`. Raises CopyFailed."""
     command = (find_program("rsync"), *_OPTIONS, f"{source}/", f"{target}/")
-    await run(command, (0, _VANISHED) if changing else (0,))
+    await run(command, (0, _PARTIAL, _VANISHED) if changing else (0,))
 
 
 def _reason(said: str) -> str:

@@ -18,21 +18,21 @@ def of(folder: Path, since: int, salt: int) -> Stamps:
     writes through a mapping change no time. `salt` tells the folder from those of other nodes."""
     return {
         path: 0 if found.st_ctime_ns >= since - CTIME_LAG else hash((salt, found.st_ino, found.st_ctime_ns))
-        for path, _, found in _files(folder)
+        for path, _, found in files(folder)
     }
 
 
 def outdate(folder: Path, before: Mapping[bytes, int], now: Mapping[bytes, int]) -> None:
     """Make rsync compare the files of a copy whose stamps have changed, by setting their times back by a
     nanosecond."""
-    for path, whole, found in _files(folder):
+    for path, whole, found in files(folder):
         if not before.get(path) or before[path] != now.get(path):
             _back(whole, found)
 
 
 def touch_changed(folder: Path, since: int) -> None:
     """Outdate the files changed at `since` (ns) or later, for a copy from a node that sends no stamps."""
-    for _, whole, found in _files(folder):
+    for _, whole, found in files(folder):
         if found.st_mtime_ns >= since - CTIME_LAG:
             _back(whole, found)
 
@@ -42,7 +42,7 @@ def _back(path: bytes, found: os.stat_result) -> None:
         os.utime(path, ns=(found.st_atime_ns, found.st_mtime_ns - 1), follow_symlinks=False)
 
 
-def _files(folder: Path) -> Iterator[tuple[bytes, bytes, os.stat_result]]:
+def files(folder: Path) -> Iterator[tuple[bytes, bytes, os.stat_result]]:
     """Yield each regular file's path below the folder, its whole path, and its status."""
     top = os.fsencode(folder)
     below = [top]

@@ -141,6 +141,8 @@ class Storage:
         """Move the content from the folder into a disk image, while nobody writes to it. Until one moment the
         folder counts, from then on the image. Raises CopyFailed, OSError."""
         with self._lock:
+            if any(self._home.glob(f"{ASIDE}/*/*.img")):
+                raise CopyFailed("it has set-aside data of a sync volume: remove that first")
             folders = [self.data, *(self._home / ASIDE / each.id / DATA for each in self.set_aside())]
             disk.check_room(self._home, sum(map(size_of, folders)))
             self._abandon_image()
@@ -160,6 +162,13 @@ class Storage:
             self._new_image.rename(self._image)
             sync_file_system(str(self._home))
             self.open(idle=True)
+
+    def drop_image(self) -> None:
+        """Delete the image with all that is in it; the state must say that this is a copy, or blank."""
+        with self._lock:
+            self.close()
+            self._image.unlink()
+            self._abandon_image()
 
     def _abandon_image(self) -> None:
         disk.unmount(self._disk)
@@ -233,6 +242,11 @@ class Storage:
 def _copy_into_subvolume(source: Path, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     disk.btrfs("subvolume", "create", target)
+    copy_files(source, target)
+
+
+def copy_files(source: Path, target: Path) -> None:
+    """Copy a folder's files with all their attributes. Raises CopyFailed."""
     command = ("cp", "--archive", "--preserve=xattr", "--no-target-directory", str(source), str(target))
     done = subprocess.run(command, capture_output=True, env=ENVIRONMENT, errors="replace", check=False)
     if done.returncode:

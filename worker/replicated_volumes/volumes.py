@@ -5,18 +5,21 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Protocol
 
 from cluster.errors import Conflict, Forbidden, ShoalError, Unavailable
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import DRIVER, Allowed, Answer, Named, Peer, Status, Use, Wanted, volumes_of
 from worker.model.task_ids import container_id
+from worker.replicated_volumes.disk import spare
 from worker.replicated_volumes.duties import RETRY, VolumeDuties, next_copy
 from worker.replicated_volumes.freezer import Freezer, let_go
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers, Nothing
+from worker.replicated_volumes.mirrors import Mirrors
 from worker.replicated_volumes.orders import Orders
 from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.pipes import CopyFailed, Stream
@@ -30,14 +33,34 @@ from worker.runtime.oci import OCIRuntime
 from worker.runtime.stopping import KILL
 from worker.volumes.store import VolumeStore
 
-__all__ = ["Managers", "ReplicatedVolumes", "next_copy"]
+__all__ = ["Managers", "ReplicatedVolumes", "UserOrders", "next_copy"]
 
 log = logging.getLogger("shoal.volumes")
 
 ASK_EVERY = 60 * SECOND
 """A node polls the managers for its duties at this interval, unless it is notified sooner."""
+_PENDING = SECOND
 _ATTEMPTS = 6
 """Of the last copy, while nobody has the volume."""
+
+
+class UserOrders(Protocol):
+    """These operations are carried out for users, in one way for each kind of replication."""
+
+    async def export(self, link: Link, name: str, order: Order) -> Done:
+        """Send a tar of the data."""
+
+    async def import_(self, link: Link, name: str, order: Order) -> Done:
+        """Put the files of a tar in the volume's place."""
+
+    async def restore(self, link: Link, name: str, order: Order) -> Done:
+        """Put data that was set aside in the volume's place."""
+
+    async def discard(self, link: Link, name: str, order: Order) -> Done:
+        """Remove data that was set aside."""
+
+    async def convert(self, link: Link, name: str, order: Order) -> Done:
+        """Change how the volume is kept."""
 
 
 class ReplicatedVolumes:
@@ -51,10 +74,13 @@ class ReplicatedVolumes:
         clock: Clock,
         watchdog: Watchdog,
         names: Path | None = None,
+        mirrors: Callable[[LocalVolumes], Mirrors] | None = None,
     ) -> None:
-        """`names` is the file that stores the names of the cluster's replicated volumes."""
+        """`names` is the file that stores the names of the cluster's replicated volumes. `mirrors` loads
+        the keeper of sync volumes."""
         self.managers, self._clock = managers, clock
         local = self._local = LocalVolumes(store, runtime, managers)
+        local.load_mirrors = mirrors
         self._leases = VolumeLeases(local, managers, watchdog, clock)
         self._leases.on_read_only = self.changed
         self.gate = Ownership(local, managers, self._leases, names)
@@ -62,6 +88,9 @@ class ReplicatedVolumes:
         self._giving = CopySender(local, self.gate, self._leases, self._moments, clock)
         self._taking = CopyReceiver(local, managers, clock, self.changed)
         self._orders = Orders(local, managers, self.gate, self._moments, clock)
+        self.sync_orders: Callable[..., UserOrders] | None = None
+        """This makes the orders of sync volumes when first needed, from `Orders`' arguments and `changed`."""
+        self._sync_orders: UserOrders | None = None
         self._duties = VolumeDuties(local, managers, self._taking, clock)
         self.promise = self._duties.promise
         self._changed, self._owns = asyncio.Event(), asyncio.Event()
@@ -80,9 +109,11 @@ class ReplicatedVolumes:
         """Make a task's folders, and copy what is on another node while the old task may still run there.
         Raises ShoalError, OSError."""
         for name, wanted in volumes_of(task).items():
-            answer = await self.managers.ask("/find", Use(task.id, name), Answer)
-            if answer.wait:
-                raise CopyFailed(answer.wait)
+            answer = await self._ask("/find", Use(task.id, name, spare=spare(self._local.store.root)))
+            if answer.sync:
+                self._local.mirrors.folder(name, wanted.labels)
+                continue
+            self._local.check_async(name)
             async with self._local.lock(name):
                 contents = await self._local.create(name, dict(wanted.labels))
                 if answer.source:
@@ -98,14 +129,16 @@ class ReplicatedVolumes:
         for name, wanted in volumes_of(task).items():
             async with self._local.lock(name):
                 await self._take(task, name, wanted)
-            self.changed()
+            self.changed(name if self._local.is_sync(name) else "")
 
     async def _take(self, task: Task, name: str, wanted: Wanted) -> None:
         copied = failures = 0
         while True:
-            answer = await self.managers.ask("/take", Use(task.id, name, copied), Answer)
-            if answer.wait:
-                raise CopyFailed(answer.wait)
+            answer = await self._ask("/take", Use(task.id, name, copied))
+            if answer.sync:
+                await self._local.mirrors.mounted(name)
+                return
+            self._local.check_async(name)
             if not answer.source:
                 await self.gate.own(name, answer.generation, empty=answer.empty, has_copies=answer.has_copies)
                 return
@@ -118,9 +151,24 @@ class ReplicatedVolumes:
                     raise
                 await self._clock.sleep(RETRY)
 
+    async def _ask(self, path: str, use: Use) -> Answer:
+        """Ask until the managers have an answer. Raises CopyFailed if the task can't have the volume."""
+        answer = await self.managers.ask(path, use, Answer)
+        if answer.sync and (answer.pending or not answer.wait):
+            self._local.mirrors.follow([use.volume])
+        while answer.wait and answer.pending:
+            await self._clock.sleep(_PENDING)
+            with suppress(Unavailable):
+                answer = await self.managers.ask(path, use, Answer)
+        if answer.wait:
+            raise CopyFailed(answer.wait)
+        return answer
+
     def fenced(self, task: Task) -> str:
         """Say why a task was killed, if that was for one of its volumes; else ""."""
         for name in volumes_of(task):
+            if self._local.is_sync(name) and (why := self._local.mirrors.fenced(name, container_id(task.id))):
+                return why
             if container_id(task.id) in self._remounted.get(name, ()):
                 del self._remounted[name]
                 return f"killed, since volume {name} was read-only after a write error, as on a full disk"
@@ -137,7 +185,12 @@ class ReplicatedVolumes:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._leases.run(), name="volume leases")
+                group.create_task(self._keep_mirrors(), name="sync volumes")
+                self._follow_mirrors()
                 for volume in self._local.all():
+                    if self._local.is_sync(volume.name):
+                        await self._tried(volume.name, self._moments.clear(volume.name))
+                        continue
                     let_go(volume.path)
                     await self._tried(volume.name, self._local.recover(volume.name))
                 group.create_task(self._mind_owned(), name="owned volumes")
@@ -147,8 +200,18 @@ class ReplicatedVolumes:
                 task.cancel()
             await asyncio.gather(self._duties.stop(), *self._serving, return_exceptions=True)
 
-    def changed(self) -> None:
-        """Fetch this node's duties from the managers again."""
+    async def _keep_mirrors(self) -> None:
+        await self._local.has_mirrors.wait()
+        await self._local.mirrors.run()
+
+    def _follow_mirrors(self, only: str = "") -> None:
+        here = (each.name for each in self._local.all() if self._local.is_sync(each.name))
+        if names := [only] if only else list(here):
+            self._local.mirrors.follow(names)
+
+    def changed(self, sync: str = "") -> None:
+        """Fetch this node's duties again, and the orders of all sync volumes, or only that of `sync`."""
+        self._follow_mirrors(sync)
         self._changed.set()
 
     def reconnected(self) -> None:
@@ -172,6 +235,8 @@ class ReplicatedVolumes:
     async def _fetch(self) -> None:
         answer = await self._duties.fetch()
         self.gate.learn(answer.names)
+        if answer.sync:
+            self._local.mirrors.include(answer.sync)
         self._owned = answer.owned
         self._owns.set()
 
@@ -185,6 +250,8 @@ class ReplicatedVolumes:
 
     async def _mind(self, name: str, generation: int) -> None:
         if self._local.driver(name) not in ("", DRIVER) or self._local.lock(name).locked():
+            return
+        if self._local.is_sync(name):
             return
         if not self._local.driver(name):
             await self.gate.confirm(name)  # the managers learn that the data is not here
@@ -248,18 +315,21 @@ class ReplicatedVolumes:
         allowed = await self.managers.ask("/allow", Peer(name, peer), Allowed)
         if not (allowed.copy if order.action == "copy" else allowed.manage):
             raise Forbidden(f"volume {name} has moved, or node {peer} has nothing to do with it")
+        if not order.sync:
+            self._local.check_async(name)
         if order.action == "copy":
             await self._giving.copy(link, name, peer, order)
             return
         from worker.replicated_volumes.local_backups import LocalBackups
 
         backups = LocalBackups(self._local, self._moments, self._clock)
+        users = self._for_sync() if order.sync else self._orders
         orders: dict[str, Callable[[Link, str, Order], Awaitable[Done]]] = {
-            "export": self._orders.export,
-            "import": self._orders.import_,
-            "restore": self._orders.restore,
-            "discard": self._orders.discard,
-            "convert": self._orders.convert,
+            "export": users.export,
+            "import": users.import_,
+            "restore": users.restore,
+            "discard": users.discard,
+            "convert": users.convert,
             "list-local": backups.list_,
             "read-local": backups.read,
             "write-local": backups.write,
@@ -272,6 +342,14 @@ class ReplicatedVolumes:
             with suppress(ShoalError):
                 await self._fetch()  # the managers list what was set aside before the user looks
             await link.say(done)
+
+    def _for_sync(self) -> UserOrders:
+        if self._sync_orders is None:
+            if self.sync_orders is None:
+                raise Conflict("this node keeps no sync volumes")
+            parts = self._local, self.managers, self.gate, self._moments, self._clock
+            self._sync_orders = self.sync_orders(*parts, self.changed)
+        return self._sync_orders
 
     # --- users --------------------------------------------------------------------------------------------
 
@@ -297,7 +375,7 @@ class ReplicatedVolumes:
                     await self._local.remove(name)
                     return True
                 with suppress(Conflict):  # an ended task's container had it: the folder goes with that
-                    await self._duties.remove(name)
+                    await (self._local if self._local.is_sync(name) else self._duties).remove(name)
         return known
 
     async def status(self, name: str) -> dict[str, str]:

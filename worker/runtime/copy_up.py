@@ -12,6 +12,9 @@ from worker.model.container import ContainerConfig, MountKind, MountPoint
 from worker.runtime import rootfs, view
 from worker.runtime.directory import Layout
 
+MIRROR = "mirror.json"
+"""This file lies beside a sync volume, whose folder is only a place to mount it on."""
+
 
 def fill_volumes(config: ContainerConfig, root: rootfs.Root) -> None:
     """Populate the empty volumes of a container that is about to start; `root` is its file system."""
@@ -25,7 +28,9 @@ def fill_new_volumes(config: ContainerConfig, layout: Layout) -> None:
     empty = [
         (point, source)
         for point, source in _filled(config)
-        if not point.options_of_volume and source.is_dir() and (point.subpath or not any(source.iterdir()))
+        if not (point.options_of_volume or source.with_name(MIRROR).exists())
+        and source.is_dir()
+        and (point.subpath or not any(source.iterdir()))
     ]
     if empty:
         with view.opened_image(layout, config) as root:

@@ -16,7 +16,7 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock, Random
 from cluster.volumes import replicated
 from cluster.volumes.local_options import check_local_options
-from worker.runtime.copy_up import undo_filling
+from worker.runtime.copy_up import MIRROR, undo_filling
 from worker.runtime.filesystems import unmount_volume
 from worker.runtime.rootfs import private_directory, remove_tree
 
@@ -98,6 +98,10 @@ class VolumeStore:
                 remove_tree(home)  # a removal that was cut short
             elif (home / "_data").is_dir():
                 self._volumes[home.name] = self._load(home)
+            elif (home / MIRROR).exists():  # somebody has removed the mount point; the data lies beside it
+                with suppress(OSError):  # it is made again for the mount
+                    (home / "_data").mkdir(mode=0o755)
+                self._volumes[home.name] = self._load(home)
             elif (home / _RECORD).exists():
                 remove_tree(home)  # a creation that was cut short
 
@@ -154,6 +158,8 @@ class VolumeStore:
                 check_local_options(options or {}) if driver == "local" else replicated.options(options)
             except InvalidArgument as error:
                 raise InvalidArgument(f"create {name}: {error}") from error
+            if not name and driver != "local" and replicated.options(options).size:
+                raise InvalidArgument("a volume with replication=sync needs a name")
         kept = dict(labels or {})
         if name:
             owner = ""  # who names a volume keeps it
@@ -211,6 +217,11 @@ class VolumeStore:
     def staging(self) -> Path:
         """Return a new folder on the volumes' file system. The next start removes it, if it is left."""
         return Path(tempfile.mkdtemp(prefix=".staged-", dir=self._root))
+
+    @property
+    def root(self) -> Path:
+        """Return the folder that holds the volumes."""
+        return self._root
 
     def convert(self, name: str, options: Mapping[str, str]) -> None:
         """Make a local volume a replicated one, at one moment. Raises NotFound, OSError."""

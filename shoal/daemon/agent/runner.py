@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from cluster.errors import NotFound
 from cluster.objects import NodeDescription, NodeSubnet, Task, TaskStatus
+from cluster.objects.replicated_volume import SYNC_VOLUMES
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.protocol.messages import TunnelWanted, UsageRequest
 from cluster.protocol.usage import NodeUsage
@@ -37,6 +38,7 @@ from worker.logs.rotation import unbounded
 from worker.model.task_ids import container_id
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
+from worker.sync_volumes import needs
 from worker.usage import by_service, count
 from worker.volumes.inventory import host_volumes, last_uses, volume_stacks, with_content, without_content
 
@@ -86,6 +88,7 @@ class AgentRunner:
         """This callback begins a tunnel to a task. Until it is set, the manager asks again."""
         self.check_disk: Callable[[], Awaitable[None]] | None = None
         """This callback calls `tell_disk_full` before the node first describes itself, if it has to."""
+        self._keeps_sync = False
         self._agent: Agent | None = None
         self._session: Session | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -119,6 +122,7 @@ class AgentRunner:
         """Connect the network plane to the cluster, adopt the node's tasks, and open a session."""
         engine, clock = self._engine, self._clock
         self._log_limit.restore()
+        await self.check_sync_volumes()
         await self._network.join(
             membership.node_id,
             membership.data_path_address,
@@ -205,6 +209,14 @@ class AgentRunner:
         await self._network.look_at_subnets()
         return self._network.subnets
 
+    async def check_sync_volumes(self) -> None:
+        """Find out whether this node has all that sync volumes need."""
+        self._keeps_sync = not await asyncio.to_thread(needs.lacking)
+        if self._keeps_sync:
+            from netplane.encryption.wireguard import find_method
+
+            self._keeps_sync = not (await asyncio.to_thread(find_method))[1]
+
     async def redescribe(self) -> None:
         """Send the node's changed description to the managers."""
         if self._agent is not None:
@@ -274,8 +286,10 @@ class AgentRunner:
     def _describe(self) -> NodeDescription:
         settings = self._engine.settings()
         description = self._engine.machine.describe(settings.labels, settings.generic_resources)
+        knows = (*description.engine.knows, *((SYNC_VOLUMES,) if self._keeps_sync else ()))
         return replace(
             description,
+            engine=replace(description.engine, knows=knows),
             shoal_ports=tuple(sorted(self._network.shoal_ports)),
             taken_ports=self._network.taken_ports,
             subnets=self._network.subnets,

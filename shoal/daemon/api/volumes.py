@@ -120,14 +120,16 @@ class _Handlers:
         """Find the node, and give it the order."""
         check_name(name := request.match_info["name"])
         there = await self._managers.ask(
-            "/locate", Locate(name, order.action, order.set_aside, node), Located
+            "/locate", Locate(name, order.action, order.set_aside, node, order.options), Located
         )
         async with self._managers.copy(name, there.node_id, still=False, address=there.address) as stream:
             frames = aiter(stream)
             if await anext(frames, b"") != HELLO:
                 raise Unavailable(f"{there.hostname}, which has volume {name}, does not answer")
             async with linked(stream, frames) as link:
-                await link.say(msgspec.structs.replace(order, ticket=there.ticket, user=ASKS.get()))
+                await link.say(
+                    msgspec.structs.replace(order, ticket=there.ticket, sync=there.sync, user=ASKS.get())
+                )
                 try:
                     yield link, there
                 except ShoalError as error:

@@ -87,7 +87,8 @@ async def write_volume(node: SwarmParts, target: VolumeTarget, chunks: AsyncIter
     """
     order = Order("write-local", force=target.force, options=target.options, labels=target.labels)
     if target.driver == DRIVER:
-        there = await node.volumes.managers.ask("/locate", Locate(target.name, "import"), Located)
+        asked = Locate(target.name, "import", options=target.options)
+        there = await node.volumes.managers.ask("/locate", asked, Located)
         order = replace(order, action="import")
     else:
         there = _named(await _survey(node), target)
@@ -133,7 +134,7 @@ async def _ordered(node: SwarmParts, there: Located, name: str, order: Order) ->
             raise Unavailable(f"{there.hostname} does not answer")
         async with linked(stream, frames) as link:
             try:
-                await link.say(replace(order, ticket=there.ticket, user=ASKS.get()))
+                await link.say(replace(order, ticket=there.ticket, sync=there.sync, user=ASKS.get()))
                 yield link
             except ConnectionError as error:
                 raise Unavailable(f"the connection to {there.hostname} broke off") from error

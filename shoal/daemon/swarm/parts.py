@@ -3,6 +3,7 @@
 from collections.abc import Awaitable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from cluster.objects.user import team_stacks
 from cluster.seams import Clock, Random
@@ -28,7 +29,9 @@ from shoal.daemon.swarm.node import SwarmNode
 from worker.api.images import image_users
 from worker.engine import Engine
 from worker.replicated_volumes.live_migration import LiveMigrations
-from worker.replicated_volumes.volumes import ReplicatedVolumes
+from worker.replicated_volumes.local import LocalVolumes
+from worker.replicated_volumes.mirrors import Mirrors
+from worker.replicated_volumes.volumes import ReplicatedVolumes, UserOrders
 from worker.replicated_volumes.watchdog import ProcessWatchdog
 
 
@@ -42,7 +45,18 @@ class SwarmParts:
         managers = VolumeManagers(store, self.membership, clock)
         watchdog = ProcessWatchdog(run / "watchdog")
         names = engine.data_root / "replicated-volumes.json"
-        self.volumes = ReplicatedVolumes(engine.volumes, engine.runtime, managers, clock, watchdog, names)
+
+        def mirrors(local: LocalVolumes) -> Mirrors:
+            from worker.sync_volumes.tunnels import Tunnels
+            from worker.sync_volumes.volumes import SyncVolumes
+
+            tunnels = Tunnels(self._tunnel_place, engine.network.carry_volumes)
+            return SyncVolumes(local, managers, tunnels, self.volumes.changed, clock)
+
+        self.volumes: ReplicatedVolumes = ReplicatedVolumes(
+            engine.volumes, engine.runtime, managers, clock, watchdog, names, mirrors
+        )
+        self.volumes.sync_orders = _sync_orders
         engine = replace(engine, volume_gate=self.volumes.gate)
         self.ports = {
             number: NodePort(number, store, self.membership, clock, engine.network.description_changed.set)
@@ -84,6 +98,10 @@ class SwarmParts:
         """Return the node's membership, or None outside of a cluster."""
         return self.node.membership
 
+    def _tunnel_place(self) -> tuple[str, int] | None:
+        membership = self.membership()
+        return (membership.node_id, membership.data_path_port) if membership else None
+
     def _cluster_id(self) -> str:
         membership = self.membership()
         return membership.cluster_id if membership else ""
@@ -100,6 +118,7 @@ class SwarmParts:
         """Pass reloaded settings on to the node, its manager and its agent."""
         self.node.usual_address = config.swarm_default_advertise_addr
         await self._member.log_as(config.level, config.log_format)
+        await self.agents.check_sync_volumes()
         await self.agents.redescribe()
 
     def loops(self) -> list[Awaitable[None]]:
@@ -125,3 +144,9 @@ def _manager_flags(config: DaemonConfig, traces: str) -> list[str]:
         "acme-ca": config.acme_ca and text_file.read(config.acme_ca),
     }
     return [f"--{name}={text}" for name, text in given.items() if text]
+
+
+def _sync_orders(*parts: Any) -> UserOrders:
+    from worker.sync_volumes.orders import SyncOrders
+
+    return SyncOrders(*parts)

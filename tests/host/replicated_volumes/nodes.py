@@ -127,8 +127,8 @@ class Node:
                 await link.say(order)
                 yield link
 
-    async def export(self, set_aside: str = "") -> bytes:
-        async with self._ordered(Order("export", set_aside=set_aside)) as link:
+    async def export(self, set_aside: str = "", *, sync: bool = False) -> bytes:
+        async with self._ordered(Order("export", set_aside=set_aside, sync=sync)) as link:
             pieces = [piece async for piece in link]
             await link.ended()
         return b"".join(pieces)

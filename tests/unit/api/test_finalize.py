@@ -144,6 +144,7 @@ async def test_a_cluster_of_the_second_release_keeps_what_it_had(api: Api) -> No
             "the rights exec, cp, forward and run",
             "notifications",
             "affinity groups",
+            "synchronous replication",
         ],
     )
 

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import ReplicatedVolume, Service, Task, TaskStatus, VolumeCopy
+from cluster.objects.replicated_volume import Mirror
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
@@ -53,6 +54,21 @@ async def test_a_volume_is_shown_with_its_copies(api: Api) -> None:
     assert (whole["Node"], failing["Age"], failing["Error"]) == ("host3", None, "no space left")
     assert 10 * SECOND <= whole["Age"] < 60 * SECOND
     assert (await api("GET", "/shoal/volumes/gone"))[0] == 404
+
+
+async def test_a_sync_volume_is_shown_with_its_secondary(api: Api) -> None:
+    await shop(api, sync=Mirror(size=400, minor=1, rebuild_after=SECOND, secondary="n3", to_copy=100))
+    shown = await api.ok("GET", PATH)
+    assert (shown["Replication"], shown["Sync"]["State"], shown["Sync"]["Percent"]) == ("sync", "syncing", 75)
+    assert [(each["Node"], each["Age"]) for each in shown["Copies"]] == [("host3", None)]
+
+
+async def test_a_failover_to_a_secondary_in_sync_reports_no_loss(api: Api) -> None:
+    sync = Mirror(size=400, minor=1, rebuild_after=SECOND, secondary="n3", in_sync=True, unusable=("n2",))
+    await shop(api, sync=sync)
+    done = await api.ok("POST", f"{PATH}/failover", {})
+    assert done["Lossless"]
+    assert done["Message"].endswith("to host3: no synced write is missing")
 
 
 async def test_users_of_single_stacks_see_their_own_and_change_none(api: Api) -> None:

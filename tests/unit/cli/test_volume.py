@@ -53,6 +53,14 @@ def test_the_list(engine: FakeEngine, run: Run) -> None:
     assert json.loads(run("volume", "ls", "--format", "json").out) == [VOLUME]
 
 
+def test_a_sync_volume_shows_its_capacity_and_its_resync(engine: FakeEngine, run: Run) -> None:
+    sync = {"Secondary": "host3", "State": "syncing", "Percent": 75, "Capacity": 10**9, "Verification": None}
+    engine.on("GET", "/shoal/volumes", [VOLUME | {"Sync": sync}])
+    engine.on("GET", "/shoal/volumes/db", VOLUME | {"Sync": sync})
+    assert run("volume", "ls", "--format", "{{.Size}};{{.Copies}}").out == "45MB / 1GB;host3 (syncing 75%)\n"
+    assert "Capacity: 1GB" in run("volume", "inspect", "--pretty", "db").out
+
+
 def test_inspect(engine: FakeEngine, run: Run) -> None:
     engine.on("GET", "/shoal/volumes/db", VOLUME)
     assert json.loads(run("volume", "inspect", "db").out) == [VOLUME]

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from cluster.errors import NotFound
 from cluster.objects import (
     ClusterImage,
+    Mirror,
     Network,
     Node,
     OneOff,
@@ -122,6 +123,11 @@ CASES = [
     Case("one-offs", "one_offs.controller:decide", lambda id: replace(task(id, "web"), one_off=OneOff())),
     Case("versions", "versions.collector:Drop.apply", old_version),
     Case("replicated volumes", "replicated_volumes.controller:settled", lambda id: ReplicatedVolume(id=id)),
+    Case(
+        "sync volumes",
+        "sync_volumes.settle:settled",
+        lambda id: ReplicatedVolume(id=id, sync=Mirror(size=1, minor=1, rebuild_after=1)),
+    ),
     Case("images", "images.controller:settled", lambda id: ClusterImage(id=id, published_at=1 << 62)),
     Case("rebalance", "orchestrator.rebalancer:is_rebalanced"),
     Case("task metrics", "metrics.task_lives:TaskLives.note", seconds=0.5),

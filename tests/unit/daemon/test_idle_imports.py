@@ -1,5 +1,6 @@
 """An idle node loads a feature's code only when the feature is used."""
 
+import re
 import subprocess
 import sys
 
@@ -14,6 +15,10 @@ UNUSED = {
     ),
     "manager.main": ("click", "netplane", "pyroute2.netlink", "worker"),
 }
+SYNC_HOOKS = {
+    "shoal.daemon.main, shoal.daemon.daemon": {"worker.sync_volumes.needs"},
+    "manager.main": {"manager.replicated_volumes.sync_admission", "manager.sync_volumes.controller"},
+}
 
 
 def printed(code):
@@ -24,6 +29,13 @@ def printed(code):
 def test_a_daemon_starts_without_the_code_of_unused_features(modules):
     loaded = printed(f"import sys, {modules}; print(*sys.modules)")
     assert not {*LIBRARIES, *UNUSED[modules]} & set(loaded)
+
+
+@pytest.mark.parametrize("modules", UNUSED)
+def test_of_sync_volumes_a_daemon_starts_only_with_what_notices_the_first_one(modules):
+    loaded = printed(f"import sys, {modules}; print(*sys.modules)")
+    theirs = {name for name in loaded if re.search(r"\.sync_\w+\.|volumes\.sync_|\.volume_tunnels", name)}
+    assert theirs == SYNC_HOOKS[modules]
 
 
 def test_a_library_whose_init_is_deferred_still_has_all_its_names():

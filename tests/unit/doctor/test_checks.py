@@ -36,6 +36,14 @@ def test_a_whole_machine_lacks_nothing() -> None:
     assert fit(examine(machine()))
 
 
+def test_what_sync_volumes_lack_is_one_note() -> None:
+    assert lacks(machine(sync_volumes="")) == []
+    (module,) = lacks(machine(sync_volumes="the kernel has no DRBD"))
+    assert (module.level, module.detail) == (Level.NOTE, "the kernel has no DRBD")
+    (program,) = lacks(machine(sync_volumes="not installed", missing=without("drbdsetup"), packages="dnf"))
+    assert program.remedy == "`dnf install drbd-utils`"
+
+
 def test_what_is_judged_is_tried() -> None:
     assert set(kernel.TRIALS) == set(TRIALS)
 

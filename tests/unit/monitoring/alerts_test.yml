@@ -147,7 +147,19 @@ tests:
       - {series: 'shoal_volume_problems{volume="db",kind="set-aside"}', values: '1x77'}
       - {series: 'shoal_volume_problems{volume="away",kind="unavailable"}', values: '1x77'}
       - {series: 'shoal_volume_problems{volume="slow",kind="copy-old"}', values: '1x77'}
+      - {series: 'shoal_volume_problems{volume="alone",kind="one-copy"}', values: '1x77'}
+      - {series: 'shoal_volume_problems{volume="odd",kind="verification"}', values: '1x77'}
+      - {series: 'shoal_volume_problems{volume="full",kind="nearly-full"}', values: '1x77'}
     promql_expr_test:
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeNotInSync", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{volume="alone"}', value: 1}]
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeVerificationFailed", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{volume="odd"}', value: 1}]
+      - expr: count by (volume) (ALERTS{alertname="ShoalVolumeNearlyFull", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{volume="full"}', value: 1}]
       - expr: count by (volume) (ALERTS{alertname="ShoalVolumeFailover", alertstate="firing"})
         eval_time: 2m
         exp_samples: [{labels: '{volume="db"}', value: 1}]

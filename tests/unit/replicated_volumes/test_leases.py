@@ -33,6 +33,7 @@ class Owner:
         self.deadlines: list[int | None] = []
         """Those that the watchdog was given; None: it was told to kill nobody."""
         local: Any = SimpleNamespace(
+            is_sync=lambda name: False,
             driver=lambda name: DRIVER,
             running=lambda name: [],
             standalone=lambda name: [],

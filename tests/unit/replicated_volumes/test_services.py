@@ -27,7 +27,7 @@ from tests.unit.replicated_volumes.volumes import node, service, task
         (service(every="1s"), "option every: write a time from 5s to 168h"),
         (service(**{"max-age": "30s"}), "option max-age: write a time that is longer"),
         (service(storage="zfs"), "option storage: write image or folder"),
-        (service(size="1g"), 'invalid option: "size"'),
+        (service(quota="1g"), 'invalid option: "quota"'),
         (replace(service(), mode=ServiceMode(global_=GlobalMode())), "replicated services only"),
         (replace(service(), update_config=UpdateConfig(order="start-first")), "use stop-first"),
         (replace(service(), labels={LABEL: "1"}), "leave the label out"),

@@ -139,3 +139,17 @@ async def test_they_go_on_in_time_though_the_copy_never_finishes_cleaning_up(
     cleaned.set()
     await asyncio.gather(copying, return_exceptions=True)
     assert state == "0"
+
+
+async def test_a_long_freeze_outlasts_the_usual_one_and_the_watchdog_ends_it(
+    group: Path, data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(freezer, "MAX_FREEZE_SECONDS", 0.01)
+    async with Freezer(ProcessWatchdog(data.parent), SystemClock()).holding([group], 3600):
+        await asyncio.sleep(0.05)
+        watchdog_process.look(str(data.parent))
+        assert (group / "cgroup.freeze").read_text() == "1"
+        with monkeypatch.context() as later:
+            later.setattr(watchdog_process.time, "clock_gettime_ns", lambda _: 2**62)
+            watchdog_process.look(str(data.parent))
+        assert (group / "cgroup.freeze").read_text() == "0"

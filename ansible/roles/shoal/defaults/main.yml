@@ -19,6 +19,8 @@ shoal_packages:
   - rsync # optional: for replicated volumes
   - tini
   - util-linux
+# true installs what sync volumes need, too.
+shoal_sync_volumes: false
 
 # /etc/shoal/daemon.json
 shoal_socket: unix:///var/run/docker.sock

@@ -21,7 +21,7 @@
 
 - name: Install system packages
   ansible.builtin.apt:
-    name: "{{ shoal_packages }}"
+    name: "{{ shoal_packages + (['drbd-utils', 'e2fsprogs', 'kmod'] if shoal_sync_volumes | bool else []) }}"
     install_recommends: false
     update_cache: true
     cache_valid_time: 3600

@@ -1,0 +1,1 @@
+"""Sync volumes (`replication=sync`) are mirrored between two nodes by DRBD."""
