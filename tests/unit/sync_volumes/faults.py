@@ -31,6 +31,7 @@ class Faults:
     def __init__(self, world):
         self.world, self.rng = world, world.rng
         self._undo, self._backups = {}, []
+        self._force_forgotten = False
 
     async def work(self):
         """Cause some kinds of faults, then end them all; the volume must recover."""
@@ -52,7 +53,7 @@ class Faults:
         for host in world.hosts.values():
             for device in host.kernel.devices.values():
                 device.fails = lambda: False
-        if world.ledger.accounts[NAME].disk_failed:
+        if world.ledger.accounts[NAME].disk_failed or self._force_forgotten:
             await self._force_if_told()
         await world.settle()
 
@@ -66,7 +67,11 @@ class Faults:
                 await asyncio.sleep(2 * self.rng.random() ** 4)
 
     async def _force_if_told(self):
-        """A primary's disk may have failed just as the secondary was recorded as outdated."""
+        """Accept the outdated copy if it is the only one left.
+
+        A primary's disk may have failed just as the secondary was recorded as outdated. Or a restore has
+        undone a forced failover that only the former primary had obeyed, by setting its copy aside.
+        """
         await asyncio.sleep(30)
         if "--force" in blocked(self.world.view().by_id(Node), self.world.volume):
             self.f_failover(force=True)
@@ -176,8 +181,7 @@ class Faults:
             await asyncio.sleep(self.rng.uniform(2, 8))
             self._isolate(primary, 10)
             if self.rng.random() < 0.5:
-                world.note("FAULT", "the managers are restored")
-                await world.restore(backup)
+                await self._restore(backup)
             self._end(away)
 
     def f_repeat(self):
@@ -215,8 +219,15 @@ class Faults:
     async def f_restore(self):
         place = self.rng.randrange(len(self._backups))
         self._backups[place] = chunks = list(self._backups[place])
-        self.world.note("FAULT", "the managers are restored")
-        await self.world.restore(chunks)
+        await self._restore(chunks)
+
+    async def _restore(self, backup):
+        world = self.world
+        forced = world.volume and world.volume.failovers
+        world.note("FAULT", "the managers are restored")
+        await world.restore(backup)
+        if forced and forced != (world.volume and world.volume.failovers):
+            self._force_forgotten = True
 
     # --- users --------------------------------------------------------------------------------------------
 
