@@ -51,6 +51,7 @@ class Faults:
         for key in list(self._undo):
             self._end(key)
         for host in world.hosts.values():
+            self._set_availability(host.name, Availability.ACTIVE)  # the end of a drain may have been lost
             for device in host.kernel.devices.values():
                 device.fails = lambda: False
         if world.ledger.accounts[NAME].disk_failed or self._force_forgotten:
@@ -233,15 +234,14 @@ class Faults:
 
     def f_drain(self):
         name = self._host().name
+        self._set_availability(name, Availability.DRAIN)
+        self._begin(f"{name} is drained", lambda: self._set_availability(name, Availability.ACTIVE))
 
-        def make(availability):
-            def changed(node):
-                return replace(node, spec=replace(node.spec, availability=availability))
+    def _set_availability(self, name, availability):
+        def changed(node):
+            return replace(node, spec=replace(node.spec, availability=availability))
 
-            self.world.change(Node, name, changed)
-
-        make(Availability.DRAIN)
-        self._begin(f"{name} is drained", lambda: make(Availability.ACTIVE))
+        self.world.change(Node, name, changed)
 
     def f_move(self):
         for task in self.world.view().all(Task):
