@@ -88,7 +88,7 @@ class Run:
         self._found: dict[str, Json] = {}
         """The files' services had these specs when the plan was made, by id."""
         self._options = Options(
-            prune=choices.prune,
+            prune=choices.prune or project.removes_orphans,
             spared=project.inactive,
             restart_failed=True,
             resolve=choices.resolve,
@@ -263,7 +263,7 @@ class Run:
         for name in others:
             yield f"service {name} is not deployed now, but gets the secrets and configs that change"
         kept = {*spared, *others, *(each.spec.name for each in stack.services)}
-        for name in () if self._choices.prune else sorted(map(name_of, deployed)):
+        for name in () if self._options.prune else sorted(map(name_of, deployed)):
             if name not in kept:
                 yield f"service {name} is not in the files, and stays as it is: --prune removes it"
 

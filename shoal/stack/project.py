@@ -9,6 +9,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from cluster.errors import InvalidArgument
+from cluster.values.booleans import yes_or_no
 from shoal.stack import payloads, reading
 from shoal.stack.builds import Build
 from shoal.stack.compose import braces, confidential, connections, settings, storage
@@ -48,6 +50,14 @@ class Project:
     """These say where a service gets other data, or more access, than the files seem to give it."""
     private_files: frozenset[Path] = frozenset()
     """These are the env files and the secrets' source files, which belong in no image."""
+
+    @property
+    def removes_orphans(self) -> bool:
+        """Tell whether the environment or `.env` asks for `--remove-orphans`. Raises InvalidArgument."""
+        text = self._variables.get("COMPOSE_REMOVE_ORPHANS", "").strip()
+        if (asked := yes_or_no(text or "no")) is None:
+            raise InvalidArgument(f"COMPOSE_REMOVE_ORPHANS: {text!r} is neither true nor false")
+        return asked
 
     @property
     def external_volumes(self) -> dict[str, Node]:

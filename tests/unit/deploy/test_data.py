@@ -273,3 +273,26 @@ def test_known_warnings_are_shown_before_the_question(
     with pytest.raises(InvalidArgument, match="no terminal to ask at"):
         Run(engine, project, choices, result, print, said.append).deploy()
     assert said == ["one copy", "failed over", "no ingress"]
+
+
+@pytest.mark.parametrize(("value", "stays"), [("", True), ("false", True), ("True", False), ("1", False)])
+def test_compose_s_variable_removes_orphans(
+    fake: FakeEngine, engine: Engine, tmp_path: Path, value: str, stays: bool
+) -> None:
+    (tmp_path / "compose.yml").write_text("services: {new: {image: pg}}")
+    (tmp_path / ".env").write_text(f"COMPOSE_REMOVE_ORPHANS={value}\r\n")
+    for path in ("/networks", "/configs", "/secrets", "/nodes", "/tasks"):
+        fake.on("GET", path, [])
+    spec = {"Name": "s_old", "Labels": {}, "Mode": {}, "TaskTemplate": {"ContainerSpec": {"Image": "pg"}}}
+    fake.on("GET", "/services", [{"ID": "1", "Version": {"Index": 1}, "Spec": spec}])
+    fake.on("GET", "/images/pg/json", {"Config": {}})
+    fake.on("POST", "/shoal/plan", PLAN | {"Objects": [], "Sentences": []})
+    off = dict.fromkeys(("yes", "prune", "allow_empty_volumes", "allow_commands"), False)
+    choices = Choices(dry_run=True, take_over=True, resolve="never", timeout=1, **off)
+    shown: list[str] = []
+    Run(engine, load_project(tmp_path, name="s", environ={}), choices, Result(), shown.append).deploy()
+    assert any("s_old is not in the files, and stays" in line for line in shown) is stays
+    assert fake.asked("POST", "/shoal/plan")[0].body.get("Remove", []) == ([] if stays else ["1"])
+    misspelt = load_project(tmp_path, name="s", environ={"COMPOSE_REMOVE_ORPHANS": "ture"})
+    with pytest.raises(InvalidArgument, match="COMPOSE_REMOVE_ORPHANS: 'ture'"):
+        Run(engine, misspelt, choices, Result(), shown.append)
