@@ -4,6 +4,7 @@ All of this blocks, and raises OSError or CopyFailed.
 """
 
 import ctypes
+import errno
 import fcntl
 import os
 import struct
@@ -102,7 +103,10 @@ class Files:
                     check(libc.fallocate64(file.fileno(), 0, *span), "fallocate")
 
     def set_aside(self, record: SetAside) -> None:
-        """Move the data, an image of ext4, to aside/ID, so that the node has no copy."""
+        """Move the data, an image of ext4, to aside/ID, so that the node has no copy. Mere zeros go."""
+        if _only_zeros(self.data):
+            self.remove()
+            return
         place = self.folder / ASIDE / record.id
         place.mkdir(mode=0o700, parents=True, exist_ok=True)
         if (place / DATA).exists():
@@ -172,6 +176,18 @@ def overwrite_in_place(descriptor: int) -> None:
     with suppress(OSError):  # other file systems do so anyway, or can't
         (flags,) = struct.unpack_from("I", fcntl.ioctl(descriptor, _GET_FLAGS, bytes(8)))
         fcntl.ioctl(descriptor, _SET_FLAGS, struct.pack("I4x", flags | _NO_COPY_ON_WRITE))
+
+
+def _only_zeros(path: Path) -> bool:
+    """Tell whether a file is known to hold nothing. What was never written is skipped."""
+    try:
+        with path.open("rb", buffering=0) as file:
+            while True:
+                file.seek(file.tell(), os.SEEK_DATA)
+                if (piece := file.read(_MIB)) != bytes(len(piece)):
+                    return False
+    except OSError as error:
+        return error.errno == errno.ENXIO  # lseek(2): no data follows
 
 
 def _allocate(path: Path, size: int) -> None:

@@ -61,3 +61,5 @@ def unpack(image: Path) -> None:
         syscalls.sync_file_system(str(whole))
     remove_tree(mounted)
     image.unlink()
+    if all(each == whole / "lost+found" and each.is_dir() for each in whole.rglob("*")):
+        remove_tree(image.parent)  # the volume was never used

@@ -84,3 +84,26 @@ def test_a_helper_that_others_need_stays(tmp_path: Path, helper: str, resources:
     with pytest.raises(Unavailable, match="usermode_helper=disabled"):
         needs.disable_helper(tmp_path)
     assert helper in parameter.read_text()
+
+
+@pytest.mark.parametrize(("last", "kept"), [(b"", 0), (b"\0", 0), (b"x", 1)])
+def test_a_copy_without_any_data_is_not_set_aside(tmp_path: Path, last: bytes, kept: int) -> None:
+    files = devices.Files(tmp_path)
+    files.begin(8 * MIB)
+    files.finish()
+    with files.data.open("r+b") as file:
+        file.seek(8 * MIB - 1)
+        file.write(last)
+    files.set_aside(SetAside(id="a"))
+    assert (files.room(), len(files.asides())) == (0, kept)
+
+
+@pytest.mark.parametrize(("folder", "kept"), [("", False), ("lost+found", False), ("lost+found/1", True)])
+def test_an_unpacked_copy_without_files_goes(tmp_path: Path, folder: str, kept: bool) -> None:
+    files = devices.Files(tmp_path)
+    files.data.write_bytes(b"a file system")
+    files.set_aside(SetAside(id="a"))
+    (image,) = set_aside.images(tmp_path)
+    (image.with_name("_data") / folder).mkdir(parents=True)
+    set_aside.unpack(image)
+    assert image.parent.exists() is kept
