@@ -114,7 +114,7 @@ class Mirror(Record, frozen=True):
     grown: int = 0
     """The device and its file system have reached this `size`."""
     to_copy: int = 0
-    """The secondary lacks this many bytes, as the primary last reported."""
+    """The secondary lacks this many bytes, as the primary last reported; 0 without a connection."""
     keys: dict[str, str] = {}
     """This maps node ids to the public keys of their tunnels."""
     verification: Verification | None = None

@@ -185,7 +185,7 @@ def _sync_json(view: View, volume: ReplicatedVolume, mirror: Mirror, now: int) -
         "Copies": [secondary] if mirror.secondary else [],
         "Sync": {
             "Secondary": secondary["Node"],
-            "State": state(view.by_id(Node), mirror),
+            "State": state(view.by_id(Node), volume.node_id, mirror),
             "InSync": mirror.in_sync,
             "Percent": percent(mirror),
             "ToCopy": mirror.to_copy,

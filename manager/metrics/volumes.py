@@ -75,7 +75,7 @@ def volume_metrics(view: View, now: int) -> Iterator[Metric]:
     )
     yield gauge(
         "shoal_volume_resync_remaining_bytes",
-        "Data that a sync volume's secondary lacks",
+        "Data that a running resync has yet to copy",
         [(of, mirror.to_copy) for of, mirror in mirrors],
         _OF_VOLUME,
     )

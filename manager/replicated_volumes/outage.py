@@ -98,8 +98,9 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str
     if sync.in_sync:
         return f"{lost}: bring it back, or let {there} take over without loss: `shoal volume failover {name}`"
     has_copy = sync.outdated_at or sync.rooms.get(sync.secondary)
-    if volume.left_behind or (has_copy and sync.secondary not in sync.unusable):
-        return f"{lost}, and the other copy is outdated: bring it back, or accept the loss: {force}"
+    whole = [there] if has_copy and sync.secondary not in sync.unusable else []
+    if hosts := " or ".join([*whole, *(host(nodes, each.node_id) for each in volume.left_behind)]):
+        return f"{lost}, and the copy on {hosts} is outdated: bring it back, or accept the loss: {force}"
     if up and volume.failovers and (volume.overtaken or volume.set_aside):
         return (
             f"{lost}. The other nodes set their data aside when they are up (`shoal volume inspect {name}`): "

@@ -48,7 +48,7 @@ def sentences(view: View, tasks: Iterable[Task], now: int) -> Iterator[str]:
             if volume.sync is not None:
                 from manager.replicated_volumes.sync_status import secondary_text
 
-                there = f"secondary: {secondary_text(view.by_id(Node), volume.sync)}"
+                there = f"secondary: {secondary_text(view.by_id(Node), volume.node_id, volume.sync)}"
             yield f"the content of volume {name} is on {_host(view, volume.node_id)}; {there}"
 
 

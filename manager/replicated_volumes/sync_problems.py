@@ -53,7 +53,7 @@ def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
 def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Iterator[_Found]:
     primary, secondary = host(nodes, volume.node_id), host(nodes, mirror.secondary)
     alone = f"volume {volume.id} has only one copy, on {primary}"
-    match state(nodes, mirror):
+    match state(nodes, volume.node_id, mirror):
         case "none":
             yield (
                 "one-copy",
@@ -66,6 +66,13 @@ def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
                 "one-copy",
                 f"{alone}{since}: its secondary, {secondary}, is down",
                 f"Bring {secondary} back. After `rebuild-after`, another node takes its place if one can",
+            )
+        case "out of sync":
+            yield (
+                "resync",
+                f"{alone}, until {secondary} is in sync",
+                f"No data is being copied. If that lasts, run `shoal doctor` on {primary} and {secondary}, "
+                "and open the UDP port of sync volumes between them",
             )
         case "syncing":
             done = progress(mirror)

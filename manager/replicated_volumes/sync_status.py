@@ -6,17 +6,19 @@ from cluster.objects.replicated_volume import Mirror, ReplicatedVolume
 from cluster.quotas.measures import size_text
 from manager.replicated_volumes.nodes import Nodes, host, reached
 
-State = Literal["in sync", "syncing", "down", "none"]
+State = Literal["in sync", "syncing", "out of sync", "down", "none"]
 """The secondary is in one of these states. Only `in sync` means that writes reach two nodes."""
 
 
-def state(nodes: Nodes, mirror: Mirror) -> State:
-    """Return the state of the secondary."""
+def state(nodes: Nodes, primary: str, mirror: Mirror) -> State:
+    """Return the state of the secondary. It is `syncing` only while the node `primary` sends it data."""
     if not mirror.secondary:
         return "none"
     if not reached(nodes, mirror.secondary):
         return "down"
-    return "in sync" if mirror.in_sync else "syncing"
+    if mirror.in_sync:
+        return "in sync"
+    return "syncing" if mirror.to_copy and reached(nodes, primary) else "out of sync"
 
 
 def capacity(mirror: Mirror) -> int:
@@ -39,9 +41,9 @@ def progress(mirror: Mirror) -> str:
     return "" if done is None else f"{done}%, {size_text(mirror.to_copy)} to copy"
 
 
-def secondary_text(nodes: Nodes, mirror: Mirror) -> str:
+def secondary_text(nodes: Nodes, primary: str, mirror: Mirror) -> str:
     """Return the secondary with its state, as `host2 (in sync)`."""
-    found = state(nodes, mirror)
+    found = state(nodes, primary, mirror)
     if found == "none":
         return found
     detail = progress(mirror) if found == "syncing" else ""
@@ -52,6 +54,6 @@ def status(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> dict[str, 
     """Return the lines of `docker volume inspect` that only sync volumes have."""
     return {
         "replication": "sync",
-        "secondary": secondary_text(nodes, mirror),
+        "secondary": secondary_text(nodes, volume.node_id, mirror),
         "size": f"{size_text(volume.size)} of {size_text(capacity(mirror))} used",
     }

@@ -160,8 +160,9 @@ def _with_trouble(sync: Mirror, report: Report, now: int) -> Mirror:
 
 
 def _with_progress(sync: Mirror, report: Report, now: int) -> Mirror:
-    if abs(report.to_copy - sync.to_copy) > STEP * sync.size or bool(report.to_copy) != bool(sync.to_copy):
-        sync = replace(sync, to_copy=report.to_copy)
+    left = report.to_copy if report.connected else 0  # DRBD's figure may be for a former secondary
+    if abs(left - sync.to_copy) > STEP * sync.size or bool(left) != bool(sync.to_copy):
+        sync = replace(sync, to_copy=left)
     check = sync.verification
     if check is not None and not check.ended_at and report.verified >= check.asked_at:
         check = replace(check, ended_at=now, different=report.different, error=report.error[:MAX_ERROR])

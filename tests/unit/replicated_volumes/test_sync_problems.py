@@ -42,6 +42,7 @@ def state(down: str = "", used: int = GIB, errors: dict[str, str] | None = None,
         ({"unheard": ("b",)}, "unavailable", "b has not reported"),
         ({"down": "ab"}, "unavailable", "bring one of them back"),
         ({"down": "a", "in_sync": False, "outdated_at": 1}, "unavailable", "volume failover --force db"),
+        ({"down": "a", "in_sync": False, "outdated_at": 1}, "unavailable", "the copy on b is outdated"),
         ({"down": "a", "in_sync": False}, "unavailable", "restore a backup"),
         ({"errors": {"a": "disk\x1bfailed"}}, "owner", "on a: disk failed"),
         ({"errors": {"b": "no room"}}, "secondary", "on b: no room"),
@@ -79,3 +80,10 @@ def test_docker_shows_the_progress() -> None:
 def test_the_metric_says_whether_there_are_two_copies(changes: dict[str, Any], value: int) -> None:
     lines = text(volume_metrics(state(**changes), NOW)).decode().splitlines()
     assert f'shoal_volume_in_sync{{stack="",volume="db"}} {value}.0' in lines
+
+
+@pytest.mark.parametrize("changes", [{"down": "a", "to_copy": GIB}, {}])
+def test_a_secondary_that_gets_no_data_is_not_shown_as_syncing(changes: dict[str, Any]) -> None:
+    view = state(in_sync=False, **changes)
+    (volume,) = view.all(ReplicatedVolume)
+    assert status(view, volume, NOW)["secondary"] == "b (out of sync)"

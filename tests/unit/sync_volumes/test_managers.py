@@ -202,9 +202,9 @@ async def test_the_secondary_stays_while_the_primary_is_down(m):
 
 
 async def test_progress_is_written_only_in_steps(m):
-    await m.report("a", to_copy=GIB // 2, used=GIB // 2)
+    await m.report("a", connected=True, to_copy=GIB // 2, used=GIB // 2)
     version = m.volume.version
-    await m.report("a", to_copy=GIB // 2 - 4096, used=GIB // 2 + 4096)
+    await m.report("a", connected=True, to_copy=GIB // 2 - 4096, used=GIB // 2 + 4096)
     assert m.volume.version == version
     await m.report("a")
     assert m.volume.sync.to_copy == 0
@@ -303,3 +303,10 @@ async def test_a_task_prefers_the_secondary_and_avoids_nodes_without_drbd(m):
 def test_a_report_has_no_number_that_another_node_could_not_use(field, number):
     with pytest.raises(msgspec.ValidationError, match=field):
         msgspec.convert({"volume": "data", field: number}, Report)
+
+
+async def test_no_progress_is_recorded_without_a_connection(m):
+    await m.report("a", connected=True, peer_disk="inconsistent", to_copy=GIB // 2)
+    assert m.volume.sync.to_copy == GIB // 2
+    await m.report("a", to_copy=GIB // 2)
+    assert m.volume.sync.to_copy == 0
