@@ -18,8 +18,9 @@ from cluster.objects.replicated_volume import SetAside
 from worker import syscalls
 from worker.replicated_volumes import disk
 from worker.runtime.mountinfo import is_mount_point
-from worker.runtime.spawn import ENVIRONMENT, find_program
 from worker.sync_volumes import devices, ext4, needs, status
+from worker.sync_volumes.monitor import MONITOR
+from worker.sync_volumes.programs import DrbdFailed, run, setup
 from worker.sync_volumes.status import Endpoint, Observed
 from worker.sync_volumes.threads import blocking, in_own_thread
 
@@ -60,13 +61,6 @@ _GROW_LOOKS = 40
 _CORRECTED, _UNCORRECTED = (1, 2, 3), 4  # exit codes in e2fsck(8)
 
 
-class DrbdFailed(ShoalError):
-    """A program or the kernel refused an operation."""
-
-    exit_code = 0
-    """The program ended with this exit code."""
-
-
 class BadMetadata(DrbdFailed):
     """A copy's metadata is missing or unreadable, so nothing tells how new its data is."""
 
@@ -103,22 +97,9 @@ class Drbd:
         room, deleted = self.files.room(), seen.up and not self.files.whole()
         return replace(seen, room=room, deleted=deleted, disk=seen.disk if room or seen.up else "missing")
 
-    async def changes(self) -> AsyncGenerator[None, None]:
+    def changes(self) -> AsyncGenerator[None, None]:
         """Yield at once, and whenever DRBD's state may have changed, also before `up`. Close it after use."""
-        command = (find_program("drbdsetup"), "events2", self.resource)
-        process = await asyncio.create_subprocess_exec(
-            *command, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, env=ENVIRONMENT
-        )
-        assert process.stdout is not None
-        try:
-            while await process.stdout.read(1 << 16):
-                yield
-            raise DrbdFailed(f"`drbdsetup events2` ended with code {await process.wait()}")
-        finally:
-            if process.returncode is None:
-                with suppress(ProcessLookupError):
-                    process.kill()
-            await whole(process.communicate())
+        return MONITOR.changes(self.resource)
 
     # --- files --------------------------------------------------------------------------------------------
 
@@ -166,12 +147,12 @@ class Drbd:
                 return
             await self.down()
         await in_own_thread(needs.disable_helper)
-        await _setup("new-resource", self.resource, *_RESOURCE_OPTIONS)
+        await setup("new-resource", self.resource, *_RESOURCE_OPTIONS)
         try:
-            await _setup("new-minor", self.resource, self._minor, 0)
+            await setup("new-minor", self.resource, self._minor, 0)
             await whole(self._attach())
         except (ShoalError, OSError):
-            await _setup("down", self.resource)
+            await setup("down", self.resource)
             raise
 
     async def down(self) -> None:
@@ -182,7 +163,7 @@ class Drbd:
             await self.unmount()
             await self.demote()
         await self.disconnect()
-        await _setup("down", self.resource)
+        await setup("down", self.resource)
 
     async def connect(self, local: Endpoint, remote: Endpoint, secret: str, *, discard: bool = False) -> None:
         """Begin to connect a standalone device. Both nodes give the same `secret`.
@@ -191,12 +172,12 @@ class Drbd:
         """
         digest = hashlib.sha256(secret.encode()).hexdigest()[:48]  # DRBD takes 63 characters
         options = (*_NET_OPTIONS, f"--shared-secret={digest}", *(("--discard-my-data",) if discard else ()))
-        await _setup("connect", self.resource, status.spell(local), status.spell(remote), *options)
+        await setup("connect", self.resource, status.spell(local), status.spell(remote), *options)
 
     async def disconnect(self) -> None:
         """Cut the connection without a word. After a graceful end, the primary would write alone unasked."""
-        if ends := status.parse_ends(await _setup("show", self.resource)):
-            await _setup("disconnect", *map(status.spell, ends), "--force")
+        if ends := status.parse_ends(await setup("show", self.resource)):
+            await setup("disconnect", *map(status.spell, ends), "--force")
 
     async def promote(self, *, force: bool = False, unformatted: bool = False) -> None:
         """Make the device primary. Without an up-to-date peer it takes `force`, and then writes alone.
@@ -208,15 +189,15 @@ class Drbd:
             raise DrbdFailed("this copy is inconsistent: a resync has not ended, or its disk has failed")
         if found == "consistent":
             await self._outdate_peer()
-        await _setup("primary", self._minor, *(("--force",) if force else ()))
+        await setup("primary", self._minor, *(("--force",) if force else ()))
 
     async def demote(self) -> None:
         """Make the device secondary. It fails while any mount namespace has the file system."""
-        await self._unless_suspended(lambda: _setup("secondary", self._minor))
+        await self._unless_suspended(lambda: setup("secondary", self._minor))
 
     async def resume(self) -> None:
         """Let a suspended primary write alone. Writes that were held succeed, even after `detach`."""
-        await _setup("resume-io", self._minor)
+        await setup("resume-io", self._minor)
 
     async def detach(self) -> None:
         """Take the files from under a suspended device, so that all I/O fails once it is resumed."""
@@ -224,18 +205,18 @@ class Drbd:
             return
         if seen.disk_busy:  # DRBD panics the kernel if a request that it gave up on succeeds later
             raise DrbdFailed("its disk has not answered all requests")
-        await _setup("detach", self._minor, "--force")
+        await setup("detach", self._minor, "--force")
 
     async def verify(self) -> None:
         """Begin to compare connected copies. When `verifying` ends, `out_of_sync` has the difference."""
-        await _setup("verify", self._minor, "--start=0")
+        await setup("verify", self._minor, "--start=0")
 
     # --- the file system ----------------------------------------------------------------------------------
 
     async def mkfs(self) -> None:
         """Make an empty file system on the primary, whatever it holds. Raises Suspended."""
         options = (*_MKFS_OPTIONS, "-E", _MKFS_EXTENDED)
-        await self._unless_suspended(lambda: _run("mkfs.ext4", *options, self.device))
+        await self._unless_suspended(lambda: run("mkfs.ext4", *options, self.device))
 
     async def mount(self) -> None:
         """Mount the primary's file system, which replays its journal. Raises Suspended.
@@ -256,14 +237,14 @@ class Drbd:
     # --- parts --------------------------------------------------------------------------------------------
 
     async def _state(self) -> Observed:
-        return status.parse(await _setup("events2", "--now", "--statistics", self.resource))
+        return await MONITOR.state(self.resource)
 
     async def _reread_sizes(self) -> None:
-        for loop in status.parse_loops(await _setup("show", self.resource)):
+        for loop in status.parse_loops(await setup("show", self.resource)):
             await blocking(devices.reread_size, loop)
 
     async def _meta(self, metadata: str, *command: str) -> None:
-        await _run("drbdmeta", "--force", str(self._minor), "v08", metadata, "flex-external", *command)
+        await run("drbdmeta", "--force", str(self._minor), "v08", metadata, "flex-external", *command)
 
     async def _outdate_peer(self) -> None:
         """Note in the metadata that the peer is outdated, which makes a `consistent` copy up to date.
@@ -287,7 +268,7 @@ class Drbd:
                 await self._meta(metadata, "apply-al")  # marks what a crashed primary may have been writing
             except DrbdFailed as error:
                 raise BadMetadata(str(error)) from error
-            await _setup("attach", self._minor, data, metadata, "flexible", *_DISK_OPTIONS)
+            await setup("attach", self._minor, data, metadata, "flexible", *_DISK_OPTIONS)
 
     async def _check(self) -> None:
         if is_mount_point(self.target) or not await in_own_thread(ext4.needs_check, self.device):
@@ -295,7 +276,7 @@ class Drbd:
             return
         if not self._needs_a_person:
             try:
-                await _run("e2fsck", "-f", "-p", self.device)
+                await run("e2fsck", "-f", "-p", self.device)
             except DrbdFailed as error:
                 if error.exit_code not in _CORRECTED:
                     self._needs_a_person = bool(error.exit_code & _UNCORRECTED)
@@ -320,10 +301,10 @@ class Drbd:
 
     async def _grow(self, size: int) -> None:
         if (await self._state()).size < size:
-            await _setup("resize", self._minor, "--assume-clean")  # the new part is zeros on both nodes
+            await setup("resize", self._minor, "--assume-clean")  # the new part is zeros on both nodes
         for _ in range(_GROW_LOOKS):
             if (await self._state()).size >= size:
-                await _run("resize2fs", self.device)
+                await run("resize2fs", self.device)
                 return
             await asyncio.sleep(_LOOK_SECONDS)
         raise DrbdFailed("the device has not grown: the other node is not connected, or has no room")
@@ -345,26 +326,3 @@ class Drbd:
         while not (await asyncio.wait((running,), timeout=_LOOK_SECONDS))[0]:
             if (await self._state()).suspended:
                 raise Suspended("the volume's I/O is suspended, because the other node does not answer")
-
-
-async def _setup(*arguments: str | int) -> str:
-    return await _run("drbdsetup", *map(str, arguments))
-
-
-async def _run(program: str, *arguments: str) -> str:
-    process = await asyncio.create_subprocess_exec(
-        find_program(program),
-        *arguments,
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-        env=ENVIRONMENT,
-    )
-    printed, said = await whole(process.communicate())
-    if process.returncode:
-        reason = " ".join((said or printed).decode(errors="replace").split())[:300]
-        name = f"{program} {arguments[0]}" if program == "drbdsetup" else program
-        failure = DrbdFailed(f"{name}: {reason or f'exit code {process.returncode}'}")
-        failure.exit_code = process.returncode
-        raise failure
-    return printed.decode(errors="replace")

@@ -1,6 +1,7 @@
-"""This module reads what `drbdsetup` of DRBD 8.4 prints about one resource."""
+"""This module reads what `drbdsetup` of DRBD 8.4 prints about its resources."""
 
 import re
+from collections import defaultdict
 from typing import Literal
 
 import msgspec
@@ -75,8 +76,22 @@ class Observed(msgspec.Struct, frozen=True):
         return behind and self.connected and not self.resyncing
 
 
+def resource_of(line: str) -> str | None:
+    """Return the resource that a line of `drbdsetup events2` is about; None if it names none."""
+    return next((word.removeprefix("name:") for word in line.split() if word.startswith("name:")), None)
+
+
+def by_resource(events: str) -> dict[str, str]:
+    """Return the lines of `drbdsetup events2` for each resource."""
+    lines = defaultdict(list)
+    for line in events.splitlines():
+        if resource := resource_of(line):
+            lines[resource].append(line)
+    return {resource: "\n".join(own) for resource, own in lines.items()}
+
+
 def parse(events: str) -> Observed:
-    """Read the output of `drbdsetup events2 --now --statistics RESOURCE`. Unknown words promise nothing."""
+    """Read one resource's lines of `drbdsetup events2 --now --statistics`. Unknown words promise nothing."""
     objects: dict[str, dict[str, str]] = {}
     for words in map(str.split, events.splitlines()):
         if len(words) > 2 and words[0] == "exists":

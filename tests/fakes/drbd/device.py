@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from tests.fakes.drbd import files
 from tests.fakes.drbd.files import Files
-from worker.sync_volumes.drbd import DrbdFailed
+from worker.sync_volumes.programs import DrbdFailed
 from worker.sync_volumes.status import Connection, Endpoint
 
 if TYPE_CHECKING:

@@ -10,7 +10,8 @@ from tests.fakes.drbd.device import Device
 from tests.fakes.drbd.files import FILE_SYSTEM, Files
 from tests.fakes.drbd.kernel import TICK_SECONDS, Kernel, Tunnels
 from worker.sync_volumes import copy, tunnels, volumes
-from worker.sync_volumes.drbd import DrbdFailed, Suspended
+from worker.sync_volumes.drbd import Suspended
+from worker.sync_volumes.programs import DrbdFailed
 from worker.sync_volumes.status import Endpoint, Observed
 
 BLOCK = 4096

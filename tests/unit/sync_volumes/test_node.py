@@ -15,7 +15,7 @@ from cluster.spec import Mount
 from cluster.volumes.replicated import Duties, Mounted
 from worker.replicated_volumes.link import Order
 from worker.replicated_volumes.volumes import ReplicatedVolumes
-from worker.sync_volumes import devices, drbd, folders, leftovers, tunnels
+from worker.sync_volumes import devices, folders, leftovers, programs, tunnels
 from worker.sync_volumes.orders import SyncOrders
 from worker.sync_volumes.steps import Obeyed
 from worker.sync_volumes.volumes import SyncVolumes
@@ -115,21 +115,22 @@ async def test_a_volume_can_be_resumed_while_all_shared_threads_wait_for_it(node
 
 
 async def test_only_a_volumes_own_device_is_looked_at_and_with_one_command(node, monkeypatch):
-    commands = []
+    commands, stopped = [], []
 
     async def run(program, *words):
         commands.append(words)
         return "exists resource role:Secondary\nexists connection connection:Connecting"
 
     async def stop(device):
+        stopped.append(device.device)
         await device.observe()
 
-    monkeypatch.setattr(drbd, "_run", run)
+    monkeypatch.setattr(programs, "run_now", run)
     monkeypatch.setattr(leftovers, "_stop", stop)
     monkeypatch.setattr(leftovers, "find", str)
     monkeypatch.setattr(leftovers, "_minors", lambda: [1000, 1001, 1002])
     await node.loops["one"].copy.store(Obeyed(epoch=1, minor=1001))
     await asyncio.to_thread(leftovers.stop_devices, [node.root / "one"])
-    assert [words[-1].split("-")[1] for words in commands] == ["1001"]
+    assert stopped == ["/dev/drbd1001"]
     await asyncio.to_thread(leftovers.stop_devices, [node.root / "two"])  # it has stored no number
     assert len(commands) == 4

@@ -14,13 +14,14 @@ class Programs:
         self.device = drbd.Drbd(folder, 1000, folder / "_data")
         self.disk, self.up = "", True
         self.commands: list[str] = []
-        monkeypatch.setattr(drbd, "_run", self._run)
+        monkeypatch.setattr("worker.sync_volumes.programs.run_now", self._run)
         monkeypatch.setattr(needs, "disable_helper", lambda: None)
         monkeypatch.setattr(self.device, "_attach", lambda: self._run("drbdsetup", "attach"))
 
     async def _run(self, program: str, *words: str) -> str:
         if words[0] == "events2":
-            return f"exists resource role:Secondary\nexists device disk:{self.disk}" if self.up else ""
+            name = f"name:{self.device.resource}"
+            return f"exists resource {name} role:Secondary\nexists device {name} disk:{self.disk}" * self.up
         if words[0] != "show":
             self.commands.append(words[0] if program == "drbdsetup" else " ".join(words[-2:]))
             self.up = {"down": False, "attach": True}.get(words[0], self.up)

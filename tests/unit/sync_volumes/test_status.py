@@ -98,3 +98,10 @@ def test_a_standalone_device_has_loop_devices_and_no_ends() -> None:
     shown = "\n".join(line for line in SHOWN.splitlines() if "address" not in line)
     assert status.parse_ends(shown) is None
     assert status.parse_loops(shown) == ["/dev/loop0", "/dev/loop1"]
+
+
+@given(
+    st.permutations([*HEALTHY.splitlines(), *HEALTHY.replace(":x", ":xy").replace("UpTo", "").splitlines()])
+)
+def test_other_resources_lines_change_nothing(lines: list[str]) -> None:
+    assert status.parse(status.by_resource("\n".join(lines))["x"]) == WELL
