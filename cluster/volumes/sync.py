@@ -63,6 +63,8 @@ class Report(msgspec.Struct, frozen=True):
     error: str = ""
     unfinished: str = ""
     """The node has begun to fill the volume from the set-aside data with this id, and has not ended."""
+    has_folder: bool = False
+    """Even without a copy, the node has a folder or set-aside data that a removal must reach."""
 
 
 class Twin(msgspec.Struct, frozen=True):

@@ -78,6 +78,12 @@ def unfinished(volume: ReplicatedVolume) -> str:
 def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str:
     name, owner, there = volume.id, owner_host(nodes, volume), host(nodes, sync.secondary)
     force = f"`shoal volume failover --force {name}`"
+    strange = sync.unheard and not sync.claimants and all(nodes.get(each) is None for each in sync.unheard)
+    if strange and sync.brought_by and sync.brought_by in (volume.node_id, sync.secondary):
+        return (
+            f"{host(nodes, sync.brought_by)} has brought a copy of volume {name}, which may be outdated, and "
+            f"the other one is not in this cluster: {force} takes it, and `shoal volume rm {name}` deletes it"
+        )
     if sync.unheard:
         hosts = ", ".join(host(nodes, each) for each in sync.unheard)
         claimants = ", ".join(host(nodes, each) for each in sync.claimants)
@@ -101,7 +107,7 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str
     whole = [there] if has_copy and sync.secondary not in sync.unusable else []
     if hosts := " or ".join([*whole, *(host(nodes, each.node_id) for each in volume.left_behind)]):
         return f"{lost}, and the copy on {hosts} is outdated: bring it back, or accept the loss: {force}"
-    if up and volume.failovers and (volume.overtaken or volume.set_aside):
+    if up and (volume.overtaken or any(not each.incomplete for each in volume.set_aside)):
         return (
             f"{lost}. The other nodes set their data aside when they are up (`shoal volume inspect {name}`): "
             f"scale the service to 0, then `shoal volume restore --force {name} ID`, or restore a backup"

@@ -29,6 +29,9 @@ def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
         yield "unavailable", why, ""
     elif reached(nodes, volume.node_id):
         yield from _of_secondary(nodes, volume, mirror)
+    else:
+        lost = f"volume {volume.id} was being created on {host(nodes, volume.node_id)}, which is away"
+        yield "unavailable", f"{lost}: it has no data yet, and its next task creates it elsewhere", ""
     for node_id, error in sorted(volume.errors.items()):
         if error and reached(nodes, node_id):
             there = host(nodes, node_id)

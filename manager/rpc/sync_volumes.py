@@ -22,11 +22,11 @@ from manager.sync_volumes.reports import reported
 Decision = tuple[ReplicatedVolume | None, Order | Answer | Mounted]
 
 
-async def report(access: Access, node_id: str, said: Report) -> Order | Answer | Mounted:
+async def report(access: Access, node_id: str, received: Report) -> Order | Answer | Mounted:
     """Record a node's report, and return its order."""
 
     def decide(view: View, volume: ReplicatedVolume | None) -> Decision:
-        now = access.clock.now()
+        now, said = access.clock.now(), received if volume else restored.as_brought(view, received)
         if volume is None and _may_create(view) and not records.unsupported(view, said.volume, node_id):
             volume = restored.found(view, node_id, said, now)
         if volume is None:
@@ -39,7 +39,7 @@ async def report(access: Access, node_id: str, said: Report) -> Order | Answer |
             return volume, after_conversion(volume, node_id, said)
         return reported(view, volume, node_id, said, now)
 
-    return await _decided(access, said.volume, decide)
+    return await _decided(access, received.volume, decide)
 
 
 async def use(access: Access, node_id: str, asked: Use, *, starts: bool) -> Order | Answer | Mounted:

@@ -11,7 +11,7 @@ from typing import TypeVar, cast
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, NotFound, OutOfSequence
-from cluster.objects import Cluster, Service, StoreObject, Task
+from cluster.objects import Cluster, ReplicatedVolume, Service, StoreObject, Task
 from manager.store.entry import MAX_BYTES, MAX_CHANGES, Action, Change, decode_object, encode_object
 from manager.store.events import Event
 from manager.store.tables import NAME, Table, name_key, name_of
@@ -86,6 +86,7 @@ class Transaction(View):
         if isinstance(obj, Cluster) and self.cluster() is not None:
             raise Conflict("the cluster's settings already exist")
         self._check_name(obj)
+        self._check_device(None, obj)
 
     def update(self, obj: StoreObject) -> None:
         """Replace an object by one made from the version that this transaction sees.
@@ -106,6 +107,7 @@ class Transaction(View):
             return never_back(cast(Task, stored), obj)
         if name_key(name_of(obj)) != name_key(name_of(stored)):
             self._check_name(obj)
+        self._check_device(stored, obj)
         return obj
 
     def delete(self, cls: type[T], id: str) -> None:
@@ -168,6 +170,13 @@ class Transaction(View):
         if any(id != obj.id for id in self.table(obj.kind).ids(NAME, name_key(name))):
             raise Conflict(f"name conflicts with an existing object: {obj.kind} {name} already exists")
 
+    def _check_device(self, stored: StoreObject | None, obj: StoreObject) -> None:
+        """Have a sync volume choose another device number, if another volume has just taken its own."""
+        if (minor := _minor(obj)) not in (None, _minor(stored)):
+            for other in self.all(ReplicatedVolume):
+                if _minor(other) == minor:
+                    raise OutOfSequence(f"volume {other.id} has the device number {minor}")
+
     def _put(self, kind: str, id: str, new: StoreObject | None) -> None:
         change = self._change(kind, id, new)
         key = (kind, id)
@@ -184,6 +193,10 @@ class Transaction(View):
         action, base = (Action.CREATE, 0) if old is None else (Action.UPDATE, old.version)
         spec_changed = _spec_changed(old, new)
         return Change(action, kind, id, base, encode_object(new), spec_changed)
+
+
+def _minor(obj: StoreObject | None) -> int | None:
+    return obj.sync.minor if isinstance(obj, ReplicatedVolume) and obj.sync is not None else None
 
 
 def _size(change: Change | None) -> int:

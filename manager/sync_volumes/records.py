@@ -1,5 +1,6 @@
 """These functions make and change the record of a sync volume. Pure."""
 
+import zlib
 from itertools import count
 
 from msgspec.structs import replace
@@ -13,6 +14,9 @@ from manager.store import View
 
 FIRST_MINOR = 1000
 """Lower device numbers are left to other users of DRBD."""
+_SPREAD = 100_000
+"""Names choose among this many numbers, so that volumes seldom want the same one: those that are created
+at once, and those that a node brings from elsewhere."""
 
 
 def mirror(volume: ReplicatedVolume) -> Mirror:
@@ -54,11 +58,11 @@ def minors(view: View) -> set[int]:
 
 def created(view: View, name: str, asked: Wanted, node_id: str, now: int) -> ReplicatedVolume:
     """Return the record of a new volume. Its epochs begin above those of any earlier volume of that name."""
-    taken = minors(view)
+    taken, lowest = minors(view), FIRST_MINOR + zlib.crc32(name.encode()) % _SPREAD
     first = now // SECOND + 1
     sync = Mirror(
         size=asked.size,
-        minor=next(minor for minor in count(FIRST_MINOR) if minor not in taken),
+        minor=next(minor for minor in count(lowest) if minor not in taken),
         rebuild_after=asked.rebuild_after,
         epoch=first,
         cluster_generation=cluster_generation(view),

@@ -25,12 +25,13 @@ def reported(
     view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int
 ) -> tuple[ReplicatedVolume, Order]:
     """Return the record after a node's report, and the node's order."""
+    awaited = node_id in mirror(restored.doubted(view, volume)).unheard  # the last of them raises the epoch
     volume, alone = restored.heard(view, volume, node_id, report, now), False
     removed = volume.removed and node_id in volume.folders  # the user knew of no other node's data
     volume = _with_files(volume, node_id, report)
     if node_id in members(volume) and node_id not in volume.overtaken:
         volume = _after_reboot(volume, node_id, report, now)
-        volume = _with_facts(view, volume, node_id, report, now)
+        volume = _with_facts(view, volume, node_id, report, now, awaited=awaited)
         if report.epoch == mirror(volume).epoch and not mirror(volume).unheard:
             if node_id == volume.node_id:
                 volume, alone = _of_primary(view, volume, report, now)
@@ -38,7 +39,7 @@ def reported(
                 volume = _of_secondary(view, volume, report, now)
                 alone = volume.node_id == node_id  # it has taken over, and the other copy is outdated
     said = replace(order(view, volume, node_id), alone=alone, removed=removed)
-    if said.epoch and node_id not in members(volume) and not volume.removed:
+    if said.epoch and node_id not in members(volume) and (report.disk == "missing" or not volume.removed):
         said = replace(said, epoch=max(said.epoch, report.epoch))  # it obeys no lower one
     return volume, replace(said, cluster=records.cluster_id(view))
 
@@ -96,6 +97,8 @@ def _of_secondary(view: View, volume: ReplicatedVolume, report: Report, now: int
 def _with_files(volume: ReplicatedVolume, node_id: str, report: Report) -> ReplicatedVolume:
     """Note whether a node has files. Those that the managers did not give it are set aside, not deleted."""
     if report.disk == "missing":
+        if report.has_folder:
+            return (volume if volume.removed else with_folder(volume, node_id)).without(node_id)
         aside = not volume.removed and any(each.node_id == node_id for each in volume.set_aside)
         return volume.without(node_id) if aside or node_id in members(volume) else gone(volume, node_id)
     if volume.removed:
@@ -115,7 +118,7 @@ def _with_files(volume: ReplicatedVolume, node_id: str, report: Report) -> Repli
 
 
 def _with_facts(
-    view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int
+    view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int, *, awaited: bool
 ) -> ReplicatedVolume:
     """Note what a report of the primary or the secondary says beside the roles."""
     sync = mirror(volume)
@@ -125,9 +128,8 @@ def _with_facts(
     if report.error:
         errors[node_id] = " ".join(report.error[:MAX_ERROR].split())
     volume = replace(volume, errors=errors)
-    if (
-        report.epoch == sync.epoch or report.disk == "missing" or sync.unheard
-    ):  # the epoch goes with the files
+    current = report.epoch == sync.epoch or awaited or sync.unheard
+    if current or report.disk == "missing":  # the epoch goes with the files
         unusable = set(sync.unusable)
         doubtful = sync.unheard and report.disk in (*_UNUSABLE, "unknown")  # a user may force it on
         if doubtful or (report.disk in _UNUSABLE and sync.formatted):

@@ -21,6 +21,8 @@ from manager.sync_volumes.records import members, mirror
 REBUILD_AFTER = 300 * SECOND
 """A volume that is found on a node has this option until a task names its own."""
 MAX_ID = 100
+UNKNOWN_TWIN = "(unknown)"
+"""This stands for the other node of a volume that was removed while its own node was out of the cluster."""
 
 
 def doubted(view: View, volume: ReplicatedVolume) -> ReplicatedVolume:
@@ -30,6 +32,11 @@ def doubted(view: View, volume: ReplicatedVolume) -> ReplicatedVolume:
         return volume
     sync = replace(sync, cluster_generation=generation, unheard=members(volume), parted=False)
     return replace(volume, sync=sync, converted_from="")  # other data may have been imported since
+
+
+def as_brought(view: View, report: Report) -> Report:
+    """Return a report on an unknown volume so that it draws no other node of the cluster into a pair."""
+    return report if _may_name(view, report.twin) else replace(report, twin=UNKNOWN_TWIN)
 
 
 def found(view: View, node_id: str, report: Report, now: int) -> ReplicatedVolume | None:

@@ -145,7 +145,7 @@ def full_disks(service: Service) -> None:
 def holes(service: Service) -> None:
     """A trim right after a new connection may get through."""
     primary, secondary, _ = service.settled()
-    limit = "/sys/block/drbd1000/queue/discard_max_bytes"
+    limit = primary.run("ls /sys/block/drbd*/queue/discard_max_bytes")
     assert primary.run(f"cat {limit}") == "0"
     primary.run(f"sync --file-system {HOME}/_data; echo {MIB} >{limit}; fstrim {HOME}/_data")
     blocks = f"stat --format %b {HOME}/data.img"
@@ -216,12 +216,12 @@ def a_primary_that_fails_unwatched(service: Service) -> None:
 
 def file_system_errors(service: Service) -> None:
     primary, _, _ = service.settled()
-    primary.run("echo test >/sys/fs/ext4/drbd1000/trigger_fs_error")
+    primary.run("echo test | tee /sys/fs/ext4/drbd*/trigger_fs_error")
     assert "Read-only" in service.run("touch /data/new 2>&1 || true")
     service.tells("its file system has errors")
     service.trio.ask("docker service update --detach --no-resolve-image --force app")
     soon("it takes writes again", lambda: not service.run("touch /data/new"))
-    assert service.settled()[0].run("cat /sys/fs/ext4/drbd1000/errors_count") == "0"
+    assert service.settled()[0].run("cat /sys/fs/ext4/drbd*/errors_count") == "0"
 
 
 def a_node_without_room(service: Service) -> None:

@@ -193,7 +193,7 @@ class Copy:
         if order.twin is None:
             raise Conflict("it has no other node")
         await self.store(replace(self.obeyed, linked=order.twin))
-        ends = await self._tunnels.open(order.minor, order.twin)
+        ends = await self._tunnels.open(self.name, order.minor, order.twin)
         # The tunnel authenticates the node; this keeps another volume, or a former pair's copy, away.
         secret = f"{self.name}/{order.minor}/{order.twin.paired_in}"
         await drbd.connect((ends.local, ends.port), (ends.remote, ends.port), secret, discard=discard)

@@ -74,6 +74,12 @@ class Home:
         here = self._local.driver(self.name) == DRIVER
         return folders.filling(self._local.store.get(self.name).path.parent) if here else ""
 
+    def kept(self) -> bool:
+        """Tell whether there is a folder that goes only on an order."""
+        if (home := self.copy.home) is None:
+            return False
+        return not self.copy.obeyed.unwanted or any(home.glob(f"{ASIDE}/*"))
+
     async def leave_async(self, order: Order) -> None:
         """Clear and take over the folder that the volume had here before it was converted."""
         local, name = self._local, self.name

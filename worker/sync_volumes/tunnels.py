@@ -10,6 +10,8 @@ from worker.sync_volumes.threads import blocking
 
 Place = Callable[[], tuple[str, int] | None]
 """This returns the node's id and the cluster's data path port; None outside of a cluster."""
+_RECHECK_SECONDS = 15.0
+"""What the kernel has confirmed is believed for this long: a busy volume has many rounds a second."""
 
 
 class Tunnels:
@@ -22,6 +24,8 @@ class Tunnels:
         self._lock = asyncio.Lock()
         self._made: tuple[tuple[str, int], VolumeTunnels] | None = None
         self._inherited = False
+        self._key, self._key_until = "", 0.0
+        self._opened: dict[int, tuple[Twin, float]] = {}
 
     def adopt(self, volumes: Iterable[str]) -> None:
         """Note the volumes for which an earlier shoald may have left tunnels."""
@@ -42,14 +46,28 @@ class Tunnels:
     async def key(self, volume: str) -> str:
         """Return the node's public key, which lasts until all volumes that asked are released."""
         self._users.add(volume)
-        return await blocking((await self._present()).key)
+        made = await self._present()
+        async with self._lock:
+            if not self._key or self._key_until <= _now():
+                self._key, self._key_until = await blocking(made.key), _now() + _RECHECK_SECONDS
+            return self._key
 
-    async def open(self, minor: int, twin: Twin) -> Ends:
+    async def open(self, volume: str, minor: int, twin: Twin) -> Ends:
         """Make or repair a volume's tunnel."""
-        return await blocking((await self._present()).open, minor, twin)
+        self._users.add(volume)
+        ends = await blocking((await self._present()).open, minor, twin)
+        self._opened[minor] = twin, _now() + _RECHECK_SECONDS
+        return ends
+
+    async def repair(self, volume: str, minor: int, twin: Twin) -> None:
+        """Open a tunnel again, unless that was just done. A firewall's reload may have harmed it."""
+        known, until = self._opened.get(minor, (None, 0.0))
+        if known != twin or until <= _now():
+            await self.open(volume, minor, twin)
 
     async def drop(self, minor: int) -> None:
         """Remove a volume's tunnel."""
+        self._opened.pop(minor, None)
         if self._made is not None:
             await blocking(self._made[1].drop, minor)
         elif self._inherited and (place := self._place()) is not None:
@@ -66,6 +84,11 @@ class Tunnels:
         async with self._lock:
             if self._made is not None or self._inherited:
                 self._made, self._inherited = None, True  # a failure leaves it to the next call
+                self._key, self._opened = "", {}
                 await blocking(remove_all)
                 await self._carry(False)
                 self._inherited = False
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()

@@ -183,6 +183,7 @@ class SyncVolume:
             in_use=bool(plain) and bool(self.copy.holds or plain.intersection(local.running(name))),
             error=self.trouble,
             unfinished=self.home.filling(),
+            has_folder=self.home.kept(),
         )
 
     async def _ask(self, report: Report) -> Order | None:
@@ -225,7 +226,7 @@ class SyncVolume:
         await copy.store(steps.obey(copy.obeyed, order) or copy.obeyed)
         await self._follow(order)
         if order.twin is not None and self._seen.link != "standalone":
-            await self._tunnels.open(order.minor, order.twin)  # a firewall's reload may have harmed it
+            await self._tunnels.repair(self.name, order.minor, order.twin)
         if self._seen.up and (drbd := copy.drbd):
             await drbd.keep_reserved(copy.observed)
         await self.home.finish(order, self._seen)

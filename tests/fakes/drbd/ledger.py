@@ -42,6 +42,9 @@ class Ledger:
         account = self.accounts[new.id]
         if account.record is None or new.sync.epoch >= account.record.sync.epoch:
             account.record = new
+            if new.sync.in_sync and not new.sync.unheard:  # a restore may have undone a forced failover
+                pair = [self._files(each, new.id) for each in (new.node_id, new.sync.secondary)]
+                account.overtaken = [each for each in account.overtaken if each not in pair]
         if old is not None and new.failovers and new.failovers[-1].at > _last_failover(old):
             chosen = self._files(new.node_id, new.id)
             lost = account.due - (chosen.data if chosen else set())

@@ -56,7 +56,24 @@ class Faults:
                 device.fails = lambda: False
         if world.ledger.accounts[NAME].disk_failed or self._force_forgotten:
             await self._force_if_told()
-        await world.settle()
+        if world.volume and world.volume.failovers:
+            await asyncio.sleep(30)  # both nodes report what the forced failover has left
+        if not self._waits_for_a_restore():
+            await world.settle()
+
+    def _waits_for_a_restore(self):
+        """Tell whether a forced failover has chosen a copy that a resync then tore. The user must put the
+        set-aside one back, which has all writes."""
+        volume, account = self.world.volume, self.world.ledger.accounts[NAME]
+        kept = (
+            each for host in self.world.hosts.values() for each in host.kernel.aside.get(NAME, {}).values()
+        )
+        lost = (
+            volume
+            and volume.failovers
+            and {volume.node_id, volume.sync.secondary} <= set(volume.sync.unusable)
+        )
+        return lost and any(account.due | account.forfeited <= each.data for each in kept)
 
     async def _pause(self, seconds):
         """Wait for the next fault. That often comes just after the record has changed."""

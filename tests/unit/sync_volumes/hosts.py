@@ -8,12 +8,14 @@ from types import SimpleNamespace
 
 from cluster.errors import NotFound, ShoalError
 from cluster.objects import ReplicatedVolume, Task
+from cluster.seams import SECOND
 from cluster.states import TaskState
 from cluster.volumes.replicated import Use
 from manager.rpc import sync_volumes
 from tests.fakes.drbd.kernel import Kernel
 from tests.simulator.network import NOBODY
 from worker.replicated_volumes.local import LocalVolumes
+from worker.replicated_volumes.volumes import ASK_EVERY
 from worker.sync_volumes.tunnels import Tunnels
 from worker.sync_volumes.volumes import SyncVolumes
 from worker.volumes.store import VolumeStore
@@ -118,7 +120,9 @@ class Host:
             volume = self.world.view().get(ReplicatedVolume, NAME) if self.world.in_session(self) else None
             if self.local.is_sync(NAME) or (volume is not None and self.name in volume.folders):
                 self.local.mirrors.follow([NAME])
-            await self.wake.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(ASK_EVERY / SECOND):
+                    await self.wake.wait()
 
     def _mind(self, task: Task, starting):
         container, start = self.containers.get(task.id), starting.get(task.id)

@@ -38,7 +38,7 @@ class Managers:
     async def begin(self, labels=None, *, used=True):
         self.clock, self.told = ManualClock(), []
         self.store = Store(self.clock)
-        LocalProposer(self.store)
+        self.proposer = LocalProposer(self.store)
         self.access = SimpleNamespace(store=self.store, clock=self.clock, confirmed=self._confirmed)
         self.controllers = [
             kind(self.store, self.clock, lambda node_id, _: self.told.append(node_id))

@@ -1,5 +1,7 @@
 """The managers let a primary write alone only on record, and promote only a copy that has all writes."""
 
+import asyncio
+
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -40,12 +42,41 @@ async def by_hand(m, node_id="", *, force=False):
 async def test_a_new_volume_gets_a_secondary_and_its_task_waits_for_the_file_system():
     m = await Managers().begin(used=False)
     assert not (await m.use("t")).wait
-    assert (m.pair, m.volume.sync.minor, m.volume.receivers) == (("a", "b", False), 1000, ())
+    assert (m.pair, m.volume.receivers) == (("a", "b", False), ())
     assert (await m.use("t", starts=True)).pending
     assert (await m.report("a", disk="inconsistent", wants_alone=True)).alone
     await m.report("a", formatted=True)
     assert not (await m.use("t", starts=True)).wait
-    assert records.created(m.store.view(), "other", Wanted(size=GIB), "a", 0).sync.minor == 1001
+
+
+async def test_volumes_that_are_created_at_once_get_different_device_numbers(m, monkeypatch):
+    monkeypatch.setattr(records, "_SPREAD", 1)
+    m.proposer.hold()
+
+    def create(name):
+        return m.store.update_retrying(
+            lambda tx: tx.create(records.created(tx, name, Wanted(size=GIB), "a", 0))
+        )
+
+    both = asyncio.gather(create("one"), create("two"))
+    await m.clock.advance(0)
+    assert m.proposer.held == 2
+    m.proposer.release()
+    await both
+    assert records.minors(m.store.view()) == {m.volume.sync.minor, 1000, 1001}
+
+
+async def test_a_removal_reaches_data_that_was_just_set_aside_even_if_an_answer_is_lost(m):
+    assert (await m.report("c")).set_aside
+    await m.report("c", disk="missing", has_folder=True)
+    await m.put(decide.removed(m.volume))
+    for name in "ab":
+        await m.report(name, disk="missing")
+    for _ in range(2):
+        order = await m.report("c", disk="missing", has_folder=True, epoch=1 << 40)
+        assert (order.removed, order.epoch) == (True, 1 << 40)
+    await m.report("c", disk="missing")
+    assert m.volume is None
 
 
 async def test_a_volume_that_no_task_has_had_does_not_wait_for_its_lost_node():
@@ -310,3 +341,12 @@ async def test_no_progress_is_recorded_without_a_connection(m):
     assert m.volume.sync.to_copy == GIB // 2
     await m.report("a", to_copy=GIB // 2)
     assert m.volume.sync.to_copy == 0
+
+
+async def test_restored_managers_keep_the_secondary_if_the_last_report_is_of_a_failed_primary(m):
+    await m.restore()
+    await m.report("b", twin="a")
+    await m.report("a", twin="b", disk="inconsistent")
+    await m.task("u", "c")
+    await m.use("u")
+    assert (m.volume.sync.secondary, m.volume.sync.unusable) == ("b", ("a",))

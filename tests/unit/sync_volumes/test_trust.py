@@ -60,7 +60,25 @@ async def test_only_restored_managers_let_a_report_draw_another_node_into_a_pair
     assert m.volume.removed
     new = await Managers().begin(used=False)
     await new.report("c", **CLAIM)
-    assert new.volume is None
+    await new.report("c", **CLAIM)
+    assert "b" not in (*new.pair, *new.volume.folders)
+
+
+@pytest.mark.parametrize("was_primary", [True, False])
+@pytest.mark.parametrize("wanted", [True, False])
+async def test_a_removed_volume_that_a_node_brings_back_can_be_taken_or_removed(was_primary, wanted):
+    m = await Managers().begin(used=False)
+    said = OF_A | {"was_primary": was_primary, "cluster": "cluster"}
+    for _ in range(2):
+        assert (await m.report("c", **said)).epoch == 0
+    assert records.minors(m.store.view()) == {said["minor"]}
+    assert "c has brought a copy" in blocked(m.store.view().by_id(Node), m.volume)
+    await (force(m) if wanted else m.put(decide.removed(m.volume)))
+    order = await m.report("c", **said)
+    assert (order.role, order.epoch > said["epoch"]) == ("primary" if wanted else "none", True)
+    if not wanted:
+        await m.report("c", disk="missing")
+        assert m.volume is None
 
 
 async def test_a_claim_does_not_count_while_the_recorded_pair_holds(m):
@@ -130,7 +148,8 @@ async def test_a_machine_brings_its_volume_to_a_cluster_where_the_name_is_free()
 
 
 @pytest.mark.parametrize(("reported", "given"), [(1000, 1001), (7, 1001), (1005, 1005)])
-async def test_an_adopted_volume_takes_no_device_number_that_is_anothers(reported, given):
+async def test_an_adopted_volume_takes_no_device_number_that_is_anothers(reported, given, monkeypatch):
+    monkeypatch.setattr(records, "_SPREAD", 1)
     m = await Managers().begin(used=False)
     await m.restore()
     await m.put(records.created(m.store.view(), "other", Wanted(size=GIB), "a", 0))

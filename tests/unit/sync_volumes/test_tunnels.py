@@ -1,5 +1,9 @@
 """A restarted shoald removes its predecessor's tunnels with the last volume, and not before."""
 
+import asyncio
+from types import SimpleNamespace
+
+from cluster.volumes.sync import Twin
 from worker.sync_volumes import tunnels
 
 
@@ -17,3 +21,16 @@ async def test_inherited_tunnels_go_with_the_last_volume_also_outside_of_a_clust
     await kept.release("two")
     await kept.release("two")
     assert done == ["removed", False]
+
+
+async def test_a_new_tunnel_outlasts_other_volumes_and_is_repaired_when_its_twin_changes(monkeypatch):
+    done = []
+    kernel = SimpleNamespace(open=lambda minor, twin: done.append(twin.key))
+    monkeypatch.setattr(tunnels, "VolumeTunnels", lambda *place: kernel)
+    monkeypatch.setattr(tunnels, "remove_all", lambda: done.append("removed"))
+    kept = tunnels.Tunnels(lambda: ("a", 4789), lambda used: asyncio.sleep(0))
+    await kept.open("one", 1000, Twin("b", key="old"))
+    await kept.release("two")
+    for key in ("old", "new", "new"):
+        await kept.repair("one", 1000, Twin("b", key=key))
+    assert done == ["old", "new"]
