@@ -126,7 +126,7 @@ CASES = [
     Case(
         "sync volumes",
         "sync_volumes.settle:settled",
-        lambda id: ReplicatedVolume(id=id, sync=Mirror(size=1, minor=1, rebuild_after=1)),
+        lambda id: ReplicatedVolume(id=id, sync=Mirror(size=1, minor=int(id == BAD), rebuild_after=1)),
     ),
     Case("images", "images.controller:settled", lambda id: ClusterImage(id=id, published_at=1 << 62)),
     Case("rebalance", "orchestrator.rebalancer:is_rebalanced"),
