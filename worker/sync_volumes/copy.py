@@ -64,7 +64,8 @@ class Copy:
 
     async def store(self, obeyed: Obeyed) -> None:
         """Store what the node has obeyed, durably if it has a folder."""
-        if obeyed != self.obeyed and (home := self.home):
+        paired = (obeyed.primary or obeyed.twin) and not obeyed.unwanted  # else a deleted folder is no loss
+        if obeyed != self.obeyed and (home := self.home) and (paired or home.exists()):
             await blocking(slots.write, home / MIRROR, msgspec.json.encode(obeyed))
         self.obeyed = obeyed
 

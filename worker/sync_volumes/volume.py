@@ -100,9 +100,9 @@ class SyncVolume:
             await self._stop()
             if self._seen.up:
                 raise Conflict(f"volume {self.name} is still in use")
+            await self.copy.store(replace(self.copy.obeyed, unwanted=True))
             await self.copy.delete()
             await self._tunnels.release(self.name)  # while the folder reminds a restarted shoald of it
-            await self.copy.store(replace(self.copy.obeyed, unwanted=True))
         self.wake.set()
 
     async def _stop(self) -> None:

@@ -373,3 +373,25 @@ def test_a_volume_goes_on_under_another_device_number(run):
         await world.settle()
 
     run(scenario)
+
+
+@pytest.mark.parametrize("part", ["", "_data"])
+@pytest.mark.parametrize("there", [False, True])
+def test_a_removal_ends_although_somebody_has_deleted_the_folder(run, part, there):
+    async def scenario(world, a, b, c):
+        for host in (a, b, c):
+            make(world, host, Availability.DRAIN)
+        await until(lambda: not a.containers)
+        world.ledger.accounts.clear()
+        world.cuts.append((b.address, MANAGERS))
+        world.change(ReplicatedVolume, NAME, removed)
+        await until(lambda: not a.local.driver(NAME))
+        shutil.rmtree(world.root / "b" / NAME / part)
+        if there:
+            b.shoald.start(b.local.remove(NAME))
+            await until(lambda: not b.local.driver(NAME))
+        world.cuts.clear()
+        await until(lambda: world.volume is None and not b.local.driver(NAME))
+        assert not any((b.kernel.files, b.kernel.devices, b.kernel.key))
+
+    run(scenario)
