@@ -374,9 +374,24 @@ class ReplicatedVolumes:
                 if not known:
                     await self._local.remove(name)
                     return True
+                if self._local.is_sync(name):
+                    await self._remove_sync(name)
+                    return True
                 with suppress(Conflict):  # an ended task's container had it: the folder goes with that
-                    await (self._local if self._local.is_sync(name) else self._duties).remove(name)
+                    await self._duties.remove(name)
         return known
+
+    async def _remove_sync(self, name: str) -> None:
+        """Delete this node's part of a sync volume that is removed. Its loop finishes what is left."""
+        try:
+            await self._local.remove(name)
+        except ShoalError as error:  # as when the other node stops its device first
+            log.info("volume %s is deleted later: %s", name, error)
+        except OSError as error:
+            raise Conflict(
+                f"volume {name} is removed, but its name stays taken until this node can delete its files: "
+                f"{error}"
+            ) from error
 
     async def status(self, name: str) -> dict[str, str]:
         """Return where a volume's data is; nothing if the managers don't know it or don't answer."""

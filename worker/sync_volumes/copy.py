@@ -94,7 +94,7 @@ class Copy:
             used=bool(running or self.holds),
             writers=any(self.killed.get(id) != started for id, started in running.items()),
             refusals=self._refusals,
-            to_copy=now.out_of_sync,
+            to_copy=now.out_of_sync if now.resyncing else 0,
             stalled=now.stalled,
             resting=self._health.resting(self._clock.monotonic()),
             damaged=now.damaged,

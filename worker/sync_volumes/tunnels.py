@@ -68,10 +68,11 @@ class Tunnels:
     async def drop(self, minor: int) -> None:
         """Remove a volume's tunnel."""
         self._opened.pop(minor, None)
-        if self._made is not None:
-            await blocking(self._made[1].drop, minor)
-        elif self._inherited and (place := self._place()) is not None:
-            await blocking(VolumeTunnels(*place).drop, minor)
+        async with self._lock:  # another volume may be removing the device
+            if self._made is not None:
+                await blocking(self._made[1].drop, minor)
+            elif self._inherited and (place := self._place()) is not None:
+                await blocking(VolumeTunnels(*place).drop, minor)
 
     async def release(self, volume: str) -> None:
         """Remove the device if no other volume needs it."""

@@ -134,3 +134,17 @@ async def test_only_a_volumes_own_device_is_looked_at_and_with_one_command(node,
     assert stopped == ["/dev/drbd1001"]
     await asyncio.to_thread(leftovers.stop_devices, [node.root / "two"])  # it has stored no number
     assert len(commands) == 4
+
+
+async def test_a_removal_that_the_managers_have_recorded_is_not_reported_as_undone(node, monkeypatch):
+    errors = [programs.DrbdFailed("its I/O is suspended"), OSError("Input/output error")]
+
+    async def fail(name):
+        raise errors.pop(0)
+
+    node.answers["/remove"] = None
+    monkeypatch.setattr(node.volumes, "_status", lambda name: asyncio.sleep(0, {"content": "on a"}))
+    monkeypatch.setattr(node.local.mirrors, "remove", fail)
+    assert await node.volumes.remove("one")
+    with pytest.raises(Conflict, match=r"two is removed, but .* Input/output error"):
+        await node.volumes.remove("two")
