@@ -146,10 +146,10 @@ class Home:
         elif self.copy.obeyed.unwanted and seen.disk == "missing" and not images:
             contents = self._local.contents(self.name)
             needed = self._local.store.users(self.name) or self._local.lock(self.name).locked()
-            if (
-                not needed
-                and not contents.set_aside()
-                and (not contents.data.exists() or contents.is_empty())
-            ):
+            try:
+                empty = contents.is_empty()
+            except FileNotFoundError:  # somebody has deleted the folder
+                empty = True
+            if empty and not needed and not contents.set_aside():
                 self._local.drop(self.name)
                 self._changed()
