@@ -1,7 +1,7 @@
 """This module defines the errors of a proposal, a read or a start, as types that callers tell apart.
 
 After `NotLeader`, `TooLarge` and `Overloaded` the entry was certainly not applied. After `OutcomeUnknown` the
-caller must look before it tries again. Losing leadership answers every waiter.
+caller must look before it tries again. Every waiter is answered soon after leadership is lost.
 """
 
 from cluster.errors import InvalidArgument, ShoalError, Unavailable
@@ -20,7 +20,7 @@ class NotLeader(Unavailable):
 
 
 class OutcomeUnknown(Unavailable):
-    """Leadership was lost, or this manager stopped, with the entry under way: it may or may not apply."""
+    """This manager stopped, or was deposed and did not learn the outcome: the entry may or may not apply."""
 
     def __init__(self, reason: str = "the leader changed before the write was confirmed") -> None:
         super().__init__(

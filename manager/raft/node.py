@@ -248,6 +248,7 @@ class RaftNode:
         core.doTick(0.0)
         self.follower.acknowledge()
         self.base.look()
+        self.proposals.settle()
         if core.leads():
             self.outbox.reads.advance(
                 term=core.raftCurrentTerm,
@@ -377,8 +378,7 @@ class RaftNode:
             log.info("this manager leads", extra={"term": core.raftCurrentTerm})
         if old == LEADER:
             log.info("this manager no longer leads", extra={"term": core.raftCurrentTerm})
-            self.proposals.fail_under_way()
-            core.waiting().clear()
+            self.proposals.deposed()
             self.outbox.reads.fail()
             self.changes.forget_all()
             self.replication.full.clear()

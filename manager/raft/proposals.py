@@ -20,6 +20,9 @@ from manager.raft.stepping_aside import SteppingAside
 
 log = logging.getLogger("shoal.raft")
 
+OUTCOME_WAIT = 3
+"""A deposed leader waits this many maximum election timeouts to learn the outcome of its last entries."""
+
 
 class Proposals:
     """This class tracks proposals until they commit or fail, and answers every waiter once."""
@@ -43,7 +46,10 @@ class Proposals:
         self._on_leadership = on_leadership
         self._kick = kick
         self._waiting: deque[tuple[bytes, Waiter]] = deque()
-        self._under_way: dict[Waiter, None] = {}
+        self._under_way: dict[Waiter, tuple[int, int]] = {}
+        """These are the index and the term of each entry whose outcome is open."""
+        self._deadlines: dict[Waiter, float] = {}
+        """These say when to give up on the entries of terms that have ended."""
         self._announced = False
 
     # -- into the log
@@ -75,20 +81,45 @@ class Proposals:
         core = self._core
         index, term = core.journal().last_index() + 1, core.raftCurrentTerm
         core.journal().add(command, index, term)
-        self._under_way[waiter] = None
+        self._under_way[waiter] = index, term
 
         def committed(result: object, reason: int) -> None:
             if waiter not in self._under_way:
                 return
             del self._under_way[waiter]
-            if reason != FAIL_REASON.SUCCESS:
-                self._delivery.resolve(waiter, None, OutcomeUnknown())
+            if reason != FAIL_REASON.SUCCESS:  # another leader's entry was committed in its place
+                self._delivery.resolve(waiter, None, NotLeader(core.leader_id()))
             elif isinstance(result, Apply):
                 result.waiter = waiter
             else:
                 self._delivery.resolve(waiter, None)
 
         core.waiting()[index].append((term, committed))
+
+    def deposed(self) -> None:
+        """Begin to wait for the next leader, which either commits or drops the uncommitted proposals."""
+        deadline = self._core.now() + OUTCOME_WAIT * self._core.conf.raftMaxTimeout
+        self._deadlines = dict.fromkeys(self._under_way, deadline) | self._deadlines
+
+    def settle(self) -> None:
+        """Fail the proposals of ended terms that can't commit any more, or whose outcome stays unknown."""
+        if not self._deadlines:
+            return
+        core, journal = self._core, self._core.journal()
+        applied = core.raftLastApplied
+        applied_term = journal.entry(applied)[2] if applied >= journal.first_index() else 0
+        self._deadlines = {each: at for each, at in self._deadlines.items() if each in self._under_way}
+        for waiter, deadline in self._deadlines.items():
+            index, term = self._under_way[waiter]
+            if index > applied and term < applied_term:  # terms never fall along a log
+                self._delivery.resolve(waiter, None, NotLeader(core.leader_id()))
+            elif index <= applied or core.now() >= deadline:  # a snapshot does not say what it covers
+                self._delivery.resolve(waiter, None, OutcomeUnknown())
+            else:
+                continue
+            del self._under_way[waiter]
+        if not self._under_way:
+            core.waiting().clear()
 
     def fail_under_way(self, *reason: str) -> None:
         """Fail all uncommitted proposals with OutcomeUnknown."""

@@ -29,6 +29,8 @@ log = logging.getLogger("shoal.rpc")
 
 TIMEOUT = 3 * SECOND
 """A request waits this long for a leader: a little more than an election takes."""
+DEPOSED_GRACE = SECOND
+"""A write waits this long for a deposed leader, which learns the outcome from its successor."""
 POLL = 25 * MILLISECOND
 CONNECT_TIMEOUT_SECONDS = 1.5
 _HOP_BY_HOP = frozenset(
@@ -198,6 +200,7 @@ class LeaderClient:
         """Wait for the work, but not for ever on a leader that lost power: give up when another leads."""
         task = asyncio.ensure_future(work)
         led_at = self._clock.monotonic()
+        give_up_at = 0
         try:
             while True:
                 done, _ = await asyncio.wait((task,), timeout=POLL * 10 / SECOND)
@@ -207,7 +210,9 @@ class LeaderClient:
                 if leader is not None and leader[0] != leader_id:
                     if harmless():
                         raise NotDone("another manager took over")
-                    raise _unknown("another manager took over")
+                    give_up_at = give_up_at or now + DEPOSED_GRACE
+                    if now >= give_up_at:
+                        raise _unknown("another manager took over")
                 if leader is not None:
                     led_at = now
                 elif now - led_at > TIMEOUT:

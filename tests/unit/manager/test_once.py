@@ -77,6 +77,16 @@ async def test_by_a_manager_to_the_leader(stack: AsyncExitStack) -> None:
     assert server.received == ["GET", "DELETE"]
 
 
+async def test_a_deposed_leader_has_a_moment_to_answer() -> None:
+    clock = SystemClock()
+    identity = first_identity(found_cluster(ClusterSpec(), clock=clock, rng=random.Random(1)), "node", clock)
+    noticed = asyncio.Event()
+    client = LeaderClient("node", lambda: noticed.set() or ("new", ""), identity, clock)
+    assert await client._while_leading("old", noticed.wait())
+    with pytest.raises(Unavailable, match="another manager took over"):
+        await client._while_leading("old", asyncio.Event().wait())
+
+
 @pytest.mark.parametrize(
     ("method", "status", "received"),
     [("DELETE", 503, ["GET", "DELETE"]), ("GET", 200, ["GET", "GET", "GET"])],

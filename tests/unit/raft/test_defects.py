@@ -272,7 +272,7 @@ def test_d11_followers_refuse_instead_of_forwarding() -> None:
 def test_d11_every_waiter_hears_when_leadership_is_lost() -> None:
     world = World()
     lost = isolated_leader_with_tail(world, 3)
-    world.rounds(20, only="A")
+    world.rounds(50, only="A")
     assert [type(answer[0]) for answer in lost] == [OutcomeUnknown] * 3
     assert not world["A"].leads
 

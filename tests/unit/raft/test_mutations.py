@@ -89,7 +89,7 @@ def _votes_stay_in_memory(patch: pytest.MonkeyPatch) -> None:
 
 
 def _no_answer_when_leadership_ends(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Proposals, "fail_under_way", lambda self, *reason: None)
+    patch.setattr(Proposals, "deposed", lambda self, *reason: None)
 
 
 def _failed_writes_are_forgotten(patch: pytest.MonkeyPatch) -> None:
