@@ -1,13 +1,15 @@
 """A task's explanation says why it was made, why it is on its node, why it waits or ended, and what comes
 next."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from cluster.objects import Node, Service, Task, TaskStatus
+from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
 from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskState
+from cluster.volumes.replicated import volumes_of
 from manager.explain.failover import left_data_of, wait_for
 from manager.explain.runs import cure, ended_before, how_it_ended, siblings
 from manager.explain.snapshot import NoChance, snapshot_of
@@ -16,6 +18,7 @@ from manager.orchestrator.global_job import is_global_job
 from manager.orchestrator.restart import ENDED_BY_ITSELF, TIMEOUT, judge
 from manager.orchestrator.snapshot import ServiceSnapshot, age, stopped
 from manager.orchestrator.start_order import waits_for
+from manager.replicated_volumes.problems import printable
 from manager.scheduler.volume_locality import RESTORING
 from manager.scheduler.why import Nodes, NodeVerdict, advice
 from manager.store import View
@@ -105,6 +108,9 @@ def _wanted(
         if snapshot is not None and (left := left_data_of(view, snapshot.data, task)) is not None:
             report.why = [left.why, *(words for words in report.why if words != AS_IT_SHOULD)]
             report.advice.append(left.advice)
+    elif status.state < TaskState.STARTING and (waits := list(_volume_waits(view, task, now))):
+        report.why += waits
+        report.next.append("it starts when it has its volumes")
     elif task.desired_state < TaskState.RUNNING:
         _waiting(report, view, snapshot, now)
     elif status.state == TaskState.STARTING:
@@ -117,6 +123,16 @@ def _wanted(
         report.next.append("it starts when its image is there and its network is set up")
     if snapshot is not None and snapshot.dirty(task):
         report.next.append("it does not run the service's present spec: the update replaces it in its turn")
+
+
+def _volume_waits(view: View, task: Task, now: int) -> Iterator[str]:
+    """Yield why a task can't have its sync volumes yet."""
+    for name, wanted in volumes_of(task).items():
+        if wanted.size and (volume := view.get(ReplicatedVolume, name)) is not None:
+            from manager.sync_volumes import tasks
+
+            if why := tasks.waits_for(view, volume, task, now):
+                yield printable(why)
 
 
 def _node_awaited(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None, task: Task) -> bool:

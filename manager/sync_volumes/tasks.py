@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from cluster.objects import Node, ReplicatedVolume, Task
 from cluster.quotas.measures import size_text
+from cluster.states import TaskState
 from cluster.volumes.replicated import Answer, Wanted
 from manager.replicated_volumes.decide import hides_data
 from manager.replicated_volumes.nodes import host, reached
@@ -20,9 +21,7 @@ def admitted(
 ) -> ReplicatedVolume | Answer:
     """Return the record with the task's options, which is new for a new volume; or why there is none."""
     if volume is not None and volume.removed:
-        hosts = ", ".join(host(view.by_id(Node), each) for each in volume.folders)
-        why = f"a removed volume {name} is still being deleted on {hosts or 'its nodes'}"
-        return Answer(wait=why, sync=bool(wants.size), pending=bool(wants.size))
+        return Answer(wait=_being_deleted(view, volume), sync=bool(wants.size), pending=bool(wants.size))
     if volume is not None and volume.sync is None:
         why = f"volume {name} has replication=async: `shoal volume convert {name}` changes that"
         return Answer(wait=why, sync=True)
@@ -88,6 +87,24 @@ def take(view: View, volume: ReplicatedVolume, task: Task, now: int) -> tuple[Re
     if sync.wanted_by == task.id:
         volume = replace(volume, sync=replace(sync, wanted_by=""))
     return volume, replace(said, has_copies=True)
+
+
+def waits_for(view: View, volume: ReplicatedVolume, task: Task, now: int) -> str:
+    """Say why a task that has not started can't have its volume yet; "" if it can."""
+    if volume.removed:
+        return _being_deleted(view, volume)
+    if volume.sync is None:
+        return ""
+    starts = task.status.state is TaskState.READY and task.desired_state is TaskState.RUNNING
+    return (take if starts else find)(view, volume, task, now)[1].wait
+
+
+def _being_deleted(view: View, volume: ReplicatedVolume) -> str:
+    nodes = view.by_id(Node)
+    hosts = ", ".join(host(nodes, each) for each in volume.folders)
+    away = ", ".join(host(nodes, each) for each in volume.folders if not reached(nodes, each))
+    cure = f": bring {away} back, or remove it with `docker node rm`" if away else ""
+    return f"a removed volume {volume.id} is still being deleted on {hosts or 'its nodes'}{cure}"
 
 
 def _in_use(view: View, volume: ReplicatedVolume, user: Task) -> Answer:
