@@ -17,6 +17,7 @@ from worker.replicated_volumes.link import Order
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import devices, folders, leftovers, programs, tunnels
 from worker.sync_volumes.orders import SyncOrders
+from worker.sync_volumes.status import Observed
 from worker.sync_volumes.steps import Obeyed
 from worker.sync_volumes.volumes import SyncVolumes
 from worker.volumes.store import VolumeStore
@@ -148,3 +149,11 @@ async def test_a_removal_that_the_managers_have_recorded_is_not_reported_as_undo
     assert await node.volumes.remove("one")
     with pytest.raises(Conflict, match=r"two is removed, but .* Input/output error"):
         await node.volumes.remove("two")
+
+
+@pytest.mark.parametrize(("resyncing", "to_copy"), [(True, 4096), (False, 0)])
+async def test_progress_is_reported_only_while_data_is_copied(node, monkeypatch, resyncing, to_copy):
+    behind = Observed(disk="uptodate", up=True, connection="connected", out_of_sync=4096, resyncing=resyncing)
+    copy = node.loops["one"].copy
+    monkeypatch.setattr(type(copy), "drbd", SimpleNamespace(observe=lambda: asyncio.sleep(0, behind)))
+    assert (await copy.observe()).to_copy == to_copy

@@ -34,3 +34,13 @@ async def test_a_new_tunnel_outlasts_other_volumes_and_is_repaired_when_its_twin
     for key in ("old", "new", "new"):
         await kept.repair("one", 1000, Twin("b", key=key))
     assert done == ["old", "new"]
+
+
+async def test_a_tunnel_is_not_dropped_from_a_device_that_is_being_removed(monkeypatch):
+    done = []
+    monkeypatch.setattr(tunnels, "VolumeTunnels", lambda *place: SimpleNamespace(drop=done.append))
+    monkeypatch.setattr(tunnels, "remove_all", lambda: done.append("removed"))
+    kept = tunnels.Tunnels(lambda: ("a", 4789), lambda used: asyncio.sleep(0))
+    kept.adopt(["one"])
+    await asyncio.gather(kept.release("one"), kept.drop(1001))
+    assert done == ["removed"]
