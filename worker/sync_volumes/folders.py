@@ -21,9 +21,8 @@ from worker.replicated_volumes.local import blocking
 from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE, DATA
 from worker.runtime.rootfs import remove_tree
-from worker.volumes.store import size_of, write_durably
+from worker.volumes.store import STAGED, size_of, write_durably
 
-_STAGED = "staged"
 _FILLING = "refilled-from"
 """This is not `worker.runtime.copy_up`'s mark, for which a starting shoald empties the volume."""
 
@@ -31,7 +30,7 @@ _FILLING = "refilled-from"
 @asynccontextmanager
 async def staged(home: Path, record: SetAside) -> AsyncIterator[Path]:
     """Yield an empty folder, which becomes the set-aside data `record` unless the block fails."""
-    place = home / _STAGED
+    place = home / STAGED
     await blocking(remove_tree, place)
     try:
         (place / DATA).mkdir(mode=0o755, parents=True)

@@ -29,6 +29,8 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _RECORD, _TIE = "volume.json", "tied"
 """While a volume has the `tied` file, it is removed with its owner, even after a daemon was killed."""
 _USED = "used"
+STAGED = "staged"
+"""Data on its way into or out of a sync volume is copied to this folder. The source still has all of it."""
 
 
 class Volume(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -109,6 +111,9 @@ class VolumeStore:
         """Finish what a killed daemon was about to do: `containers` are those that are here, and whether each
         has ever run."""
         for volume in self.all():
+            if volume.driver == replicated.DRIVER:
+                with suppress(OSError):  # one bad disk must not keep shoald from starting
+                    remove_tree(volume.path.with_name(STAGED))
             if volume.owner and volume.owner not in containers and self._tie(volume.name).exists():
                 self.remove(volume.name)
             elif not any(containers.get(user) for user in self.users(volume.name)):

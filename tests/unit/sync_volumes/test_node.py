@@ -157,3 +157,12 @@ async def test_progress_is_reported_only_while_data_is_copied(node, monkeypatch,
     copy = node.loops["one"].copy
     monkeypatch.setattr(type(copy), "drbd", SimpleNamespace(observe=lambda: asyncio.sleep(0, behind)))
     assert (await copy.observe()).to_copy == to_copy
+
+
+async def test_a_restart_removes_half_an_import(node):
+    before = sorted(node.root.rglob("*"))
+    staging = folders.staged(node.root / "one", SetAside(id="new"))
+    (await staging.__aenter__() / "table").write_text("half")
+    node.store().take_up({})
+    assert sorted(node.root.rglob("*")) == before
+    await staging.gen.aclose()
