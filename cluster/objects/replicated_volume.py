@@ -113,6 +113,8 @@ class Mirror(Record, frozen=True):
     """The file system was made, so a primary without files has lost the data."""
     grown: int = 0
     """The device and its file system have reached this `size`."""
+    few_inodes: bool = False
+    """The file system is about to run out of inodes."""
     to_copy: int = 0
     """The secondary lacks this many bytes, as the primary last reported; 0 without a connection."""
     keys: dict[str, str] = {}

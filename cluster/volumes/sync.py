@@ -15,9 +15,16 @@ Role = Literal["primary", "secondary", "keep", "none"]
 """With `keep`, a node stops its device and keeps its files. With `none`, it deletes them."""
 FORMER_COPY = "former-copy"
 """A copy from before a conversion is set aside for this reason, until the volume has its new copies."""
+NEARLY_FULL_PERCENT = 80
+"""The file system's own structures take part of a device, so it is full well before 100%."""
 # Managers may adopt these numbers from a report, and pass them on to another node.
 _Count = Annotated[int, msgspec.Meta(ge=0, lt=1 << 50)]
 _Minor = Annotated[int, msgspec.Meta(ge=0, lt=1 << 20)]
+
+
+def nearly_full(used: int, total: int) -> bool:
+    """Tell whether so many of a volume's bytes, or of its inodes, are a problem."""
+    return used > 0 and used * 100 >= total * NEARLY_FULL_PERCENT
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -54,6 +61,8 @@ class Report(msgspec.Struct, frozen=True):
     grown: int = 0
     used: int = -1
     """The file system holds this many bytes; -1: that is not known."""
+    few_inodes: bool = False
+    """The file system is `nearly_full` of files."""
     in_use: bool = False
     """A standalone container uses the volume."""
     to_copy: int = 0

@@ -5,13 +5,12 @@ from typing import Literal
 
 from cluster.objects.replicated_volume import Mirror, ReplicatedVolume
 from cluster.quotas.measures import size_text
+from cluster.volumes.sync import NEARLY_FULL_PERCENT, nearly_full
 from manager.audit.volumes import utc
 from manager.replicated_volumes.nodes import Nodes, host, reached
 from manager.replicated_volumes.outage import blocked
 from manager.replicated_volumes.sync_status import capacity, progress, state
 
-NEARLY_FULL_PERCENT = 80
-"""The file system's own structures take part of a device, so it is full well before 100%."""
 _REPLACED = ". If that lasts for `rebuild-after`, another node takes its place if one can"
 
 _Found = tuple[
@@ -42,11 +41,13 @@ def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
                 + (_REPLACED if node_id == mirror.secondary else ""),
             )
     yield from _of_verification(volume.id, mirror)
-    if volume.size and volume.size * 100 >= capacity(mirror) * NEARLY_FULL_PERCENT:
+    used = [f"at least {NEARLY_FULL_PERCENT}% of its inodes"] if mirror.few_inodes else []
+    if nearly_full(volume.size, capacity(mirror)):
+        used.insert(0, f"{size_text(volume.size)} of {size_text(capacity(mirror))}")
+    if used:
         yield (
             "nearly-full",
-            f"volume {volume.id} is nearly full: {size_text(volume.size)} of "
-            f"{size_text(capacity(mirror))} are used",
+            f"volume {volume.id} is nearly full: {' and '.join(used)} are used",
             f"It grows to {size_text(mirror.size)} once both of its nodes are up and have the room"
             if mirror.size > capacity(mirror)
             else f"Grow it with `shoal volume resize {volume.id} SIZE`, or delete files",

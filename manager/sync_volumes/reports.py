@@ -6,9 +6,10 @@ The caller must have committed the record before it sends the order.
 from msgspec.structs import replace
 
 from cluster.objects import Mirror, Node, ReplicatedVolume
-from cluster.volumes.sync import Order, Report
+from cluster.volumes.sync import Order, Report, nearly_full
 from manager.replicated_volumes.controller import with_owner_state
 from manager.replicated_volumes.decide import MAX_ERROR, gone, with_folder
+from manager.replicated_volumes.sync_status import capacity
 from manager.store import View
 from manager.sync_volumes import failover, records, restored
 from manager.sync_volumes.orders import hands_over, order
@@ -141,10 +142,17 @@ def _with_facts(
         sync = _with_trouble(sync, report, now)
     sync = replace(sync, formatted=sync.formatted or report.formatted)
     if node_id == volume.node_id and report.epoch == sync.epoch:
-        moved = abs(report.used - volume.size) > STEP * sync.size or not volume.size
-        size = report.used if report.used >= 0 and moved else volume.size
-        volume, sync = replace(volume, size=size, in_use=report.in_use), _with_progress(sync, report, now)
+        volume, sync = replace(volume, in_use=report.in_use), _with_progress(sync, report, now)
+        if report.used >= 0:
+            volume = replace(volume, size=_usage(volume.size, report.used, capacity(sync)))
+            sync = replace(sync, few_inodes=report.few_inodes)
     return replace(volume, sync=sync)
+
+
+def _usage(known: int, used: int, total: int) -> int:
+    """Return the usage to record. A small change is worth a write only if it begins or ends a problem."""
+    crossed = nearly_full(known, total) != nearly_full(used, total)
+    return used if crossed or not known or abs(used - known) > STEP * total else known
 
 
 def _may_lack_writes(view: View, volume: ReplicatedVolume, node_id: str, report: Report) -> bool:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from cluster.cancellation import whole
 from cluster.errors import ShoalError
 from cluster.objects.replicated_volume import SetAside
+from cluster.volumes.sync import nearly_full
 from worker import syscalls
 from worker.replicated_volumes import disk
 from worker.runtime.mountinfo import is_mount_point
@@ -51,9 +52,6 @@ _NET_OPTIONS = (
     "--verify-alg=sha256",
     "--csums-alg=sha256",  # a resync sends no block that the peer has, such as the zeros of new files
 )
-# The files begin as zeros, and zeroing or discarding a range would punch a hole into them.
-_MKFS_OPTIONS = ("-q", "-F", "-b", "4096", "-m", "0", "-T", "default")
-_MKFS_EXTENDED = "nodiscard,lazy_itable_init=1,lazy_journal_init=1"
 _MOUNT_OPTIONS = "noinit_itable,errors=remount-ro"
 _PEER_OUTDATED = ":::::::::1"  # the tenth field of `drbdmeta show-gi`; empty ones stay as they are
 _LOOK_SECONDS = 0.25
@@ -93,7 +91,8 @@ class Drbd:
             space = os.statvfs(self.target)
             used = (space.f_blocks - space.f_bfree) * space.f_frsize
             damaged = bool(space.f_flag & os.ST_RDONLY) or ext4.has_errors(self.device)
-            seen = replace(seen, mounted=True, used=used, damaged=damaged)
+            few_inodes = nearly_full(space.f_files - space.f_ffree, space.f_files)
+            seen = replace(seen, mounted=True, used=used, few_inodes=few_inodes, damaged=damaged)
         room, deleted = self.files.room(), seen.up and not self.files.whole()
         return replace(seen, room=room, deleted=deleted, disk=seen.disk if room or seen.up else "missing")
 
@@ -215,7 +214,7 @@ class Drbd:
 
     async def mkfs(self) -> None:
         """Make an empty file system on the primary, whatever it holds. Raises Suspended."""
-        options = (*_MKFS_OPTIONS, "-E", _MKFS_EXTENDED)
+        options = ext4.mkfs_options((await self._state()).size or self.files.room())
         await self._unless_suspended(lambda: run("mkfs.ext4", *options, self.device))
 
     async def mount(self) -> None:

@@ -1,4 +1,4 @@
-"""This module tells whether a sync volume's ext4 has met errors. All of this blocks, and raises OSError."""
+"""This module knows a sync volume's ext4: its layout and its errors. It blocks, and raises OSError."""
 
 import os
 import struct
@@ -7,6 +7,38 @@ from pathlib import Path
 _SUPERBLOCK = 1024
 _MAGIC_AND_STATE, _ERROR_COUNT = 0x38, 0x194  # the kernel's Documentation/filesystems/ext4/super.rst
 _MAGIC, _HAS_ERRORS = 0xEF53, 2
+_BLOCK, _GROUP, _BYTES_PER_INODE = 4096, 128 << 20, 16 << 10
+_OWN_BYTES, _OWN_INODES = 16 << 20, 16
+"""ext4 takes at most this much for itself, and a tenth of the device."""
+
+
+def mkfs_options(size: int) -> tuple[str, ...]:
+    """Return the options of `mkfs.ext4` for a device of so many bytes."""
+    # Growing adds block groups like the first, so each gets the inodes of a whole one.
+    inodes = -(-size // _GROUP) * _GROUP // _BYTES_PER_INODE
+    # The files begin as zeros, and zeroing or discarding a range would punch a hole into them.
+    extended = "nodiscard,lazy_itable_init=1,lazy_journal_init=1"
+    return "-q", "-F", "-b", str(_BLOCK), "-m", "0", "-T", "default", "-N", str(inodes), "-E", extended
+
+
+def size_for(folder: Path) -> int:
+    """Return the size of a device that has the blocks and the inodes for a folder's files."""
+    blocks = inodes = 0
+    linked: set[int] = set()
+    below = [os.fspath(folder)]
+    while below:
+        for entry in list(os.scandir(below.pop())):
+            found = entry.stat(follow_symlinks=False)
+            own = -(-found.st_blocks * 512 // _BLOCK)
+            if entry.is_dir(follow_symlinks=False):
+                below.append(entry.path)
+                own = max(own, 1)
+            elif found.st_nlink > 1:
+                if found.st_ino in linked:
+                    continue
+                linked.add(found.st_ino)
+            blocks, inodes = blocks + own, inodes + 1
+    return max(blocks * _BLOCK * 10 // 9 + _OWN_BYTES, (inodes + _OWN_INODES) * _BYTES_PER_INODE)
 
 
 def needs_check(device: str) -> bool:

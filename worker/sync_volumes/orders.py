@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.seams import SECOND, Clock
-from cluster.volumes.replicated import MIB, size_option
+from cluster.volumes.replicated import size_option
 from cluster.volumes.sync import Refill, Refilling
 from worker.replicated_volumes import archive, rsync
 from worker.replicated_volumes.contents import Contents, new_set_aside
@@ -19,9 +19,8 @@ from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.point_in_time import PointInTimeViews
 from worker.replicated_volumes.state import State
 from worker.runtime.rootfs import remove_tree
-from worker.sync_volumes import folders, set_aside
+from worker.sync_volumes import ext4, folders, set_aside
 from worker.syscalls import sync_file_system
-from worker.volumes.store import size_of
 
 DEVICE_TIMEOUT, _LOOK_EVERY = 60 * SECOND, SECOND // 5
 """An operation waits this long for the volume's device to go."""
@@ -228,8 +227,8 @@ def _empty(contents: Contents) -> None:
 
 
 async def _check_fits(name: str, folder: Path, size: int) -> None:
-    """Refuse data that leaves no tenth of a sync volume, and 16 MiB, to ext4's own tables and journal."""
-    if size and (needed := await blocking(size_of, folder) * 10 // 9 + 16 * MIB) > size:
+    """Refuse data that has too many bytes or files for a sync volume of this size."""
+    if size and (needed := await blocking(ext4.size_for, folder)) > size:
         raise Conflict(
             f"the data does not fit into volume {name} with size={size_option(size)}: "
             f"give it {size_option(needed)} or more"

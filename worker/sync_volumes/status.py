@@ -52,6 +52,7 @@ class Observed(msgspec.Struct, frozen=True):
     mounted: bool = False
     used: int = -1
     """The file system holds this much; -1: it is not mounted."""
+    few_inodes: bool = False
     damaged: bool = False
     """The mounted file system has met errors, or has become read-only."""
     deleted: bool = False

@@ -180,6 +180,7 @@ class SyncVolume:
             steps.report(name, self.copy.obeyed, self._order, self._seen),
             key=key,
             used=self.copy.observed.used,
+            few_inodes=self.copy.observed.few_inodes,
             in_use=bool(plain) and bool(self.copy.holds or plain.intersection(local.running(name))),
             error=self.trouble,
             unfinished=self.home.filling(),
