@@ -144,6 +144,13 @@ class Mirror(Record, frozen=True):
     """This node has brought the volume from another cluster."""
     unchecked: tuple[str, ...] = ()
     """These former secondaries have not yet reported that the copies which they were left with are whole."""
+    newcomers: dict[str, int] = {}
+    """These nodes were listed before their first report. A copy from before the given epoch is one that the
+    machine had under another id, and may hold writes that exist nowhere else."""
+
+    def expecting(self, node_id: str, epoch: int) -> "Mirror":
+        """Return the mirror with a node among its `newcomers`."""
+        return replace(self, newcomers=self.newcomers | {node_id: epoch})
 
 
 class ReplicatedVolume(StoreObject, frozen=True):

@@ -46,8 +46,11 @@ def reported(view: View, volume: ReplicatedVolume, folder: Folder, node_id: str)
     if volume.sync is not None and _converted_since(view, volume, folder, node_id):
         volume = _without_mirror(volume, volume.sync, folder, node_id)
     if volume.sync is not None:  # its node reports all else at …/sync
-        listed = folder.set_aside or node_id in volume.folders
-        return _with_set_aside(volume, folder, node_id) if listed and not volume.removed else volume
+        if volume.removed or not (folder.set_aside or node_id in volume.folders):
+            return volume
+        if node_id not in volume.folders:
+            volume = replace(volume, sync=volume.sync.expecting(node_id, volume.sync.epoch + 1))
+        return _with_set_aside(volume, folder, node_id)
     unseen = any(begin <= folder.owned < end for begin, end in volume.skipped)
     if unseen:
         volume = replace(volume, obsolete=tuple(each for each in volume.obsolete if each != node_id))

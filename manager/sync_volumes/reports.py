@@ -16,7 +16,7 @@ from manager.sync_volumes.orders import hands_over, order
 from manager.sync_volumes.records import members, mirror
 
 STEP = 0.05
-"""Progress and usage are written when they have changed by this share of the volume's size."""
+"""Progress is written when it has changed by this share of the size, and usage by this share of itself."""
 MAX_KEY = 64
 _UNUSABLE = ("missing", "failed", "inconsistent")
 _WHOLE = ("uptodate", "consistent")
@@ -27,7 +27,9 @@ def reported(
 ) -> tuple[ReplicatedVolume, Order]:
     """Return the record after a node's report, and the node's order."""
     awaited = node_id in mirror(restored.doubted(view, volume)).unheard  # the last of them raises the epoch
+    was_member = node_id in members(volume)
     volume, alone = restored.heard(view, volume, node_id, report, now), False
+    volume = _met(volume, node_id, report, adopted=not was_member and node_id in members(volume))
     removed = volume.removed and node_id in volume.folders  # the user knew of no other node's data
     volume = _with_files(volume, node_id, report)
     if node_id in members(volume) and node_id not in volume.overtaken:
@@ -43,6 +45,15 @@ def reported(
     if said.epoch and node_id not in members(volume) and (report.disk == "missing" or not volume.removed):
         said = replace(said, epoch=max(said.epoch, report.epoch))  # it obeys no lower one
     return volume, replace(said, cluster=records.cluster_id(view))
+
+
+def _met(volume: ReplicatedVolume, node_id: str, report: Report, *, adopted: bool) -> ReplicatedVolume:
+    """Take a newcomer's first report. A copy that it brings is set aside, unless it is one of the pair's."""
+    newcomers = dict(mirror(volume).newcomers)
+    brought = report.epoch < newcomers.pop(node_id, 0) and report.disk != "missing"
+    if brought and not (adopted or node_id == volume.node_id or volume.removed):
+        volume = records.overtaken(volume, node_id)
+    return replace(volume, sync=replace(mirror(volume), newcomers=newcomers))
 
 
 def _after_reboot(volume: ReplicatedVolume, node_id: str, report: Report, now: int) -> ReplicatedVolume:
@@ -152,7 +163,7 @@ def _with_facts(
 def _usage(known: int, used: int, total: int) -> int:
     """Return the usage to record. A small change is worth a write only if it begins or ends a problem."""
     crossed = nearly_full(known, total) != nearly_full(used, total)
-    return used if crossed or not known or abs(used - known) > STEP * total else known
+    return used if crossed or abs(used - known) > STEP * known else known
 
 
 def _may_lack_writes(view: View, volume: ReplicatedVolume, node_id: str, report: Report) -> bool:

@@ -33,6 +33,7 @@ def settled(view: View, volume: ReplicatedVolume, now: int) -> ReplicatedVolume 
         rooms={id: room for id, room in sync.rooms.items() if id in pair},
         unusable=tuple(each for each in sync.unusable if each in pair),
         unchecked=tuple(each.node_id for each in volume.left_behind if each.node_id in sync.unchecked),
+        newcomers={id: epoch for id, epoch in sync.newcomers.items() if id in volume.folders},
     )
     errors = {id: text for id, text in volume.errors.items() if id in pair}
     return with_owner_state(view, replace(volume, sync=sync, errors=errors), now)
@@ -144,5 +145,7 @@ def _with_secondary(volume: ReplicatedVolume, node_id: str, now: int) -> Replica
         left = LeftBehind(node_id=sync.secondary, at=sync.outdated_at)
         volume = replace(volume, left_behind=(*volume.left_behind, left))
         sync = replace(sync, unchecked=(*sync.unchecked, sync.secondary))  # a resync may have begun
+    if node_id and node_id not in volume.folders:
+        sync = sync.expecting(node_id, sync.epoch)
     volume = replace(volume, sync=replace(sync, paired_in=sync.epoch, outdated_at=0, to_copy=0))
     return records.paired(volume, volume.node_id, node_id)

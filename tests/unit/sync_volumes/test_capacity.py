@@ -38,3 +38,10 @@ def test_hard_links_count_once(tmp_path):
     alone = ext4.size_for(tmp_path)
     os.link(tmp_path / "file", tmp_path / "link")
     assert ext4.size_for(tmp_path) == alone > 17 * MIB
+
+
+async def test_the_usage_of_a_nearly_empty_volume_is_right_within_five_percent():
+    m = await Managers().begin()
+    for used, recorded in ((8192, 8192), (3 * MIB, 3 * MIB), (3 * MIB + 4096, 3 * MIB), (8192, 8192)):
+        await told(m, used=used)
+        assert m.volume.size == recorded
