@@ -94,6 +94,7 @@ class ReplicatedVolumes:
         self._duties = VolumeDuties(local, managers, self._taking, clock)
         self.promise = self._duties.promise
         self._changed, self._owns = asyncio.Event(), asyncio.Event()
+        self._polling = asyncio.Lock()
         self._owned: dict[str, int] = {}
         self._remounted: dict[str, set[str]] = {}
         self._serving: set[asyncio.Task[None]] = set()
@@ -159,7 +160,8 @@ class ReplicatedVolumes:
         while answer.wait and answer.pending:
             await self._clock.sleep(_PENDING)
             with suppress(Unavailable):
-                answer = await self.managers.ask(path, use, Answer)
+                async with self._polling:  # many waiting tasks must not crowd out the reports that they await
+                    answer = await self.managers.ask(path, use, Answer)
         if answer.wait:
             raise CopyFailed(answer.wait)
         return answer

@@ -28,6 +28,7 @@ log = logging.getLogger("shoal.volumes")
 SETTLED, UNSETTLED, MIN_PAUSE = 20 * SECOND, 2 * SECOND, SECOND // 10
 """Without an event, the next round comes after one of these times."""
 _ASK_TIMEOUT_SECONDS = 5.0
+"""A report waits this long for its turn, and as long again for the answer."""
 
 
 class SyncVolume:
@@ -41,10 +42,11 @@ class SyncVolume:
         tunnels: Tunnels,
         changed: Callable[[], None],
         clock: Clock,
+        reporting: asyncio.Semaphore,
     ) -> None:
-        """`changed` has the node tell the managers of its folders."""
+        """`changed` has the node tell the managers of its folders. All its volumes share `reporting`."""
         self.name, self._local, self._managers = name, local, managers
-        self._tunnels, self._clock = tunnels, clock
+        self._tunnels, self._clock, self._reporting = tunnels, clock, reporting
         self.home = Home(name, local, tunnels, changed, clock)
         self.wake, self.progress = asyncio.Event(), asyncio.Event()
         """`progress` is set when a round has ended."""
@@ -189,7 +191,8 @@ class SyncVolume:
 
     async def _ask(self, report: Report) -> Order | None:
         try:
-            async with asyncio.timeout(_ASK_TIMEOUT_SECONDS):
+            async with asyncio.timeout(_ASK_TIMEOUT_SECONDS) as limit, self._reporting:
+                limit.reschedule(asyncio.get_running_loop().time() + _ASK_TIMEOUT_SECONDS)
                 return await self._managers.ask("/sync", report, Order, patient=False)
         except (ShoalError, TimeoutError) as error:
             log.debug("can't report a sync volume", extra={"volume": self.name, "reason": str(error)})

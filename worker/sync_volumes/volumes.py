@@ -20,6 +20,8 @@ from worker.sync_volumes.volume import SyncVolume
 log = logging.getLogger("shoal.volumes")
 
 MOUNT_TIMEOUT_SECONDS = 60.0
+MAX_REPORTS = 3
+"""So many reports are under way at once. With more, a busy leader would answer each after its timeout."""
 _GRACE = 10 * SECOND
 _SHUTDOWN_SECONDS = 22.0
 """This is less than systemd waits for shoald."""
@@ -41,6 +43,7 @@ class SyncVolumes:
         tunnels.adopt(each.name for each in local.all() if local.is_sync(each.name))
         self._volumes: dict[str, SyncVolume] = {}
         self._new: asyncio.Queue[SyncVolume] = asyncio.Queue()
+        self._reporting = asyncio.Semaphore(MAX_REPORTS)
 
     async def run(self) -> None:
         """Keep the copies until cancelled. The devices outlive shoald, but not the machine's shutdown."""
@@ -76,7 +79,7 @@ class SyncVolumes:
     def _volume(self, name: str) -> SyncVolume:
         if name not in self._volumes:
             parts = self._local, self._managers, self._tunnels, self._changed, self._clock
-            self._volumes[name] = SyncVolume(name, *parts)
+            self._volumes[name] = SyncVolume(name, *parts, self._reporting)
             self._new.put_nowait(self._volumes[name])
         return self._volumes[name]
 

@@ -166,3 +166,18 @@ async def test_a_restart_removes_half_an_import(node):
     node.store().take_up({})
     assert sorted(node.root.rglob("*")) == before
     await staging.gen.aclose()
+
+
+async def test_thirty_volumes_report_a_few_at_a_time(node):
+    under_way, counts = set(), []
+
+    async def ask(path, report, kind, *, patient):
+        under_way.add(report)
+        await asyncio.sleep(0)
+        counts.append(len(under_way))
+        under_way.remove(report)
+
+    node.ask = ask
+    node.local.mirrors.include([f"more{number}" for number in range(27)])
+    await asyncio.gather(*(loop._ask(name) for name, loop in node.loops.items()))
+    assert (len(counts), max(counts)) == (30, 3)
