@@ -1,6 +1,7 @@
 """A replicated volume's files are stored in its own folder, or in a disk image there, whose `_data` is then
 bind-mounted on the folder's. Everything here blocks."""
 
+import errno
 import os
 import subprocess
 import threading
@@ -23,6 +24,7 @@ from worker.syscalls import exchange, sync_file_system
 from worker.volumes.store import size_of, write_durably
 
 DATA, INCOMING, EARLIER, ASIDE = "_data", "incoming", "earlier", "aside"
+_DEFAULT_ACL = "system.posix_acl_default"
 READ_ONLY = (
     "its file system is read-only after a write error, as on a full disk: its containers are restarted"
 )
@@ -251,3 +253,16 @@ def copy_files(source: Path, target: Path) -> None:
     done = subprocess.run(command, capture_output=True, env=ENVIRONMENT, errors="replace", check=False)
     if done.returncode:
         raise CopyFailed(done.stderr.partition("\n")[0])
+    if _acl_error(target) == errno.EOPNOTSUPP:  # cp fails for any other ACL, but drops these in silence
+        for folder, _, _ in os.walk(source):
+            if not _acl_error(folder):
+                raise CopyFailed(f"{folder} has a default ACL, and the file system of {target} keeps no ACLs")
+
+
+def _acl_error(folder: Path | str) -> int | None:
+    """Return the errno of reading a folder's default ACL; None if it has one."""
+    try:
+        os.getxattr(folder, _DEFAULT_ACL)
+    except OSError as error:
+        return error.errno
+    return None
