@@ -4,7 +4,6 @@ import pytest
 
 from manager.raft.errors import NotLeader
 from tests.fakes.raft_world import World
-from tests.unit.raft.test_defects import isolated_leader_with_tail
 
 
 @pytest.mark.parametrize("successor", "AB")
@@ -24,9 +23,14 @@ def test_a_write_that_the_next_leader_commits_succeeds(successor):
 
 def test_writes_that_the_next_leader_drops_may_be_sent_again():
     world = World()
-    lost = isolated_leader_with_tail(world, 3)
+    world.elect("A")
+    world.rounds()
+    world.isolate("A")
+    lost = [world["A"].propose(b"lost") for _ in range(3)]
+    world.step("A")
+    world.elect("B", only="BC")
     world.heal("A")
     world.rounds(12)
     assert [(type(each), each.leader_id) for (each,) in lost] == [(NotLeader, "B")] * 3
-    assert world["A"].machine.entries == [b"kept"]
+    assert world["A"].machine.entries == []
     assert not world["A"].node.core.waiting()
