@@ -325,8 +325,8 @@ def _values(old: str | None, new: str | None) -> str:
 
 def _sentence(found: Difference) -> str:
     leaf = found.path.rpartition(".")[2]
-    if leaf not in _CONFIDENTIAL:
-        return f"{found.path}: {_text(found.old)} → {_text(found.new)}"
+    if leaf not in _CONFIDENTIAL and (old := _text(found.old)) != (new := _text(found.new)):
+        return f"{found.path}: {old} → {new}"
     if leaf != "Env":
         return f"{found.path} changed"
     names = {str(each).partition("=")[0] for each in set(_lines(found.old)) ^ set(_lines(found.new))}

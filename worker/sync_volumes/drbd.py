@@ -176,7 +176,11 @@ class Drbd:
     async def disconnect(self) -> None:
         """Cut the connection without a word. After a graceful end, the primary would write alone unasked."""
         if ends := status.parse_ends(await setup("show", self.resource)):
-            await setup("disconnect", *map(status.spell, ends), "--force")
+            try:
+                await setup("disconnect", *map(status.spell, ends), "--force")
+            except DrbdFailed:
+                if status.parse_ends(await setup("show", self.resource)):  # else DRBD has dropped it first
+                    raise
 
     async def promote(self, *, force: bool = False, unformatted: bool = False) -> None:
         """Make the device primary. Without an up-to-date peer it takes `force`, and then writes alone.
