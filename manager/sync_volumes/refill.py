@@ -152,9 +152,11 @@ def after_conversion(volume: ReplicatedVolume, node_id: str, report: Report) -> 
         return no_order(volume.id)
     copied = node_id == volume.node_id and bool(volume.unfinished)
     whole = bool(volume.converted_from) and not volume.unfinished
-    replaced = whole and decide.has_its_copies(volume) and node_id not in volume.overtaken
+    # A former primary may have been given up, and have joined anew. It forgets its role with the first order.
+    ended = volume.mirror_ended
+    unique = node_id in volume.overtaken or (not copied and (report.was_primary or report.epoch == ended))
+    replaced = whole and decide.has_its_copies(volume) and not unique
     needless = copied or replaced or volume.removed or report.disk in ("missing", "inconsistent")
     role: Role = "none" if needless else "keep"
-    ended, unique = volume.mirror_ended, node_id in volume.overtaken
     said = Order(volume.id, role, ended, volume.generation, set_aside=unique, converted=True)
     return replace(said, converted_from=volume.converted_from)

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import SetAside
+from cluster.objects import SetAside, VolumeCopy
 from cluster.states import NodeState
 from cluster.volumes.replicated import Replace
 from cluster.volumes.sync import FORMER_COPY, Refill, Report
@@ -57,3 +57,12 @@ def test_a_node_discards_only_the_copies_of_the_conversion_that_is_named(tmp_pat
     contents = Contents(tmp_path / DATA)
     assert [contents.discard_former_copies(each) for each in ("", "x")] == [False, True]
     assert {each.id for each in contents.set_aside()} == {"two", "three"}
+
+
+def test_a_former_primary_that_joins_anew_after_a_conversion_keeps_its_writes():
+    back, _ = refilled(view_of(*PAIR), MIRRORED, TO_ASYNC, "a", NOW)
+    copies = tuple(VolumeCopy(node_id=each, at=1) for each in "bc")
+    copied = replace(back, unfinished="", receivers=("b", "c"), copies=copies)
+    for files in ({"epoch": 1, "was_primary": True}, {"epoch": back.mirror_ended}):
+        said = after_conversion(copied, "new", Report("data", disk="unknown", **files))
+        assert (said.role, said.set_aside) == ("keep", True)
