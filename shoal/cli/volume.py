@@ -66,6 +66,8 @@ def _tell_result(name: str, answer: Json) -> None:
             f"the data before is set aside: `shoal volume restore {name} {kept}` brings it back, "
             f"`shoal volume rm {name} --set-aside {kept}` deletes it"
         )
+    for warning in answer.get("Warnings", ()):
+        say(f"warning: {warning}")
 
 
 def _node(session: Session, node: str) -> str:

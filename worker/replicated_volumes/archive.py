@@ -1,5 +1,6 @@
 """GNU tar exports and imports a volume's files."""
 
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -18,6 +19,12 @@ _COMPRESSED = {
 _COMPRESSED |= {f"BZh{level}".encode(): "--bzip2" for level in range(1, 9)}
 _BLOCK = 512
 _END = bytes(2 * _BLOCK)
+_LOSSES = {
+    "ACLs that the archive may have are not kept": r"acl_set_file_at: (.*)",
+    "ACLs that name a user or group unknown to the node may be missing": r"(.*Cannot acl_from_text.*)",
+    "some extended attributes are not kept": r"l?setxattrat: (.*)",
+}
+"""tar only warns of these, and succeeds."""
 
 
 async def write(folder: Path, link: Link) -> None:
@@ -39,8 +46,11 @@ async def write(folder: Path, link: Link) -> None:
     )
 
 
-async def read(link: Link, folder: Path) -> None:
-    """Unpack a tar, plain or compressed, into an empty folder. Raises ShoalError unless it is whole."""
+async def read(link: Link, folder: Path) -> tuple[str, ...]:
+    """Unpack a tar, plain or compressed, into an empty folder. Raises ShoalError unless it is whole.
+
+    Return a warning for each kind of metadata that the folder did not take.
+    """
     source = _Source(link)
     head = await source.head()
     if not head:
@@ -49,7 +59,7 @@ async def read(link: Link, folder: Path) -> None:
     filters = [flag for magic, flag in _COMPRESSED.items() if head.startswith(magic) and b"ustar" not in head]
     command = (find_program("tar"), "--extract", "--same-permissions", *_KEPT, *filters, "-C", str(folder))
     try:
-        await pipe((*command, "--warning=no-timestamp", "--warning=no-unknown-keyword"), source)
+        said = await pipe((*command, "--warning=no-timestamp", "--warning=no-unknown-keyword"), source)
     except CopyFailed as error:
         link.check()
         raise InvalidArgument(f"the archive can't be unpacked: {error}") from error
@@ -58,6 +68,11 @@ async def read(link: Link, folder: Path) -> None:
     await link.ended()
     if not filters and (source.length % _BLOCK or not source.tail.endswith(_END)):
         raise InvalidArgument("the archive is cut short, or is no tar file: it lacks the blocks that end one")
+    return tuple(
+        f"{loss}; the first case: {first[1]}"
+        for loss, line in _LOSSES.items()
+        if (first := re.search(rf"^\S*tar: {line}", said, re.MULTILINE))
+    )
 
 
 class _Source:

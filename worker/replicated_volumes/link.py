@@ -62,6 +62,7 @@ class Done(msgspec.Struct, frozen=True):
     """A user's order is carried out; `set_aside` names the data that was there before."""
 
     set_aside: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 class _Outcome(msgspec.Struct, frozen=True):

@@ -54,7 +54,7 @@ class LocalBackups:
                 (staged := home / "_data").mkdir(mode=0o755)
                 link.watch = minding_room(Contents(staged))
                 await link.say(Done())  # only now is the archive sent
-                await archive.read(link, staged)
+                warnings = await archive.read(link, staged)
                 await blocking(sync_file_system, str(staged))
                 await self._check_idle(name)
                 # Nothing is awaited from here to the exchange, so no container starts in between.
@@ -69,7 +69,7 @@ class LocalBackups:
                 await blocking(sync_file_system, str(volume.path))
             finally:
                 await blocking(remove_tree, home)
-        return Done(kept)
+        return Done(kept, warnings)
 
     def _plain(self, name: str) -> Volume:
         volume = self._store.get(name)

@@ -55,11 +55,11 @@ class Orders:
                 staged = await blocking(contents.stage)
                 link.watch = minding_room(contents)
                 await link.say(Done())  # only now is the archive sent
-                await archive.read(link, staged)
+                warnings = await archive.read(link, staged)
             except BaseException:
                 await (self._local.remove(name) if new else blocking(contents.unstage))
                 raise
-            return await self._replace(name, contents, staged, order)
+            return replace(await self._replace(name, contents, staged, order), warnings=warnings)
 
     async def restore(self, link: Link, name: str, order: Order) -> Done:
         """Put data that was set aside in the volume's place."""

@@ -72,9 +72,11 @@ async def speak(
         await process.wait()
 
 
-async def pipe(command: Sequence[str], stream: Stream) -> None:
-    """Run a command like `speak`, and raise CopyFailed unless it succeeds."""
-    _check(command, *await speak(command, stream), (0,))
+async def pipe(command: Sequence[str], stream: Stream) -> str:
+    """Run a command like `speak`, and return its stderr. Raises CopyFailed unless it succeeds."""
+    code, said = await speak(command, stream)
+    _check(command, code, said, (0,))
+    return said
 
 
 async def run(command: Sequence[str], well: Collection[int] = (0,)) -> None:

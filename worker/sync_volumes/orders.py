@@ -67,13 +67,13 @@ class SyncOrders:
                 async with folders.staged(contents.data.parent, source) as folder:
                     link.watch = minding_room(contents)
                     await link.say(Done())  # only now is the archive sent
-                    await archive.read(link, folder)
+                    warnings = await archive.read(link, folder)
                     await _check_fits(name, folder, said.size)
             except BaseException:
                 if new and not said.was_sync:
                     await self._local.remove(name)
                 raise
-            return await self._replace(name, order, source.id)
+            return await self._replace(name, order, source.id, warnings)
 
     async def restore(self, link: Link, name: str, order: Order) -> Done:
         """Put data that was set aside in the volume's place."""
@@ -117,7 +117,7 @@ class SyncOrders:
             await self._fill(name, order, source, begun)
         return Done(source)
 
-    async def _replace(self, name: str, order: Order, source: str) -> Done:
+    async def _replace(self, name: str, order: Order, source: str, warnings: tuple[str, ...] = ()) -> Done:
         async with self._local.lock(name):
             begun = await self._begin(name, order, Refill(name, order.ticket, "begin", source))
         kept = ""
@@ -133,7 +133,12 @@ class SyncOrders:
                 raise
         await self._fill(name, order, source, begun)
         await blocking(self._local.contents(name).discard, source)
-        return Done(kept)
+        if kept and begun.unfinished:
+            warnings += (
+                f"{kept} is what an interrupted operation left in the volume, and may be incomplete: "
+                f"`shoal volume inspect {name}` lists what was set aside before it",
+            )
+        return Done(kept, warnings)
 
     async def _save(self, name: str, reason: str, *, mounted: bool) -> str:
         """Set a copy of the present data aside, and return its id."""

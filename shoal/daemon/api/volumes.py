@@ -154,4 +154,4 @@ async def _send(request: web.Request, link: Link) -> None:
 async def _done(link: Link, there: Located) -> web.Response:
     done = await link.hear(Done)
     await link.ended()
-    return answer({"Node": there.hostname, "SetAside": done.set_aside})
+    return answer({"Node": there.hostname, "SetAside": done.set_aside, "Warnings": list(done.warnings)})

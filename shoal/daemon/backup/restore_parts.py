@@ -69,8 +69,10 @@ async def restore_volume(
         force=force,
     )
     async with contextlib.aclosing(repository.verified(part.stored)) as chunks:
-        aside = await write_volume(swarm, target, chunks)
-    if aside and local:
+        done = await write_volume(swarm, target, chunks)
+    for warning in done.warnings:
+        say(f"warning: {warning}")
+    if (aside := done.set_aside) and local:
         say(f"its previous data is in the volume {aside} on {hostname}, until you remove that")
     elif aside:
         say(f"its previous data is set aside as {aside}: see `shoal volume inspect {name}`")

@@ -79,11 +79,11 @@ async def read_volume(node: SwarmParts, source: VolumeSource) -> AsyncGenerator[
         await link.ended()
 
 
-async def write_volume(node: SwarmParts, target: VolumeTarget, chunks: AsyncIterator[bytes]) -> str:
+async def write_volume(node: SwarmParts, target: VolumeTarget, chunks: AsyncIterator[bytes]) -> Done:
     """Make a tar a volume's data; if `chunks` raises, nothing is replaced. Raises ShoalError.
 
-    Return where the earlier data is: the id of a replicated volume's set-aside data, the name of another
-    local volume on the same node, or "" if there was none.
+    `set_aside` says where the earlier data is: the id of a replicated volume's set-aside data, the name of
+    another local volume on the same node, or "" if there was none.
     """
     order = Order("write-local", force=target.force, options=target.options, labels=target.labels)
     if target.driver == DRIVER:
@@ -105,7 +105,7 @@ async def write_volume(node: SwarmParts, target: VolumeTarget, chunks: AsyncIter
             await link.end()
         done = await link.hear(Done)
         await link.ended()
-    return done.set_aside
+    return done
 
 
 async def _survey(node: SwarmParts) -> Survey:

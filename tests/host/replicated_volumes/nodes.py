@@ -134,14 +134,16 @@ class Node:
         return b"".join(pieces)
 
     async def order(self, action, archive: bytes | None = None, **fields) -> str:
-        """Give an order; return the id of what it has set aside."""
+        """Give an order; return the id of what it has set aside, and keep its `warnings`."""
         async with self._ordered(msgspec.convert({"action": action, **fields}, Order)) as link:
             if archive is not None:
                 await link.hear(Done)
                 for at in range(0, len(archive), 100_000):
                     await link.send(archive[at : at + 100_000])
                 await link.end()
-            return (await link.hear(Done)).set_aside
+            done = await link.hear(Done)
+            self.warnings = done.warnings
+            return done.set_aside
 
 
 def tree(folder: Path) -> dict[str, tuple]:

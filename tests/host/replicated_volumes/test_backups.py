@@ -8,6 +8,7 @@ from cluster.errors import ShoalError
 from cluster.volumes.backup import Host, Survey, VolumeSource, VolumeTarget
 from shoal.daemon.backup.volumes import list_volumes, read_volume, write_volume
 from tests.host.replicated_volumes.nodes import fill, tree
+from worker.replicated_volumes.link import Done
 
 pytestmark = pytest.mark.host
 TARGET = VolumeTarget(name="db", hostname="a")
@@ -33,7 +34,7 @@ async def test_a_restore_has_every_file_and_keeps_the_data_that_it_replaces(a):
     assert (source.name, source.services, source.labels) == ("db", ("web",), {"tier": "data"})
     assert (
         await write_volume(a.parts, VolumeTarget(name="beside", hostname="a"), read_volume(a.parts, source))
-        == ""
+        == Done()
     )
     data = a.store.get("db").path
     before = tree(data)
@@ -41,7 +42,7 @@ async def test_a_restore_has_every_file_and_keeps_the_data_that_it_replaces(a):
     (data / "later").write_text("later")
     later = tree(data)
     kept = await write_volume(a.parts, TARGET, read_volume(a.parts, VolumeSource(name="beside", node_id="a")))
-    assert (tree(data), tree(a.store.get(kept).path)) == (before, later)
+    assert (tree(data), tree(a.store.get(kept.set_aside).path)) == (before, later)
 
 
 async def test_a_stream_that_fails_at_its_end_replaces_nothing(a):

@@ -233,3 +233,43 @@ async def test_an_export_has_one_moment_of_a_writer_and_outlasts_the_usual_freez
     with pytest.raises(ShoalError, match="by a dump"):
         await a.node.export(sync=True)
     assert len(limits) == 1
+
+
+async def test_what_an_interrupted_restore_left_does_not_pass_for_the_earlier_data(a, monkeypatch):
+    before = await a.begin()
+    source, mirror = await a.order("convert", options=TO_SYNC), rsync.mirror
+
+    async def half(folder, target, *, changing):
+        await mirror(folder, target, changing=changing)
+        if target == a.node.data:
+            (target / "small").unlink()
+            raise ShoalError("broken off")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(rsync, "mirror", half)
+        with pytest.raises(ShoalError, match="broken off"):
+            await a.order("restore", set_aside=source)
+    kept = await a.order("restore", set_aside=source)
+    assert tree(a.node.data) == before
+    assert f"{kept} is what an interrupted operation left" in a.node.warnings[0]
+    await a.order("restore", set_aside=kept)
+    assert a.node.warnings == ()
+
+
+@pytest.mark.parametrize("sync", [False, True])
+@pytest.mark.parametrize(
+    ("key", "value", "told"),
+    [
+        ("acl.access", "user::rw-,user:stranger:r--,mask::r--,group::r--,other::---", "unknown to the node"),
+        ("acl.access", "user::rw-", "ACLs that the archive may have are not kept"),
+        ("xattr.com.apple.quarantine", "1", "extended attributes are not kept"),
+    ],
+)
+async def test_an_import_tells_of_metadata_that_it_drops(a, sync, key, value, told):
+    with tarfile.open(fileobj=(archive := io.BytesIO()), mode="w") as tar:
+        (member := tarfile.TarInfo("report")).pax_headers = {f"SCHILY.{key}": value}
+        tar.addfile(member)
+    await a.node.order("import", archive.getvalue(), sync=sync, options=TO_SYNC if sync else {})
+    (warning,) = a.node.warnings
+    assert told in warning
+    assert "report" in warning

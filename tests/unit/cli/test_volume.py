@@ -165,3 +165,8 @@ def test_rm_deletes_only_what_is_named(engine: FakeEngine, run: Run) -> None:
         ("/shoal/volumes/db/set-aside/a1", {}),
         ("/volumes/db", {"force": "1"}),
     ]
+
+
+def test_a_nodes_warnings_are_shown(engine: FakeEngine, run: Run) -> None:
+    engine.on("POST", "/shoal/volumes/db/restore", DONE | {"Warnings": ["a2 may be incomplete"]})
+    assert "warning: a2 may be incomplete" in run("volume", "restore", "db", "a1").err
