@@ -38,7 +38,10 @@ def size_for(folder: Path) -> int:
                     continue
                 linked.add(found.st_ino)
             blocks, inodes = blocks + own, inodes + 1
-    return max(blocks * _BLOCK * 10 // 9 + _OWN_BYTES, (inodes + _OWN_INODES) * _BYTES_PER_INODE)
+    for_inodes = (inodes + _OWN_INODES) * _BYTES_PER_INODE
+    # ext4 leaves out a last block group that is too small for its own tables, and so that group's inodes.
+    last_group = (for_inodes - 1) // _GROUP * _GROUP + _OWN_BYTES
+    return max(blocks * _BLOCK * 10 // 9 + _OWN_BYTES, for_inodes, last_group)
 
 
 def needs_check(device: str) -> bool:

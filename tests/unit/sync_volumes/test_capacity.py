@@ -33,6 +33,12 @@ def test_many_empty_files_need_a_larger_volume(tmp_path):
     assert 78 * MIB < ext4.size_for(tmp_path) < 79 * MIB
 
 
+def test_a_block_group_that_is_needed_for_its_inodes_gets_room_for_their_table(tmp_path):
+    for number in range(8200):
+        (tmp_path / str(number)).touch()
+    assert ext4.size_for(tmp_path) == 144 * MIB
+
+
 def test_hard_links_count_once(tmp_path):
     (tmp_path / "file").write_bytes(os.urandom(MIB))
     alone = ext4.size_for(tmp_path)
