@@ -67,13 +67,16 @@ class ImageRemover:
 
     async def forget_steps(self, kept: Collection[str], users: Users = nobody) -> int:
         """Delete build step images, except `kept` and those in use; return the bytes freed."""
-        kept = {*kept, *self._index.in_use, *(user.image_id for user in users())}
-        gone = [record.id for record in self._index.catalog.all() if record.step and record.id not in kept]
-        if not gone:
+
+        def unneeded() -> set[str]:
+            steps = {record.id for record in self._index.catalog.all() if record.step}
+            return steps - {*kept, *self._index.in_use, *(user.image_id for user in users())}
+
+        if not (chosen := unneeded()):
             return 0
 
         def change() -> None:
-            for image_id in gone:
+            for image_id in chosen & unneeded():  # some may have been tagged, used or deleted meanwhile
                 self._index.catalog.drop(image_id)
                 self._index.documents.pop(image_id, None)
 
@@ -84,8 +87,12 @@ class ImageRemover:
 
     async def _remove(self, plan: RemovalPlan, users: Users) -> Removal:
         def change() -> None:
-            if self._index.catalog.get(plan.image_id) is None:
+            if (record := self._index.catalog.get(plan.image_id)) is None:
                 raise NoSuchImage(plan.image_id)
+            if plan.delete and not {*record.tags, *record.digests} <= {*plan.names}:
+                raise Conflict(
+                    f"conflict: unable to delete {short(plan.image_id)} - it has just got another name"
+                )
             if held := self._copies.held.intersection(plan.names):
                 raise Conflict(
                     f"conflict: unable to delete {short(plan.image_id)} (cannot be forced) - this node holds "

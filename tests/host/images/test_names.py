@@ -1,12 +1,13 @@
 """What an image's name may stand for, and which names a prune leaves."""
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
-from cluster.errors import InvalidArgument, NotFound
+from cluster.errors import Conflict, InvalidArgument, NotFound
 from tests.fakes.registry import FakeRegistry
 from tests.host.images.archives import docker_archive
 from tests.support.instant_clock import InstantClock
@@ -90,6 +91,24 @@ async def test_a_prune_leaves_the_tags_in_use(
     assert not (await store.prune(users=lambda: users)).steps
     await store.prune(users=lambda: users, dangling=False)
     assert [image.repo_tags for image in store.list()] == [left]
+
+
+async def test_a_prune_spares_an_image_that_is_tagged_meanwhile(store: ImageStore) -> None:
+    await store.tag(TWO.id, "one:1")  # which leaves the other dangling
+    await asyncio.gather(store.tag(ONE.id, "saved:1"), store.prune())
+    assert store.get("saved:1").id == ONE.id
+
+
+async def test_removing_the_last_tag_spares_one_that_is_added_meanwhile(store: ImageStore) -> None:
+    with pytest.raises(Conflict, match="another name"):
+        await asyncio.gather(store.tag(ONE.id, "saved:1"), store.remove("one:1"))
+    assert store.get(ONE.id).repo_tags == ("one:1", "saved:1")
+
+
+async def test_a_cache_prune_spares_a_build_step_that_is_tagged_meanwhile(store: ImageStore) -> None:
+    step = await store.assemble(ImageConfig(), store.get(ONE.id), step=True)
+    await asyncio.gather(store.tag(step.id, "built:1"), store.forget_steps(()))
+    assert store.get("built:1").id == step.id
 
 
 async def test_an_image_without_layers(store: ImageStore) -> None:
