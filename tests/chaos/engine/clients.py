@@ -181,9 +181,7 @@ class Client(threading.Thread):
         name, image = self._new("container"), rng.choice(known.of("image"))
         volume = rng.choice([None, *known.of("volume")])
         network = rng.choice([None, None, *known.of("network")])
-        made = Container(
-            "container", name, Fact(False), content=image.content, volume=volume, network=network
-        )
+        made = Container("container", name, Fact(False), image=image, volume=volume, network=network)
         made.title.told(name)
         made.removed_at_end = rng.random() < 0.25
         made.policy = (
@@ -409,15 +407,8 @@ class Client(threading.Thread):
             each
             for each in (self.known.containers if kind == "container" else self.known.of(kind))
             if each.exists.certain(True)
-            and not (each.running.certain(True) if isinstance(each, Container) else self._held(each))
+            and not (each.running.certain(True) if isinstance(each, Container) else self.known.held(each))
         ]
         for thing in free:
             thing.exists.unsure(False)
         self._ask("POST", f"/{kind}s/prune?{urlencode({'filters': json.dumps(wanted)})}")
-
-    def _held(self, thing: Thing) -> bool:
-        """A container needs it for certain. Networks are needed by those that run."""
-        return any(
-            each.exists.certain(True) and (thing.kind != "network" or each.running.certain(True))
-            for each in self.known.users(thing)
-        )

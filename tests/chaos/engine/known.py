@@ -47,13 +47,15 @@ class Thing:
     files: dict[str, str] = field(default_factory=dict)
     """What was put there and acknowledged: digests by paths."""
     content: str = ""
-    """Of an image, or of the one that a container is made of: what its label says, the same for all names."""
+    """What an image's label says, the same for all its names."""
 
 
 @dataclass
 class Container(Thing):
     """A container, and how it was asked for."""
 
+    image: Thing | None = None
+    """The name that it was created by. A prune may take its image's other names."""
     volume: Thing | None = None
     network: Thing | None = None
     port: int = 0
@@ -78,14 +80,11 @@ class Known:
         """Those volumes, networks or images that are there for certain."""
         return [each for each in self.others if each.kind == kind and each.exists.certain(True)]
 
-    def users(self, thing: Thing) -> list[Container]:
-        """The containers that may be there and need a thing."""
-        return [
-            each
+    def held(self, thing: Thing) -> bool:
+        """A container needs a thing for certain. Networks are needed by those that run."""
+        return any(
+            thing in (each.image, each.volume, each.network)
+            and each.exists.certain(True)
+            and (thing.kind != "network" or each.running.certain(True))
             for each in self.containers
-            if True in each.exists.may
-            and (
-                thing in (each.volume, each.network)
-                or (thing.kind == "image" and thing.content == each.content)
-            )
-        ]
+        )

@@ -24,6 +24,12 @@ def test_a_request_without_an_answer_leaves_both_possible() -> None:
     assert not fact.settle(2)
 
 
+def test_a_container_holds_only_the_tag_that_it_was_created_by() -> None:
+    used, other = (Thing("image", name, Fact(True), content="same") for name in ("a:1", "b:1"))
+    known = Known("c1", [Container("container", "web", Fact(True), image=used)], [used, other])
+    assert (known.held(used), known.held(other)) == (True, False)
+
+
 def seen(name: str) -> dict[str, Any]:
     state = {"Running": False, "Restarting": False, "StartedAt": "0001-01-01T00:00:00Z"}
     host = {"CpuShares": 0, "RestartPolicy": {"Name": "no"}}
