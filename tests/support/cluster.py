@@ -6,13 +6,13 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import requests
 from docker import DockerClient
-from docker.errors import APIError
+from docker.errors import APIError, NotFound
 
 from shoal.playground.boxes import default_daemon
 from shoal.playground.formation import wait_ready
@@ -295,8 +295,7 @@ class Cluster:
     def clear(self, host: str = "host1") -> None:
         """Remove every service, network, secret, config and volume, and wait until the tasks are gone."""
         api = self.client(host).api
-        for service in api.services():
-            api.remove_service(service["ID"])
+        _remove_all(api.services(), api.remove_service)
         names = [
             network["Name"]
             for network in api.networks()
@@ -304,10 +303,8 @@ class Cluster:
         ]
         for name in names:
             eventually(f"network {name} can be removed", lambda name=name: _done(api.remove_network, name))
-        for secret in api.secrets():
-            api.remove_secret(secret["ID"])
-        for config in api.configs():
-            api.remove_config(config["ID"])
+        _remove_all(api.secrets(), api.remove_secret)
+        _remove_all(api.configs(), api.remove_config)
         for name in self.hosts:
             eventually(
                 f"{name} has no containers left",
@@ -349,6 +346,13 @@ _ENVIRONMENT = {
     "HOME": "/nonexistent",
     "NO_COLOR": "1",
 }
+
+
+def _remove_all(listed: Sequence[Json], remove: Callable[[str], object]) -> None:
+    """The leader removes some by itself meanwhile: a secret's old version goes with its last service."""
+    for each in listed:
+        with suppress(NotFound):
+            remove(each["ID"])
 
 
 def _done(call: Callable[..., object], *arguments: object) -> bool:
