@@ -7,8 +7,9 @@ import random
 import tarfile
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC, datetime
 from pathlib import Path
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, unquote, urlencode
 
 from tests.chaos.engine.known import Container, Fact, Known, Thing
 from tests.chaos.wire import Api, NoAnswer, NotSent
@@ -52,6 +53,8 @@ class Client(threading.Thread):
         super().__init__(name=owner, daemon=True)
         self.known = Known(owner)
         self.problems: list[str] = []
+        self.history: list[str] = []
+        """A line for each request that was sent, with the end of its answer."""
         self.doing = ""
         self.cut = ""
         """What it did when its connection was cut the last time."""
@@ -108,14 +111,17 @@ class Client(threading.Thread):
         seconds, self._cut_after = self._cut_after, 0.0
         sent = json.dumps(body).encode() if body is not None else data
         headers = {"Content-Type": "application/x-tar"} if data is not None else None
+        asked = f"{datetime.now(UTC):%T.%f} {self.name} {method} {unquote(path)} {body or ''}"
         try:
             status, _, content = Api(self._socket, seconds or TIMEOUT).send(method, path, sent, headers)
         except NoAnswer as error:
+            self.history.append(f"{asked}: no answer")
             if seconds:
                 self.cut = self.doing
             elif "timed out" in str(error):
                 self.problems.append(f"{self.name}: {self.doing}: no answer within {TIMEOUT:.0f} s")
             raise
+        self.history.append(f"{asked}: {status} {b'' if method == 'GET' else content[-2000:]!r}")
         if status >= 400:
             raise Refused(status, content.decode(errors="replace"))
         last = content.splitlines()[-1] if content else b""

@@ -81,10 +81,11 @@ class Known:
         return [each for each in self.others if each.kind == kind and each.exists.certain(True)]
 
     def held(self, thing: Thing) -> bool:
-        """A container needs a thing for certain. Networks are needed by those that run."""
+        """A container needs a thing for certain. One that does not run needs no network, and with `--rm` a
+        new daemon may have removed it."""
         return any(
             thing in (each.image, each.volume, each.network)
             and each.exists.certain(True)
-            and (thing.kind != "network" or each.running.certain(True))
+            and (each.running.certain(True) or not (thing.kind == "network" or each.removed_at_end))
             for each in self.containers
         )

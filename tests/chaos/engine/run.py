@@ -2,7 +2,7 @@
 
 Usage: python -m tests.chaos.engine.run [--faults 200] [--seed SEED]. Needs root. The seed fixes what clients
 and faults choose; when what happens is up to the machine. Exit status 0 when nothing was lost, left half-done
-or left over; otherwise the daemon's log stays in build/chaos/SEED.
+or left over; otherwise the daemon's log and the clients' requests stay in build/chaos/SEED.
 """
 
 import argparse
@@ -43,6 +43,8 @@ class Result:
     """What clients were doing when a fault met them."""
     seen: Counter[str] = field(default_factory=Counter)
     """What was there afterwards and was looked at."""
+    history: list[str] = field(default_factory=list, repr=False)
+    """The requests of the rounds that had a problem."""
     seconds: float = 0.0
 
     def summary(self) -> str:
@@ -154,6 +156,8 @@ def one_round(
     found += judge.differences(killed=any("killed" in kind.__name__ for kind in kinds))
     found += [*judge.usable(), *judge.clear(), *judge.left_over(before)]
     result.seen += judge.seen
+    if found:
+        result.history += sorted(line for client in clients for line in client.history)
     result.problems += [f"{seed}: {problem}" for problem in found]
 
 
@@ -180,6 +184,7 @@ def chaos(seed: str, faults: int, kept: Path) -> Result:
         if result.problems:
             kept.mkdir(parents=True, exist_ok=True)
             (kept / "summary.txt").write_text(result.summary() + "\n")
+            (kept / "requests.txt").write_text("\n".join(result.history) + "\n")
             (kept / "shoald.log").write_bytes(where.cluster.playground.host(HOST).log.read_bytes())
     result.seconds = time.monotonic() - begun
     return result

@@ -30,6 +30,13 @@ def test_a_container_holds_only_the_tag_that_it_was_created_by() -> None:
     assert (known.held(used), known.held(other)) == (True, False)
 
 
+@pytest.mark.parametrize("running", [True, False])
+def test_a_container_with_rm_holds_its_image_only_while_it_runs(running: bool) -> None:
+    image = Thing("image", "a:1", Fact(True))
+    one = Container("container", "web", Fact(True), image=image, removed_at_end=True, running=Fact(running))
+    assert Known("c1", [one], [image]).held(image) is running
+
+
 def seen(name: str) -> dict[str, Any]:
     state = {"Running": False, "Restarting": False, "StartedAt": "0001-01-01T00:00:00Z"}
     host = {"CpuShares": 0, "RestartPolicy": {"Name": "no"}}
