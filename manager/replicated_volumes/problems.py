@@ -148,7 +148,7 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[Problem]:
             name,
             "set-aside",
             f"volume {name} has data set aside on {hostname(view, data.node_id)} since {utc(data.at)}: {why}",
-            f"{_uses(name, data)}, and `shoal volume rm {name} --set-aside {data.id}` deletes it",
+            f"{_uses(volume, data)}, and `shoal volume rm {name} --set-aside {data.id}` deletes it",
             data.id,
         )
 
@@ -161,7 +161,7 @@ def _overtaken_by(data: SetAside, failover: Failover) -> bool:
 
 def _way_back(view: View, volume: ReplicatedVolume, failover: Failover, own: list[SetAside]) -> str:
     if own:
-        uses = "; ".join(_uses(volume.id, data) for data in own)
+        uses = "; ".join(_uses(volume, data) for data in own)
         return f"The data of {failover.from_host} is set aside: {uses}. "
     known = view.get(Node, failover.from_node_id) is not None
     if failover.lost_at and failover.from_node_id in volume.overtaken and known:
@@ -169,12 +169,15 @@ def _way_back(view: View, volume: ReplicatedVolume, failover: Failover, own: lis
     return ""
 
 
-def _uses(name: str, data: SetAside) -> str:
+def _uses(volume: ReplicatedVolume, data: SetAside) -> str:
     if data.incomplete:
         return "It can't be exported or restored"
+    name = volume.id
+    restorable = volume.sync is None or data.node_id == volume.node_id
+    command = f"restore {name} {data.id}" if restorable else f"import {name} FILE"
     return (
         f"`shoal volume export {name} FILE --set-aside {data.id}` saves it, "
-        f"`shoal volume restore {name} {data.id}` makes it the present data"
+        f"`shoal volume {command}` makes it the present data"
     )
 
 

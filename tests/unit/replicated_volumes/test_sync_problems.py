@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import ReplicatedVolume
-from cluster.objects.replicated_volume import Mirror, Verification
+from cluster.objects.replicated_volume import Mirror, SetAside, Verification
 from cluster.states import NodeState
 from cluster.telemetry.metrics import text
 from manager.metrics.volumes import volume_metrics
@@ -59,6 +59,13 @@ def test_each_fault_is_one_problem_with_a_cure(changes: dict[str, Any], kind: st
     assert problem.kind == kind
     assert words in str(problem)
     assert problem.advice or kind == "unavailable"
+
+
+@pytest.mark.parametrize(("node_id", "command"), [("a", "restore db x"), ("b", "import db FILE")])
+def test_only_the_primary_s_set_aside_data_is_offered_for_a_restore(node_id: str, command: str) -> None:
+    view, data = state(), SetAside(id="x", node_id=node_id, reason="repair")
+    (problem,) = problems(view, [replace(view.get(ReplicatedVolume, "db"), set_aside=(data,))], NOW)
+    assert f"`shoal volume {command}` makes it the present data" in problem.advice
 
 
 def test_a_volume_in_sync_has_no_problem() -> None:
