@@ -1,4 +1,5 @@
 """Every test, as `sudo make test` runs them: pure ones, those that run alone, those on hosts.
+The simulator runs beside them all, whenever a processor is idle.
 
 A failure that tests/flaky.txt does not list fails the run, and so does a skip that tests/skips.txt does not
 allow. It ends with an audit: whatever the suite has left on the machine fails it, too.
@@ -11,11 +12,14 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 from tests.suite import durations, lists
+from tests.suite.idle import when_idle
 from tests.suite.lists import Entry
 from tests.suite.outcomes import Outcomes
 from tests.support.leftovers import Leftovers
@@ -33,6 +37,8 @@ class Stage(NamedTuple):
     marked: str
     options: tuple[str, ...] = ()
     real: bool = True
+    idle: bool = False
+    """It starts before its turn, on idle processors. Only tests in virtual time can bear that."""
 
 
 def marking(*markers: str) -> tuple[str, ...]:
@@ -46,7 +52,7 @@ def marking(*markers: str) -> tuple[str, ...]:
 STAGES = (
     Stage(
         "pure tests",
-        ("tests/unit", "tests/compatibility", "tests/guarantees", "tests/simulator", "tests/chaos"),
+        ("tests/unit", "tests/compatibility", "tests/guarantees", "tests/chaos"),
         "not host and not playground and not realtime",
         ("-n", "2", "--dist", "worksteal"),
         real=False,
@@ -62,6 +68,14 @@ STAGES = (
         "(host or playground) and not realtime and not alone and not long",
         PARALLEL,
     ),
+    Stage(
+        "the rest of the simulator's tests",
+        ("tests/simulator",),
+        "not host and not playground and not realtime",
+        ("-n", "2", "--dist", "worksteal", "--timeout=3600"),  # a test may wait for all other stages
+        real=False,
+        idle=True,
+    ),
 )
 FAILED = 1  # pytest's exit statuses
 NO_TESTS = 5
@@ -69,33 +83,61 @@ SLOWEST = 10
 """How many modules a stage names with their durations."""
 
 
-def pytest(*words: str) -> tuple[int, Outcomes]:
-    """Run pytest; return its exit status and its results."""
+@contextmanager
+def pytest(*words: str, idle: bool = False) -> Iterator[Callable[[], tuple[int, Outcomes]]]:
+    """Yield a function that runs pytest to its end, and returns its exit status and its results."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "outcomes.json")
         command = [sys.executable, "-m", "pytest", "-q", "-p", "tests.suite.outcomes", f"--outcomes={path}"]
-        return subprocess.call([*command, *words]), Outcomes.read(path)
+        command += words
+        with when_idle(command) if idle else nullcontext(partial(subprocess.call, command)) as finish:
+            yield lambda: (finish(), Outcomes.read(path))
 
 
-def run(
-    stage: Stage, more: Sequence[str], flaky: Sequence[Entry], skips: Sequence[Entry]
-) -> tuple[int, dict[str, float]]:
-    """Run a stage's tests; return its exit status and the seconds of its modules.
+def judge(
+    stage: Stage, status: int, outcomes: Outcomes, flaky: Sequence[Entry], skips: Sequence[Entry]
+) -> int:
+    """Return a stage's exit status from pytest's.
 
     If only tests that are listed as flaky have failed, they are run once more, alone.
     """
-    status, outcomes = pytest(*stage.folders, "-m", stage.marked, *stage.options, *more)
     skipped = outcomes.skipped
     if status == FAILED and stage.real and outcomes.failed and not lists.unlisted(outcomes.failed, flaky):
         print(
             "== listed in tests/flaky.txt, and run again:", *sorted(outcomes.failed), sep="\n   ", flush=True
         )
-        status, again = pytest(*sorted(outcomes.failed), "-m", stage.marked)
+        with pytest(*sorted(outcomes.failed), "-m", stage.marked) as finish:
+            status, again = finish()
         skipped = skipped | again.skipped
     unexpected = lists.unexpected_skips(skipped, skips)
     for test, reason in unexpected.items():
         print(f"skipped, which tests/skips.txt does not allow: {test}: {reason}", flush=True)
-    return FAILED if unexpected else status, outcomes.seconds
+    return FAILED if unexpected else status
+
+
+def run(
+    stages: Sequence[Stage], more: Sequence[str], flaky: Sequence[Entry], skips: Sequence[Entry]
+) -> list[tuple[int, dict[str, float]]]:
+    """Run the stages; return for each its exit status and the seconds of its modules."""
+    results = []
+    with ExitStack() as stack:
+        prepared = [
+            stack.enter_context(
+                pytest(*each.folders, "-m", each.marked, *each.options, *more, idle=each.idle)
+            )
+            for each in stages
+        ]
+        for stage, finish in zip(stages, prepared, strict=True):
+            begun = time.monotonic()
+            print(f"== {stage.title}", flush=True)
+            status, outcomes = finish()
+            status = judge(stage, status, outcomes, flaky, skips)
+            if not stage.idle:
+                print("== the slowest modules, in seconds")
+                print(durations.table(outcomes.seconds, SLOWEST), end="")
+            print(f"== {stage.title}: {time.monotonic() - begun:.0f} s, exit status {status}", flush=True)
+            results.append((status, outcomes.seconds))
+    return results
 
 
 def main() -> int:
@@ -110,12 +152,7 @@ def main() -> int:
     flaky, skips = lists.parse(lists.FLAKY.read_text()), lists.parse(lists.SKIPS.read_text())
     before = Leftovers.find()
     failed = 0
-    for stage in STAGES:
-        begun = time.monotonic()
-        print(f"== {stage.title}", flush=True)
-        status, seconds = run(stage, more, flaky, skips)
-        print(f"== the slowest modules, in seconds\n{durations.table(seconds, SLOWEST)}", end="")
-        print(f"== {stage.title}: {time.monotonic() - begun:.0f} s, exit status {status}", flush=True)
+    for stage, (status, seconds) in zip(STAGES, run(STAGES, more, flaky, skips), strict=True):
         if options.record_durations and stage.options == PARALLEL:
             durations.renew(seconds)
         failed = failed or (0 if status == NO_TESTS and more else status)

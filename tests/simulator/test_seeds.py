@@ -16,8 +16,6 @@ MAX_SEEDS = 60
 """A planted bug must be seen within so many seeds."""
 Run = Callable[..., str]
 
-pytestmark = pytest.mark.timeout(900)
-
 
 @pytest.fixture(scope="module")
 def run() -> Iterator[Run]:

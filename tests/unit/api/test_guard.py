@@ -188,7 +188,8 @@ async def test_a_websocket_over_tls_ends_without_a_word_in_the_log(
 async def test_who_hangs_up_while_a_websocket_opens_leaves_a_line_and_no_traceback(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    guard, asked, gone, done = Guard(BOUNDS), asyncio.Event(), asyncio.Event(), asyncio.Event()
+    guard = Guard(replace(BOUNDS, half_open_timeout=0.1))
+    asked, gone, done = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def session(request: web.Request) -> web.WebSocketResponse:
         asked.set()

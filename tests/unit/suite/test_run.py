@@ -1,5 +1,6 @@
 """What `python -m tests.run` excuses, tried on small suites of its own."""
 
+import os
 import re
 import subprocess
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 
 from tests.run import Stage, run
 from tests.suite import durations, lists
+from tests.suite.idle import when_idle
 from tests.suite.lists import Entry
 
 TESTS = Path(__file__).parents[2]
@@ -40,7 +42,7 @@ def own_suite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def status(module: str, flaky: str = "", skips: str = "", options: tuple[str, ...] = ()) -> int:
     Path("test_it.py").write_text(module)
     stage = Stage("tried", ("test_it.py",), "not long", options)
-    return run(stage, (), lists.parse(flaky), lists.parse(skips))[0]
+    return run([stage], (), lists.parse(flaky), lists.parse(skips))[0][0]
 
 
 def test_a_test_that_would_pass_when_run_again_fails_the_run() -> None:
@@ -71,6 +73,20 @@ def test_a_skip_must_be_listed_with_its_reason(skips: str, expected: int) -> Non
 def test_skips_are_seen_in_workers(module: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert status(module, options=("-p", "xdist.plugin", "-n", "1")) == 1
     assert re.search("does not allow: test_it.py.*: no tool", capsys.readouterr().out)
+
+
+def test_an_idle_command_yields_to_others_and_keeps_its_status_and_output(capsys) -> None:
+    with when_idle(["sh", "-c", "chrt --pid $$; exit 3"]) as wait:
+        assert wait() == 3
+    assert "SCHED_IDLE" in capsys.readouterr().out
+
+
+def test_an_idle_command_ends_with_the_run() -> None:
+    os.mkfifo("pid")
+    with when_idle(["sh", "-c", "echo $$ >pid; exec sleep 1000"]):
+        process = Path("/proc", Path("pid").read_text().strip())
+        assert process.exists()
+    assert not process.exists()
 
 
 def test_a_section_holds_on_its_processor_only() -> None:
