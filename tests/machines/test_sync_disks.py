@@ -248,5 +248,6 @@ def test_thirty_volumes_share_a_pair_and_those_of_one_task_fail_over_together(tr
     service.write()
     service.run("echo kept | dd of=/logs/line conv=fsync; sync /logs")
     primary.cut_power()
+    soon("the secondary takes over", lambda: service.pair()[0] == secondary.name)
     soon("the task has both", lambda: service.run("cat /data/line1 /logs/line").split() == ["1", "kept"])
     assert service.pair("logs")[0] == service.pair()[0] == secondary.name

@@ -16,7 +16,7 @@ from worker.replicated_volumes.local import LocalVolumes
 from worker.runtime.copy_up import MIRROR
 from worker.sync_volumes import slots
 from worker.sync_volumes.drbd import BadMetadata, Drbd
-from worker.sync_volumes.health import Health
+from worker.sync_volumes.health import Health, fault
 from worker.sync_volumes.status import Observed
 from worker.sync_volumes.steps import MAX_REFUSALS, Obeyed, Seen, Step
 from worker.sync_volumes.threads import blocking
@@ -62,6 +62,11 @@ class Copy:
             self._drbd = self.obeyed.minor, Drbd(home, self.obeyed.minor, home / "_data")
         return self._drbd[1]
 
+    @property
+    def fault(self) -> str:
+        """Say what was wrong with the copy when it was last observed; "" if nothing was."""
+        return fault(self.observed) or self._health.setback
+
     async def store(self, obeyed: Obeyed) -> None:
         """Store what the node has obeyed, durably if it has a folder."""
         paired = (obeyed.primary or obeyed.twin) and not obeyed.unwanted  # else a deleted folder is no loss
@@ -95,7 +100,7 @@ class Copy:
             writers=any(self.killed.get(id) != started for id, started in running.items()),
             refusals=self._refusals,
             to_copy=now.out_of_sync if now.resyncing else 0,
-            stalled=now.stalled,
+            stalled=self._health.stalled(now, self._clock.monotonic()),
             resting=self._health.resting(self._clock.monotonic()),
             damaged=now.damaged,
         )

@@ -16,7 +16,7 @@ from cluster.seams import SECOND, Clock
 from cluster.volumes.sync import Order, Report
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.managers import Managers
-from worker.sync_volumes import health, steps
+from worker.sync_volumes import steps
 from worker.sync_volumes.copy import Copy
 from worker.sync_volumes.drbd import Drbd
 from worker.sync_volumes.home import Home
@@ -70,7 +70,7 @@ class SyncVolume:
     @property
     def trouble(self) -> str:
         """Say what is wrong with this node's copy; "" if nothing is."""
-        fault = "" if self._seen.disk == "missing" else health.fault(self.copy.observed)  # it is made anew
+        fault = "" if self._seen.disk == "missing" else self.copy.fault  # it is made anew
         return self.error or fault or self._no_key
 
     async def run(self) -> None:

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from worker.sync_volumes import devices, ext4, slots
-from worker.sync_volumes.health import MAX_FAILED_ATTACHES, REST, Health, fault
+from worker.sync_volumes.health import MAX_FAILED_ATTACHES, REST, RESYNC_TIMEOUT, Health, fault
 from worker.sync_volumes.status import Observed
 
 MIB = 1 << 20
@@ -67,6 +67,32 @@ def test_a_disk_rests_between_tries() -> None:
     assert not health.resting(5)
     health.tried(5)
     assert (health.resting(4 + REST), health.resting(5 + REST)) == (True, False)
+
+
+def resyncing(left: int) -> Observed:
+    return replace(PAIRED, disk="inconsistent", resyncing=True, out_of_sync=left)
+
+
+def test_a_resync_is_stuck_only_without_progress() -> None:
+    health = Health()
+    found = [health.stalled(resyncing(left), n * RESYNC_TIMEOUT) for n, left in enumerate((9, 8, 7, 7, 8), 1)]
+    assert found == [False, False, False, True, True]
+    assert "no progress" in health.setback
+
+
+def test_the_source_of_a_stuck_resync_is_not_blamed() -> None:
+    health, source = Health(), replace(resyncing(9), disk="uptodate", peer_disk="inconsistent")
+    assert not any(health.stalled(source, n * RESYNC_TIMEOUT) for n in range(3))
+
+
+@pytest.mark.parametrize("better", [resyncing(8), PAIRED, Observed()])
+def test_a_failed_disk_is_reported_until_a_try_gets_further(better: Observed) -> None:
+    health = Health()
+    assert health.stalled(replace(PAIRED, disk="inconsistent"), 0)
+    for now in (Observed(disk="inconsistent", up=True), resyncing(9), resyncing(9)):
+        assert not health.stalled(now, 2 * RESYNC_TIMEOUT)
+        assert "disk has failed" in health.setback
+    assert (health.stalled(better, 2 * RESYNC_TIMEOUT), health.setback) == (False, "")
 
 
 def test_faults_are_told_and_a_resync_is_none() -> None:
