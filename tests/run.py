@@ -54,7 +54,8 @@ STAGES = (
         "pure tests",
         ("tests/unit", "tests/compatibility", "tests/guarantees", "tests/chaos"),
         "not host and not playground and not realtime",
-        ("-n", "2", "--dist", "worksteal"),
+        # Else a later stage waits while pytest deletes thousands of temporary folders.
+        ("-n", "2", "--dist", "worksteal", "-o", "tmp_path_retention_policy=failed"),
         real=False,
     ),
     Stage(
