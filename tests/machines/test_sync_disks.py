@@ -7,6 +7,7 @@ from typing import TypeVar
 
 import pytest
 
+from tests.machines.faults import TUNNEL_PORT
 from tests.machines.machine import CommandFailed, Machine
 from tests.machines.trio import Trio
 from tests.support.cluster import Json, eventually
@@ -110,6 +111,7 @@ def test_a_volume_outlives_what_happens_to_its_disks(trio: Trio) -> None:
         holes,
         differing_copies,
         a_secondary_that_fails,
+        a_resync_that_gets_stuck,
         deleted_files,
         a_primary_that_fails_unwatched,
         file_system_errors,
@@ -126,7 +128,7 @@ def full_disks(service: Service) -> None:
     for machine in (primary, secondary):
         machine.run(FILL)
         assert machine.run(f"stat --file-system --format %a {VOLUMES}") == "0"
-    service.trio.block(primary, secondary)
+    service.trio.block(primary, secondary, TUNNEL_PORT)
     service.write()  # this takes an order, which the primary must store
     service.trio.heal()
     service.settled()
@@ -178,6 +180,20 @@ def a_secondary_that_fails(service: Service) -> None:
 
     secondary.run(BREAK)
     service.write()
+    soon("it is replaced", lambda: service.pair()[1] == third.name)
+    secondary.run(MEND)
+    service.settled()
+
+
+def a_resync_that_gets_stuck(service: Service) -> None:
+    """The disk fails while the secondary is away, so that only the resync's writes meet that."""
+    primary, secondary, third = service.settled()
+    service.trio.block(primary, secondary, TUNNEL_PORT)
+    service.write()
+    secondary.run(BREAK)
+    service.trio.heal()
+    soon("the resync has begun", lambda: "ds:UpToDate/Inconsistent" in primary.run("cat /proc/drbd"))
+    soon("users are told", lambda: service.volume()["Copies"][0]["Error"])
     soon("it is replaced", lambda: service.pair()[1] == third.name)
     secondary.run(MEND)
     service.settled()
