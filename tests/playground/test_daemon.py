@@ -39,6 +39,23 @@ def test_an_api_on_loopback_is_served() -> None:
         assert outside.returncode != 0
 
 
+def test_foreign_files_in_the_data_root_do_not_stop_a_node() -> None:
+    with playground(hosts=1, managers=1) as cluster:
+        data = cluster.playground.host("host1").data
+        cluster.playground.stop_daemon("host1")
+        foreign = (".keep", "notes.txt", ".snapshots/1", "lost+found/1")
+        for folder in [data, *data.glob("*/"), *data.glob("*/*/")]:
+            for path in (folder / name for name in foreign if folder.is_dir()):
+                path.parent.mkdir(exist_ok=True)
+                path.write_text("mine")
+        cluster.playground.restart_daemon("host1")
+        cluster.wait_ready(1)
+        cluster.docker("system", "df")
+        cluster.docker("system", "prune", "--all", "--volumes", "--force")
+        for part in (".", "volumes", "containers", "images"):
+            assert [name for name in foreign if not (data / part / name).exists()] == [], part
+
+
 def test_a_hangup_reloads_the_configuration(tmp_path: Path) -> None:
     """Also one that a terminal sends to the whole process group."""
     tmp_path.chmod(0o755)

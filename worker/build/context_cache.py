@@ -43,7 +43,8 @@ class ContextCache:
     def open(self) -> None:
         """Load the contexts that an earlier daemon kept."""
         private_directory(self._root)
-        for place in sorted(self._root.iterdir(), key=lambda path: path.stat().st_mtime_ns):
+        places = filter(Path.is_dir, self._root.iterdir())
+        for place in sorted(places, key=lambda path: path.stat().st_mtime_ns):
             self._put(place.name.partition(".")[0], CachedContext(place))
 
     @contextmanager

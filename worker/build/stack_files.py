@@ -68,7 +68,7 @@ class StackFiles:
         """Remove the files of earlier boots."""
         private_directory(self._root.parent)
         for place in self._root.parent.iterdir():
-            if place != self._root:
+            if place != self._root and place.is_dir():
                 remove_tree(place)
         private_directory(self._root)
 

@@ -123,7 +123,7 @@ def _without_devices(mounted: Path, flags: int = 0) -> None:
 def remove_unused(root: Path, unused_since: int, in_use: Container[str]) -> int:
     """Remove idle subdirectories not used since a time (0: all idle ones); return the bytes freed."""
     freed = 0
-    for place in root.iterdir():
+    for place in filter(Path.is_dir, root.iterdir()):
         if place.name in in_use or (unused_since and place.stat().st_mtime_ns >= unused_since):
             continue
         freed += size_of(place)

@@ -303,5 +303,5 @@ class ImageIndex:
         """Delete configurations whose image was never recorded, or is forgotten; blocks."""
         known = {self.config_path(record.id) for record in self.catalog.all()}
         for path in list(self._configs.iterdir()):
-            if path not in known:
+            if path not in known and not path.is_dir():
                 path.unlink()

@@ -116,7 +116,7 @@ class Statements:
             for descriptor in (origin.manifest, *(each.descriptor for each in origin.statements))
         }
         for path in list(self._root.iterdir()) if self._root.exists() else ():
-            if path not in needed:
+            if path not in needed and not path.is_dir():
                 path.unlink()
 
     def _path(self, digest: str) -> Path:

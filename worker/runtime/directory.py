@@ -18,6 +18,7 @@ far longer than under RUN.
 import errno
 import logging
 import os
+import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -171,6 +172,8 @@ class Layout:
         """Yield each container on disk; its config is None for debris, its state None if it was lost."""
         for entry in sorted(os.scandir(self.root), key=lambda item: item.name):
             home, paths = Path(entry.path), self.of(entry.name)
+            if not (re.fullmatch("[0-9a-f]{64}", entry.name) or (home / CONFIG).exists()):
+                continue  # it is not Shoal's, such as lost+found
             config = None
             state: ContainerState | None = ContainerState()  # none was stored before the first start
             try:

@@ -29,6 +29,8 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _RECORD, _TIE = "volume.json", "tied"
 """While a volume has the `tied` file, it is removed with its owner, even after a daemon was killed."""
 _USED = "used"
+_TEMPORARY = (".new-", ".staged-", ".removed-")
+"""The store's temporary folders begin so. Other hidden ones, such as `.snapshots`, are not Shoal's."""
 STAGED = "staged"
 """Data on its way into or out of a sync volume is copied to this folder. The source still has all of it."""
 
@@ -97,7 +99,8 @@ class VolumeStore:
         private_directory(root)
         for home in sorted(root.iterdir()):
             if home.name.startswith("."):
-                remove_tree(home)  # a removal that was cut short
+                if home.name.startswith(_TEMPORARY) and home.is_dir():
+                    remove_tree(home)
             elif (home / "_data").is_dir():
                 self._volumes[home.name] = self._load(home)
             elif (home / MIRROR).exists():  # somebody has removed the mount point; the data lies beside it
@@ -105,7 +108,18 @@ class VolumeStore:
                     (home / "_data").mkdir(mode=0o755)
                 self._volumes[home.name] = self._load(home)
             elif (home / _RECORD).exists():
-                remove_tree(home)  # a creation that was cut short
+                self._without_data(home)
+
+    def _without_data(self, home: Path) -> None:
+        """Remove a creation that was cut short, but keep a folder whose `_data` somebody has moved."""
+        if {each.name for each in home.iterdir()} <= {_RECORD, _TIE, _USED}:
+            remove_tree(home)
+            return
+        if self._load(home).driver == replicated.DRIVER:  # its records must not vouch for new, empty data
+            home = home.rename(self._root / f".kept-{home.name[:200]}-{self._clock.now()}")
+        log.warning(
+            "a volume has no folder _data, and is left out; its files stay", extra={"path": str(home)}
+        )
 
     def take_up(self, containers: Mapping[str, bool]) -> None:
         """Finish what a killed daemon was about to do: `containers` are those that are here, and whether each
@@ -216,7 +230,8 @@ class VolumeStore:
             if made != home:
                 made.rename(home)
         except OSError:
-            remove_tree(made)
+            if made != home:
+                remove_tree(made)
             raise
 
     def staging(self) -> Path:

@@ -42,9 +42,34 @@ def test_create_again_and_find_after_a_restart(tmp_path: Path) -> None:
     assert [volume.name for volume in store(tmp_path).all()] == sorted(["data", anonymous.name])
 
 
+@pytest.mark.parametrize("driver", ["local", "shoal"])
+def test_data_that_somebody_has_renamed_outlasts_restarts(tmp_path: Path, driver: str) -> None:
+    data = store(tmp_path).create("data", driver=driver).path
+    (data / "file").write_text("kept")
+    data.rename(data.with_name("_data.old"))
+    assert store(tmp_path).all() == store(tmp_path).all() == []
+    assert [each.read_text() for each in tmp_path.rglob("file")] == ["kept"]
+    assert data.parent.exists() == (driver == "local")
+
+
+def test_a_link_to_a_disk_that_is_not_mounted_yet_stays(tmp_path: Path) -> None:
+    data = store(tmp_path).create("data").path
+    data.rmdir()
+    data.symlink_to(tmp_path / "disk")
+    with pytest.raises(FileExistsError):
+        store(tmp_path).create("data")
+    (tmp_path / "disk").mkdir()
+    assert store(tmp_path).get("data").path.is_symlink()
+
+
+def test_a_creation_cut_short_is_removed(tmp_path: Path) -> None:
+    store(tmp_path).create("data").path.rmdir()
+    assert store(tmp_path).all() == list((tmp_path / "volumes").iterdir()) == []
+
+
 def test_a_removal_cut_short_is_finished(tmp_path: Path) -> None:
     store(tmp_path).create("data")
-    (tmp_path / "volumes" / "data").rename(tmp_path / "volumes" / ".data")
+    (tmp_path / "volumes" / "data").rename(tmp_path / "volumes" / ".removed-0123456789abcdef")
     assert store(tmp_path).all() == []
     assert list((tmp_path / "volumes").iterdir()) == []
 
