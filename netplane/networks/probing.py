@@ -13,11 +13,14 @@ import socket
 import struct
 import time
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 
 from cluster.protocol.diagnosis import ProbeTimes
 from netplane.errors import NetworkError
 from netplane.kernel import links, netns
+from netplane.kernel.netlink import route
+from netplane.kernel.netlink.wire import ROUTE, NetlinkSocket
 from netplane.networks.overlay import Tunnel
 
 _VNI = 0
@@ -67,15 +70,22 @@ class Listener:
                 os.close(here)
         finally:
             os.close(host)
-        links.set_up("probe")
-        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETHERTYPE))
-        self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER)
-        self._socket.bind(("probe", _ETHERTYPE))
-        self._socket.setblocking(False)
+        with ExitStack() as made:
+            kernel = made.enter_context(closing(NetlinkSocket(ROUTE)))
+            made.callback(kernel.execute, [route.delete_link("probe")], "deleting the probes' device")
+            links.set_up("probe")
+            self._socket = made.enter_context(
+                socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETHERTYPE))
+            )
+            self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER)
+            self._socket.bind(("probe", _ETHERTYPE))
+            self._socket.setblocking(False)
+            self._made = made.pop_all()
 
     def close(self) -> None:
-        """Close the socket, which removes the device and its namespace."""
-        self._socket.close()
+        """Delete the device, and wait for that. It would go with its namespace, but a busy kernel takes
+        seconds for it, and refuses the next listener meanwhile."""
+        self._made.close()
 
     def heard(self, token: bytes) -> Iterator[tuple[str, int]]:
         """Yield the sender and outer packet size of each probe with this token since the last call."""
@@ -145,7 +155,7 @@ async def exchange(
         _collect(listener, token, heard)
     finally:
         if listener is not None:
-            listener.close()
+            await asyncio.to_thread(listener.close)
     return Exchange(tunnel.mtu, frozenset(nodes.keys() - unsent.keys()), heard, unsent, deaf, times)
 
 

@@ -73,6 +73,11 @@ def leave_bridge(name: str, group: int) -> bytes:
     return message(_NEWLINK, 0, body + u32(_IFLA_GROUP, group))
 
 
+def delete_link(name: str) -> bytes:
+    """Delete a link."""
+    return message(_DELLINK, 0, _link() + text(_IFLA_IFNAME, name))
+
+
 def delete_group(group: int) -> bytes:
     """Delete all links of a group at once: the kernel waits for its readers once, not once a link."""
     return message(_DELLINK, 0, _link() + u32(_IFLA_GROUP, group))

@@ -6,6 +6,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import TypeVar
@@ -35,16 +36,8 @@ class Node:
 
     def do(self, work: Callable[[], T]) -> T:
         """Run something there."""
-        results: list[T] = []
-
-        def run() -> None:
-            netns.enter_namespace(self.namespace)
-            results.append(work())
-
-        thread = threading.Thread(target=run)
-        thread.start()
-        thread.join()
-        return results[0]
+        with ThreadPoolExecutor(1, initializer=netns.enter_namespace, initargs=(self.namespace,)) as thread:
+            return thread.submit(work).result()
 
 
 @pytest.fixture
@@ -97,6 +90,16 @@ def test_whole_packets_arrive_also_beside_vxlan_that_is_in_use(nodes: tuple[Node
     before = two.do(links.list_links).keys()
     assert heard(one, two) == ({}, {"one": 1500})
     assert two.do(links.list_links).keys() == before
+
+
+def test_the_next_listener_starts_though_the_last_ones_namespace_lingers(nodes: tuple[Node, Node]) -> None:
+    one, two = nodes
+    listener, namespace = two.do(lambda: (probing.Listener(two.tunnel.address, PORT), netns.current()))
+    try:
+        listener.close()
+        assert heard(one, two) == ({}, {"one": 1500})
+    finally:
+        os.close(namespace)
 
 
 def test_a_hundred_nodes_that_send_at_once_are_all_heard(nodes: tuple[Node, Node]) -> None:
