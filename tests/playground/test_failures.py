@@ -256,18 +256,9 @@ def test_a_nodes_address_changes_while_it_runs(healthy: Cluster, image: str) -> 
     cluster.create("web", "--replicas", "3", "--publish", "8080:80", "--network", "shop", image=image)
     before = cluster.running("web", 3)
     host, old = "host3", cluster.address("host3")
-    net, new = old.rpartition(".")[0], f"{old.rpartition('.')[0]}.77"
+    new = f"{old.rpartition('.')[0]}.77"
     for gone, come in ((old, new), (new, old)):
-        script = (
-            f"ip address delete {gone}/24 dev eth0; ip address add {come}/24 dev eth0;"
-            f"ip route replace default via {net}.1"
-        )
-        assert cluster.playground.run(host, ["sh", "-c", script]).returncode == 0
-        node = eventually(
-            "it is registered where it is now",
-            lambda come=come: (found := cluster.nodes()[host])["Status"]["Addr"] == come and found,
-        )
-        assert node["Status"]["State"] == "ready"
+        change_address(cluster, host, gone, come)
         # Through the others' tunnels, and through its own to the others.
         for entry in (cluster.address("host1"), come):
             eventually(
@@ -282,6 +273,46 @@ def test_a_nodes_address_changes_while_it_runs(healthy: Cluster, image: str) -> 
             ),
         )
     assert {task["ID"] for task in cluster.running("web", 3)} == {task["ID"] for task in before}
+
+
+SLOW_AGENT = """
+import asyncio
+from shoal.daemon.main import main
+from shoal.daemon.swarm.member import Member
+
+async def restart_agent(self):
+    await self.agents.stop()
+    await asyncio.sleep(3)
+    await self.start_agent()
+
+Member.restart_agent = restart_agent
+main()
+"""
+
+
+def test_a_busy_node_keeps_its_tasks_when_its_address_changes(archive: Path) -> None:
+    """Its agent takes longer than three heartbeats to restart."""
+    with playground(hosts=2, managers=1, daemon=(sys.executable, "-c", SLOW_AGENT)) as cluster:
+        cluster.load(archive)
+        before = cluster.run("web", replicas=2)
+        assert cluster.spread(before) == ["host1", "host2"]
+        old = cluster.address("host2")
+        change_address(cluster, "host2", old, f"{old.rpartition('.')[0]}.77")
+        assert [task["ID"] for task in cluster.tasks("web")] == [task["ID"] for task in before]
+
+
+def change_address(cluster: Cluster, host: str, old: str, new: str) -> None:
+    """Replace a host's address, and wait until its node is ready at the new one."""
+    script = (
+        f"ip address delete {old}/24 dev eth0; ip address add {new}/24 dev eth0;"
+        f"ip route replace default via {old.rpartition('.')[0]}.1"
+    )
+    assert cluster.playground.run(host, ["sh", "-c", script]).returncode == 0
+    node = eventually(
+        "it is registered where it is now",
+        lambda: (found := cluster.nodes()[host])["Status"]["Addr"] == new and found,
+    )
+    assert node["Status"]["State"] == "ready"
 
 
 def answered(cluster: Cluster, address: str) -> str:

@@ -27,6 +27,8 @@ ADDRESS_TIMEOUT = 4 * SECOND
 """shoald waits this long for a missing address while the machine starts."""
 RENEWAL_TIMEOUT = SECOND
 """shoald waits this long for a lost address to return, as when its interface is set up anew."""
+SESSION_TIMEOUT = 2 * SECOND
+"""A moving node waits this long for a session from its new address before it restarts its agent."""
 LOST_POLL_SECONDS = 1.0
 """A node without an address looks for one this often."""
 ADDRESS_POLL = SECOND // 4
@@ -43,6 +45,7 @@ class Moving:
         self._member = member
         self._clock = clock
         self._advertise_address = advertise_address
+        self._reconnected = False  # since the address was lost
 
     async def follow(self) -> None:
         """Move the node whenever this machine's address changes, until cancelled.
@@ -65,6 +68,7 @@ class Moving:
                 if self._lost():
                     async with self._member.lock:
                         await self._move()
+                self._reconnected &= self._lost()
 
     def _lost(self) -> bool:
         """Whether the address of this node was this machine's, and is no more."""
@@ -83,10 +87,25 @@ class Moving:
         if now.advertise_address == before.advertise_address:
             return
         self._member.membership = now
+        await self._reconnect()
+        if self._reconnected:
+            await self._member.agents.connected(SESSION_TIMEOUT)
         await self._member.restart_agent()  # first: the others take a node for down that is silent for long
         if now.role is Role.MANAGER and self._member.proxy.attached:
             await self._member.stop_manager(MOVING)
             await self._member.resume_manager()
+
+    async def _reconnect(self) -> None:
+        """Reopen the session, once, as soon as another address reaches the managers.
+
+        The old session is silent, which leaves the node three heartbeats. A busy node needs longer to move.
+        The leader sees the new session close when the agent restarts, and then waits as for any restart.
+        """
+        agents, managers = self._member.agents, [each.address for each in self._member.other_managers]
+        if not self._reconnected and agents.has_session and await asyncio.to_thread(source_towards, managers):
+            self._reconnected = True
+            await agents.subnets()  # else a session from a new subnet seems to come through NAT
+            agents.reconnect()
 
     async def settle(self, membership: Membership, timeout: int = ADDRESS_TIMEOUT) -> Membership:
         """Return the membership with the node's current address. The managers learn of it from the node's
@@ -95,6 +114,7 @@ class Moving:
         while not wanted and membership.advertise_local and self._clock.monotonic() < deadline:
             if membership.address in await asyncio.to_thread(own_addresses):
                 break
+            await self._reconnect()
             await self._clock.sleep(ADDRESS_POLL)
         now, problem = await asyncio.to_thread(
             lambda: settled(
