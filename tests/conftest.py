@@ -10,7 +10,10 @@ from hypothesis import HealthCheck, settings
 from tests.suite import durations
 
 # Properties are tested by how many examples, not by how fast, as the machine may be busy.
-settings.register_profile("shoal", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "shoal", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.register_profile("random", settings.get_profile("shoal"), derandomize=False, print_blob=True)
 settings.load_profile("shoal")
 
 # What a shell starts in the background ignores Ctrl-C, and so would the programs that the tests interrupt.

@@ -81,7 +81,7 @@ def changed(whole: bytes, place: int, bits: int = 1) -> bytes:
     return whole[:place] + bytes([whole[place] ^ bits]) + whole[place + 1 :]
 
 
-@settings(deadline=None, derandomize=True)
+@settings(deadline=None)
 @given(st.binary(min_size=8, max_size=1430), st.sampled_from((6, 17)), st.integers(0, 255))
 def test_headers_are_added_and_removed(run: Run, content: bytes, protocol: int, tos: int) -> None:
     inner = frame(HERE, THERE, content, protocol, tos)

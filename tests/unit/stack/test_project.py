@@ -211,7 +211,7 @@ def test_shoals_options_merge_however_they_are_nested(folder: Folder) -> None:
     }
 
 
-@settings(max_examples=200, derandomize=True, deadline=None)
+@settings(max_examples=200, deadline=None)
 @given(st.text("aA${}:-+?\\\"' #=\n\t"))
 def test_quoted_texts_come_back_and_others_never_crash(text: str) -> None:
     assert substitute(text.replace("$", "$$"), {}, print) == text

@@ -9,7 +9,7 @@ from cluster.seams import SECOND
 from cluster.values.reference import Reference, is_image
 from cluster.values.timestamps import parse_timestamp
 
-quick = settings(max_examples=300, derandomize=True, deadline=None)
+quick = settings(max_examples=300, deadline=None)
 words = st.from_regex(r"[a-z0-9]{1,6}((\.|_|__|-{1,3})[a-z0-9]{1,4}){0,2}", fullmatch=True)
 paths = st.lists(words, min_size=1, max_size=3).map("/".join)
 domains = st.sampled_from(["localhost", "registry:5000", "Big", "r.example.org", "[::1]:443", "1.2.3.4"])

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from cluster.errors import InvalidArgument
 from cluster.values.pairs import fields, labels, pairs
 
-quick = settings(max_examples=300, derandomize=True, deadline=None)
+quick = settings(max_examples=300, deadline=None)
 keys = st.text("abcXYZ.-_/0", min_size=1, max_size=8)
 values = st.text(st.characters(exclude_categories=["Cs", "Cc"]), max_size=12)
 

@@ -8,7 +8,7 @@ from cluster.errors import InvalidArgument
 from cluster.values.addresses import address, is_ip
 from cluster.values.ports import Protocol, Published, container_port, host_and_port, port_range, published
 
-quick = settings(max_examples=300, derandomize=True, deadline=None)
+quick = settings(max_examples=300, deadline=None)
 ranges = st.tuples(st.integers(1, 65535), st.integers(0, 20)).map(
     lambda pair: range(pair[0], min(pair[0] + pair[1], 65535) + 1)
 )

@@ -12,7 +12,7 @@ from cluster.errors import InvalidArgument
 from cluster.values.quantities import duration, duration_text, nano_cpus, size
 
 MOST = (1 << 63) - 1
-quick = settings(max_examples=300, derandomize=True, deadline=None)
+quick = settings(max_examples=300, deadline=None)
 digits = st.text("0123456789", max_size=12)
 numbers = st.tuples(digits, st.none() | digits).filter(lambda parts: parts[0] or parts[1])
 """Digits before and after a point, at least one on either side; None: no point."""

@@ -12,7 +12,7 @@ from cluster.values.quantities import whole
 from manager.settings import parse_settings
 from shoal.daemon.settings.kinds import Number, Switch
 
-quick = settings(max_examples=300, derandomize=True, deadline=None)
+quick = settings(max_examples=300, deadline=None)
 MOST = (1 << 63) - 1
 # https://pkg.go.dev/strconv#ParseBool
 GO = {
