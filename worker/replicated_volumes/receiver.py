@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from cluster.cancellation import whole
 from cluster.errors import ShoalError
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import IMAGE, Named, OlderManagers, Verdict, Wanted
@@ -63,11 +64,14 @@ class CopyReceiver:
         if self._local.running(name):
             raise CopyFailed("a container of this node uses the copy")
         if not replaceable(contents.state, verdict) and not contents.is_empty():
-            old = new_set_aside("overtaken" if contents.state.generation else "found", self._clock.now())
-            await blocking(contents.swap, await blocking(contents.stage), old, State("blank"))
-            log.warning("volume %s: this node's data is not the present one, and is set aside", name)
-            self._changed()
+            await whole(self._set_aside(name, contents))  # a new duty cancels this one at any time
         return verdict.lineage if verdict else 0
+
+    async def _set_aside(self, name: str, contents: Contents) -> None:
+        old = new_set_aside("overtaken" if contents.state.generation else "found", self._clock.now())
+        await blocking(contents.swap, await blocking(contents.stage), old, State("blank"))
+        log.warning("volume %s: this node's data is not the present one, and is set aside", name)
+        self._changed()
 
     async def show_newer(self, name: str, generation: int) -> None:
         """Set aside data that restored managers don't know of, so that users see it while the owner is away.

@@ -136,6 +136,24 @@ async def test_newer_data_stays_in_place_for_a_time_and_is_then_set_aside(tmp_pa
     assert (contents.is_empty(), len(contents.set_aside())) == (True, 1)
 
 
+async def test_data_that_a_cancelled_duty_has_set_aside_is_reported(tmp_path, monkeypatch, caplog) -> None:
+    node, changed, loop = Node(tmp_path), asyncio.Event(), asyncio.get_running_loop()
+    contents = await node.has(State("present", 1))
+    swap = contents.swap
+
+    def interrupted(*arguments):
+        loop.call_soon_threadsafe(duty.cancel)
+        return swap(*arguments)
+
+    monkeypatch.setattr(contents, "swap", interrupted)
+    duty = asyncio.create_task(CopyReceiver(node.local, node, node.clock, changed.set).make_way("data", 1))
+    with pytest.raises(asyncio.CancelledError):
+        await duty
+    assert len(contents.set_aside()) == 1
+    assert changed.is_set()
+    assert "is set aside" in caplog.text
+
+
 @pytest.mark.parametrize(("listed", "set_aside"), [(False, 1), (True, 0)])
 async def test_newer_data_is_shown_while_the_owner_is_away(
     tmp_path: Path, listed: bool, set_aside: int
