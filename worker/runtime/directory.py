@@ -42,7 +42,9 @@ from worker.runtime.user_namespaces import UserNamespace
 log = logging.getLogger("shoal.runtime")
 
 CONFIG, STATE = "container.json", "state.json"
-
+REMOVED = ".removed"
+"""A container's directory gets this suffix before its files are deleted."""
+_ID = re.compile("[0-9a-f]{64}")
 
 _TMPFS_MAGIC, _RAMFS_MAGIC = 0x01021994, 0x858458F6
 _SECRET_FLAGS = syscalls.MS_NOSUID | syscalls.MS_NODEV | syscalls.MS_NOEXEC
@@ -172,7 +174,10 @@ class Layout:
         """Yield each container on disk; its config is None for debris, its state None if it was lost."""
         for entry in sorted(os.scandir(self.root), key=lambda item: item.name):
             home, paths = Path(entry.path), self.of(entry.name)
-            if not (re.fullmatch("[0-9a-f]{64}", entry.name) or (home / CONFIG).exists()):
+            if home.suffix == REMOVED and _ID.fullmatch(home.stem):
+                yield entry.name, None, None
+                continue
+            if not (_ID.fullmatch(entry.name) or (home / CONFIG).exists()):
                 continue  # it is not Shoal's, such as lost+found
             config = None
             state: ContainerState | None = ContainerState()  # none was stored before the first start

@@ -325,7 +325,7 @@ class Launcher:
         paths = self.layout.of(id)
         self.clear(id)
         rootfs.remove_tree(paths.unsaved)
-        doomed = paths.home.with_name(f"{id.partition('.')[0]}.removed")
+        doomed = paths.home.with_suffix(directory.REMOVED)
         if paths.home.exists():
             # Renamed first: a removal cut short leaves debris, never half a container.
             paths.home.rename(doomed)

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, NotFound
 from cluster.seams import SECOND, SystemClock, system_random
 from cluster.spec import HealthConfig, Mount, TmpfsOptions, VolumeOptions
 from tests.host.runtime.conftest import PARENT, Node
@@ -88,6 +88,21 @@ async def test_after_a_power_loss(node: Node, config: MakeConfig) -> None:
     assert not torn.exists()
     await second.remove(made.id)  # with the process that was believed dead
     assert not Path(f"/proc/{state.pid}").exists()
+
+
+@pytest.mark.parametrize("deleted", [(), ("container.json",)])
+async def test_an_interrupted_removal_is_finished(node: Node, config: MakeConfig, deleted) -> None:
+    first = await node.runtime()
+    made = replace(config("true"), id=os.urandom(32).hex())
+    await first.create(made)
+    await first.close()
+    doomed = (node.root / made.id).rename(node.root / f"{made.id}.removed")
+    for name in deleted:
+        (doomed / name).unlink()
+    second = await node.runtime()
+    with pytest.raises(NotFound):
+        second.get(made.id)
+    assert not doomed.exists()
 
 
 async def test_an_ended_monitor_is_noticed(runtime: OCIRuntime, config: MakeConfig, node: Node) -> None:
