@@ -208,12 +208,14 @@ def test_connections_that_a_vanished_task_never_answered_choose_again(lab: Lab) 
     cluster = Cluster(lab, 2)
     netns = cluster.task("t1", 1, 10)
     cluster.hosts[0].run("for i in eth0 eth1; do ip link set $i down; done", netns)
+    cluster.task("t2", 2, 11)  # beforehand: its start can take longer than the client waits
+    cluster.serving("t2", serving=False)
     with ThreadPoolExecutor(1) as pool:
         answer = pool.submit(cluster.through, 2)
         waiting = f"conntrack -L -p tcp --dport {PORT} 2>/dev/null"
         while "UNREPLIED" not in cluster.hosts[1].run(waiting):
             assert not answer.done(), answer.result()
-        cluster.task("t2", 2, 11)
+        cluster.serving("t2", serving=True)
         cluster.serving("t1", serving=False)
         assert answer.result()[0].startswith("t2 ")
 

@@ -119,12 +119,13 @@ def fetched_file(engine: Cluster, port: int) -> str:
 
 
 def test_who_goes_away_breaks_nothing_off(engine: Cluster) -> None:
-    slow = "trap 'sleep 2; exit' TERM; while :; do sleep 0.1; done"
+    slow = "trap 'echo stopping; sleep 2; exit' TERM; echo ready; while :; do sleep 0.1; done"
     engine.docker("run", "-d", "--name", "slow", "busybox", "sh", "-c", slow)
+    eventually("it has set its trap", lambda: "ready" in engine.docker("logs", "slow"))
     before = engine.docker("inspect", "-f", "{{.State.StartedAt}}", "slow")
     host = engine.playground.host("host1").docker_host
     restart = subprocess.Popen(["docker", "--host", host, "restart", "slow"], stdout=subprocess.DEVNULL)
-    time.sleep(0.5)  # it has asked, and is not answered yet
+    eventually("the client has asked", lambda: "stopping" in engine.docker("logs", "slow"))
     restart.kill()
     restart.wait()
     started = "{{.State.StartedAt}}"
