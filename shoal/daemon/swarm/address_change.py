@@ -102,7 +102,9 @@ class Moving:
         The leader sees the new session close when the agent restarts, and then waits as for any restart.
         """
         agents, managers = self._member.agents, [each.address for each in self._member.other_managers]
-        if not self._reconnected and agents.has_session and await asyncio.to_thread(source_towards, managers):
+        if self._reconnected or not agents.has_session:
+            return
+        if await asyncio.to_thread(source_towards, managers):
             self._reconnected = True
             await agents.subnets()  # else a session from a new subnet seems to come through NAT
             agents.reconnect()
