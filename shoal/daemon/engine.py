@@ -155,5 +155,5 @@ def _hold_volumes(runtime: OCIRuntime, store: VolumeStore) -> None:
     for config, _ in runtime.list():
         for mount in config.mounts:
             if mount.volume_name:
-                store.acquire(mount.volume_name, config.id)
+                store.add_user(mount.volume_name, config.id)
     store.take_up({config.id: state.started_at > 0 for config, state in runtime.list()})

@@ -52,8 +52,30 @@ def test_foreign_files_in_the_data_root_do_not_stop_a_node() -> None:
         cluster.wait_ready(1)
         cluster.docker("system", "df")
         cluster.docker("system", "prune", "--all", "--volumes", "--force")
-        for part in (".", "volumes", "containers", "images"):
+        for part in (".", "volumes", "containers", "images", "images/l", "images/configs"):
             assert [name for name in foreign if not (data / part / name).exists()] == [], part
+
+
+def test_what_an_operator_moved_copied_or_mounted_stays(archive: Path) -> None:
+    with playground(hosts=1, managers=0) as cluster:
+        cluster.load(archive)
+        data = cluster.playground.host("host1").data
+        made = cluster.docker("create", "-v", "moved:/moved", "-v", "/anonymous", "busybox", "true")
+        (mounted,) = set(cluster.docker("volume", "ls", "--quiet").split()) - {"moved"}
+        cluster.playground.stop_daemon("host1")
+        script = (
+            f"cd {data}; cp -a containers/{made} containers/{made}.bak; "
+            "mv volumes/moved/_data volumes/moved/old; "
+            f"mkdir nas; touch nas/file; mount --bind nas volumes/{mounted}/_data"
+        )
+        assert cluster.playground.run("host1", ["sh", "-ec", script]).returncode == 0
+        cluster.playground.restart_daemon("host1")
+        assert "moved/_data" in cluster.refused("start", made)
+        cluster.docker("rm", "--volumes", made)
+        assert "unmount it first" in cluster.refused("volume", "rm", mounted)
+        cluster.docker("volume", "prune", "--all", "--force")
+        for kept in ("nas/file", "volumes/moved/old", f"containers/{made}.bak"):
+            assert (data / kept).exists()
 
 
 def test_a_hangup_reloads_the_configuration(tmp_path: Path) -> None:

@@ -183,9 +183,11 @@ class _Handlers:
             if self._volumes.users(volume.name):
                 continue
             size = 0 if volume.mount_options else await asyncio.to_thread(size_of, volume.path)
-            if self._volumes.users(volume.name):  # a container has come meanwhile
+            try:
+                self._volumes.remove(volume.name, force=True)
+            except Conflict as error:  # a container has come meanwhile, or something is mounted on it
+                log.warning("a volume is not pruned", extra={"error": str(error)})
                 continue
-            self._volumes.remove(volume.name, force=True)
             removed.append(volume.name)
             freed += size
         self._engine.events.tell("volume", "prune", "", {"reclaimed": str(freed)})

@@ -30,7 +30,7 @@ from worker.images.catalog import Catalog, ImageRecord, check_name
 from worker.images.config import ConfigDocument, decode_config, image_config
 from worker.images.digest import digest_of, hex_of
 from worker.images.errors import InvalidImage, NoSuchImage
-from worker.images.layers import LayerStore, write_durably
+from worker.images.layers import LayerStore, sweep_documents, write_durably
 from worker.images.layout import ExportedImage, manifest_descriptor
 from worker.images.manifest import Descriptor
 from worker.images.model import Image
@@ -260,7 +260,8 @@ class ImageIndex:
         record, reference = self.catalog.find(source), check_name(Reference.parse(target))
         if reference.digest:
             raise InvalidArgument(f"{target!r}: a tag can't have a digest")
-        await self.change(lambda: self.name(record.id, [reference]))
+        with self.held(record.id):
+            await self.change(lambda: self.name(record.id, [reference]))
         self.notice("tag", record.id, {**self.labels(record.id), "name": reference.familiar})
 
     def tell_tag(self, image: Image, name: Reference | None) -> None:
@@ -269,13 +270,15 @@ class ImageIndex:
             self.notice("tag", image.id, {**image.config.labels, "name": name.familiar})
 
     @contextmanager
-    def held(self, image: Image) -> Iterator[None]:
-        """Keep an image from being deleted during this context, as while a container is created."""
-        self.in_use[image.id] += 1
+    def held(self, image: Image | str) -> Iterator[None]:
+        """Keep an image from being deleted during this context, as while a container is created. An image
+        that is yet to be recorded is held by its id."""
+        image_id = image if isinstance(image, str) else image.id
+        self.in_use[image_id] += 1
         try:
             yield
         finally:
-            self.in_use[image.id] -= 1
+            self.in_use[image_id] -= 1
             self.in_use += Counter()
 
     @asynccontextmanager
@@ -302,6 +305,4 @@ class ImageIndex:
     def sweep_configs(self) -> None:
         """Delete configurations whose image was never recorded, or is forgotten; blocks."""
         known = {self.config_path(record.id) for record in self.catalog.all()}
-        for path in list(self._configs.iterdir()):
-            if path not in known and not path.is_dir():
-                path.unlink()
+        sweep_documents(self._configs, known)

@@ -15,11 +15,12 @@ import base64
 import ctypes
 import logging
 import os
+import re
 import shutil
 import stat
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -34,6 +35,8 @@ from worker.images.tar_split import whole
 
 _log = logging.getLogger("shoal.images")
 _KEY_BYTES = 13
+_KEY = re.compile("[a-z2-7]{21}")
+_DOCUMENT = re.compile(r"\.?[0-9a-f]{64,}\.json(\.new)?")
 _COPY = 1 << 20
 _ROOT_MODE = 0o755
 """Of a root directory that the layer itself does not mention."""
@@ -73,6 +76,8 @@ class LayerStore:
         for leftover in list(self._tmp.iterdir()):
             _remove(leftover)
         for directory in list(self._layers_dir.iterdir()):
+            if not _KEY.fullmatch(directory.name):
+                continue  # it is not Shoal's
             try:
                 layer = msgspec.json.decode((directory / "layer.json").read_bytes(), type=Layer)
             except (OSError, *UNREADABLE) as error:
@@ -228,3 +233,10 @@ def _remove(path: Path) -> None:
         shutil.rmtree(path)
     else:
         path.unlink(missing_ok=True)
+
+
+def sweep_documents(folder: Path, needed: Container[Path]) -> None:
+    """Delete a folder's unneeded `DIGEST.json` files, and half-written ones. Others are not Shoal's."""
+    for path in list(folder.glob("*")):
+        if path not in needed and _DOCUMENT.fullmatch(path.name):
+            path.unlink()

@@ -13,7 +13,7 @@ import msgspec
 from cluster.errors import ShoalError
 from worker.images.config import MAX_CONFIG_BYTES
 from worker.images.digest import hex_of
-from worker.images.layers import write_durably
+from worker.images.layers import sweep_documents, write_durably
 from worker.images.manifest import Descriptor, Document, Index, Manifest, decode_document
 from worker.images.registry import RegistryClient
 
@@ -115,9 +115,7 @@ class Statements:
             for origin in origins
             for descriptor in (origin.manifest, *(each.descriptor for each in origin.statements))
         }
-        for path in list(self._root.iterdir()) if self._root.exists() else ():
-            if path not in needed and not path.is_dir():
-                path.unlink()
+        sweep_documents(self._root, needed)
 
     def _path(self, digest: str) -> Path:
         return self._root / f"{hex_of(digest)}.json"

@@ -21,7 +21,7 @@ from worker.replicated_volumes.state import State
 from worker.runtime.rootfs import remove_tree
 from worker.runtime.spawn import ENVIRONMENT
 from worker.syscalls import exchange, sync_file_system
-from worker.volumes.store import size_of, write_durably
+from worker.volumes.store import DISK_IMAGE, size_of, write_durably
 
 DATA, INCOMING, EARLIER, ASIDE = "_data", "incoming", "earlier", "aside"
 _DEFAULT_ACL = "system.posix_acl_default"
@@ -35,7 +35,7 @@ class Storage:
 
     def __init__(self, data: Path) -> None:
         self.data, self._home = data, data.parent
-        self._image, self._new_image = self._home / "disk.img", self._home / "disk.new"
+        self._image, self._new_image = self._home / DISK_IMAGE, self._home / "disk.new"
         self._disk = self._home / "disk"
         self._packed = self._home / "packed"
         """While it exists beside the image, the folder's own files are left-overs."""

@@ -187,6 +187,9 @@ class Layout:
                 log.warning(
                     "container without a readable record", extra={"path": str(home), "why": str(error)}
                 )
+            if config is not None and config.id != entry.name:
+                log.warning("ignoring a copy of a container's directory", extra={"path": str(home)})
+                continue
             try:
                 state = decode_state(_read(paths, STATE))
             except FileNotFoundError:

@@ -56,3 +56,10 @@ def is_mount_point(path: Path) -> bool:
     """Return whether a path is a mount point; unlike os.path.ismount, also for a bind mount."""
     path = path.resolve()
     return mount_of(path).point == str(path)
+
+
+def mounted_within(folder: Path) -> Path | None:
+    """Return a mount point that is this folder or lies below it, if there is one."""
+    prefix = f"{folder.resolve()}/"
+    entries = parse(Path("/proc/thread-self/mountinfo").read_text(errors="surrogateescape"))
+    return next((Path(each.point) for each in entries if f"{each.point}/".startswith(prefix)), None)

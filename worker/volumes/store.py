@@ -18,6 +18,7 @@ from cluster.volumes import replicated
 from cluster.volumes.local_options import check_local_options
 from worker.runtime.copy_up import MIRROR, undo_filling
 from worker.runtime.filesystems import unmount_volume
+from worker.runtime.mountinfo import mounted_within
 from worker.runtime.rootfs import private_directory, remove_tree
 
 log = logging.getLogger("shoal.volumes")
@@ -31,6 +32,9 @@ _RECORD, _TIE = "volume.json", "tied"
 _USED = "used"
 _TEMPORARY = (".new-", ".staged-", ".removed-")
 """The store's temporary folders begin so. Other hidden ones, such as `.snapshots`, are not Shoal's."""
+_BOOKKEEPING = {_RECORD, f"{_RECORD}.new", _TIE, _USED}
+DISK_IMAGE = "disk.img"
+"""A replicated volume with this file has its data in it."""
 STAGED = "staged"
 """Data on its way into or out of a sync volume is copied to this folder. The source still has all of it."""
 
@@ -99,21 +103,26 @@ class VolumeStore:
         private_directory(root)
         for home in sorted(root.iterdir()):
             if home.name.startswith("."):
-                if home.name.startswith(_TEMPORARY) and home.is_dir():
-                    remove_tree(home)
+                if home.name.startswith(_TEMPORARY):
+                    _remove_leftover(home)
             elif (home / "_data").is_dir():
                 self._volumes[home.name] = self._load(home)
-            elif (home / MIRROR).exists():  # somebody has removed the mount point; the data lies beside it
+            elif self._has_disk(home):  # somebody has removed the mount point; the data lies beside it
                 with suppress(OSError):  # it is made again for the mount
                     (home / "_data").mkdir(mode=0o755)
                 self._volumes[home.name] = self._load(home)
             elif (home / _RECORD).exists():
                 self._without_data(home)
 
+    def _has_disk(self, home: Path) -> bool:
+        if (home / DISK_IMAGE).exists() and self._load(home).driver == replicated.DRIVER:
+            return True
+        return (home / MIRROR).exists()
+
     def _without_data(self, home: Path) -> None:
         """Remove a creation that was cut short, but keep a folder whose `_data` somebody has moved."""
-        if {each.name for each in home.iterdir()} <= {_RECORD, _TIE, _USED}:
-            remove_tree(home)
+        if set(os.listdir(home)) <= _BOOKKEEPING:
+            _remove_leftover(home)
             return
         if self._load(home).driver == replicated.DRIVER:  # its records must not vouch for new, empty data
             home = home.rename(self._root / f".kept-{home.name[:200]}-{self._clock.now()}")
@@ -129,7 +138,7 @@ class VolumeStore:
                 with suppress(OSError):  # one bad disk must not keep shoald from starting
                     remove_tree(volume.path.with_name(STAGED))
             if volume.owner and volume.owner not in containers and self._tie(volume.name).exists():
-                self.remove(volume.name)
+                self._remove_with_owner(volume.name)
             elif not any(containers.get(user) for user in self.users(volume.name)):
                 undo_filling(volume.path)
 
@@ -189,6 +198,8 @@ class VolumeStore:
         if known is not None:
             return known
         home = self._root / name
+        if driver == "local" or (home / _RECORD).exists():
+            _check_vacant(home)
         volume = Volume(
             name=name,
             created_at=self._clock.now(),
@@ -270,8 +281,12 @@ class VolumeStore:
     def acquire(self, name: str, container: str) -> Volume:
         """Note that a container uses a volume."""
         volume = self.get(name)
-        self._users.setdefault(name, set()).add(container)
+        self.add_user(name, container)
         return volume
+
+    def add_user(self, name: str, container: str) -> None:
+        """Note that a container names a volume, which somebody may have moved or deleted by hand."""
+        self._users.setdefault(name, set()).add(container)
 
     def note_use(self, name: str, at: int) -> None:
         """Record that a task, which was created `at`, has started with write access to a volume."""
@@ -309,10 +324,18 @@ class VolumeStore:
                 continue
             del self._users[name]
             self._let_go(name)
-            if remove_own and name in self._volumes and self._volumes[name].owner == container:
-                self.remove(name)
+            own = name in self._volumes and self._volumes[name].owner == container
+            if remove_own and own and self._remove_with_owner(name):
                 removed.append(name)
         return removed
+
+    def _remove_with_owner(self, name: str) -> bool:
+        try:
+            self.remove(name)
+        except Conflict as error:
+            log.warning("a removed container's volume stays", extra={"error": str(error)})
+            return False
+        return True
 
     def remove(self, name: str, force: bool = False) -> None:
         """Remove a volume and its data. With `force` an unknown name is no error."""
@@ -324,11 +347,17 @@ class VolumeStore:
         if users:
             raise Conflict(f"remove {name}: volume is in use - [{', '.join(sorted(users))}]")
         self._let_go(name, must=True)
+        volume = self._volumes[name]
+        if volume.driver == "local" and (point := _foreign_mount(volume.path)):
+            raise Conflict(f"remove {name}: a file system is mounted at {point}: unmount it first")
         doomed = self._root / f".removed-{self._rng.getrandbits(64):016x}"
         with suppress(FileNotFoundError):  # somebody has deleted its directory by hand
             (self._root / name).rename(doomed)
         self.notice("destroy", self._volumes.pop(name))
-        self._sweep(doomed)
+        if doomed.is_symlink():
+            _remove_leftover(doomed)
+        else:
+            self._sweep(doomed)
 
     def _let_go(self, name: str, *, must: bool = False) -> None:
         """Unmount the file system behind a volume that nobody uses any more; its files stay."""
@@ -341,6 +370,38 @@ class VolumeStore:
             if must:
                 raise Conflict(f"remove {name}: its file system can't be unmounted: {error}") from error
             log.warning("can't unmount a volume", extra={"volume": name, "error": str(error)})
+
+
+def _foreign_mount(data: Path) -> Path | None:
+    """Return a mount point that a volume's removal would empty. Links are not followed by a removal."""
+    if data.parent.is_symlink() or data.is_symlink():
+        return None
+    return data.parent if data.parent.is_mount() else mounted_within(data)
+
+
+def _remove_leftover(home: Path) -> None:
+    """Remove a folder that is no volume any more. What can't be removed must not stop shoald."""
+    try:
+        if home.is_symlink():
+            log.warning("a removed volume was a link; its files stay", extra={"path": os.readlink(home)})
+            home.unlink()
+        elif point := mounted_within(home):
+            log.warning("a removed volume stays until this is unmounted", extra={"path": str(point)})
+        else:
+            remove_tree(home)
+    except OSError as error:
+        log.error("can't remove a volume's files", extra={"path": str(home), "error": str(error)})
+
+
+def _check_vacant(home: Path) -> None:
+    """Raise Conflict if a new, empty volume would hide files in its folder, and delete them one day."""
+    if not home.is_dir() or (home / "_data").is_dir():
+        return
+    if found := set(os.listdir(home)) - _BOOKKEEPING - {"lost+found"}:
+        raise Conflict(
+            f"create {home.name}: {home} has {min(found)!r}, but no folder _data: "
+            "put _data back, or move the whole folder away"
+        )
 
 
 def check_name(name: str) -> None:

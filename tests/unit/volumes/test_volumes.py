@@ -52,11 +52,35 @@ def test_data_that_somebody_has_renamed_outlasts_restarts(tmp_path: Path, driver
     assert data.parent.exists() == (driver == "local")
 
 
+def test_no_empty_volume_hides_data_that_somebody_has_renamed(tmp_path: Path) -> None:
+    data = store(tmp_path).create("data").path
+    data.rename(data.with_name("_data.old"))
+    with pytest.raises(Conflict, match=r"has '_data\.old', but no folder _data"):
+        store(tmp_path).create("data")
+
+
+def test_a_volume_in_a_disk_image_gets_its_mount_point_back(tmp_path: Path) -> None:
+    data = store(tmp_path).create("data", driver="shoal").path
+    data.with_name("disk.img").touch()
+    data.rmdir()
+    assert store(tmp_path).get("data").path.is_dir()
+
+
+def test_removing_a_linked_volume_removes_the_link(tmp_path: Path, caplog) -> None:
+    home = store(tmp_path).create("data").path.parent
+    home.symlink_to(home.rename(tmp_path / "disk"))
+    home.with_name(".removed-1").symlink_to(tmp_path / "disk")
+    store(tmp_path).remove("data")
+    assert list(home.parent.iterdir()) == []
+    assert (tmp_path / "disk/_data").is_dir()
+    assert "its files stay" in caplog.text
+
+
 def test_a_link_to_a_disk_that_is_not_mounted_yet_stays(tmp_path: Path) -> None:
     data = store(tmp_path).create("data").path
     data.rmdir()
     data.symlink_to(tmp_path / "disk")
-    with pytest.raises(FileExistsError):
+    with pytest.raises(Conflict, match="no folder _data"):
         store(tmp_path).create("data")
     (tmp_path / "disk").mkdir()
     assert store(tmp_path).get("data").path.is_symlink()
