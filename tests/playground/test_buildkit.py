@@ -435,3 +435,19 @@ def replay(engine: Cluster) -> Iterator[Engine]:
 def test_a_recorded_case_ends_as_with_buildkit(replay: Engine, record: recorded.Record) -> None:
     found = replay.build(record.case)
     assert verdict(record.answer, found) is record.verdict, found.refusal or record.answer.differences(found)
+
+
+def test_prunes_break_no_build(engine: Cluster, build: Build, tmp_path: Path) -> None:
+    path, api = context(tmp_path / "context", "FROM busybox\nRUN echo one >/one"), engine.client().api
+    ways = {
+        "buildkit": lambda: build("--no-cache", "--tag", "pruned:buildkit", path).check_returncode(),
+        "classic": lambda: engine.client().images.build(path=path, tag="pruned:classic", nocache=True),
+    }
+    for name, way in ways.items():
+        with ThreadPoolExecutor(1) as pool:
+            building = pool.submit(way)
+            while not building.done():
+                api.prune_containers()
+                api.prune_images()
+        building.result()
+        assert engine.docker("run", "--rm", "--pull=never", f"pruned:{name}", "cat", "/one") == "one"

@@ -118,7 +118,11 @@ async def build(
             if outputs:
                 await control.build_files(options, session, progress, upload, outputs)
                 return None
-            return await control.build(options, session, progress, upload)
+            image = await control.build(options, session, progress, upload)
+            if image is not None:
+                for tag in tags:  # at once: a prune takes an image without a name
+                    await images.tag(image.id, tag.familiar)
+            return image
         finally:
             progress.end()
 
@@ -130,8 +134,6 @@ async def build(
         image = await working
         if image is not None:
             await stream.send({"id": "moby.image.id", "aux": {"ID": image.id}})
-            for tag in tags:
-                await images.tag(image.id, tag.familiar)
     except (ShoalError, OSError) as error:
         await stream.fail(error, error_line(error))
     finally:

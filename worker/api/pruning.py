@@ -1,6 +1,6 @@
 """POST /containers/prune removes every stopped container that matches the filters.
 
-Those of tasks are left to their services, which keep them for their logs.
+Those of tasks are left to their services, which keep them for their logs. A build removes its own.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ async def pruned(engine: Engine, containers: Containers, request: web.Request) -
     before = wanted.until(SystemClock().now())
     removed, freed = [], 0
     for config, state in list(engine.runtime.list()):
-        if not config.record or state.running or not wanted.labels(config.labels):
+        if not config.record or config.build_step or state.running or not wanted.labels(config.labels):
             continue
         if containers.restarting(config.id) or (before is not None and config.created_at >= before):
             continue

@@ -83,7 +83,7 @@ class Builder:
             bases = Bases(self.engine.images, order, reports, stack)
             try:
                 state = await run.result(await plan.make(read, order, escape, bases.resolve), reports)
-                made = await self._finish(order, state, run.epoch, listed=keeping is None)
+                made = await self._finish(order, state, run.epoch, stack, listed=keeping is None)
                 if keeping is not None:
                     keeping.enter_context(self.engine.images.held(made))
                 else:
@@ -141,7 +141,9 @@ class Builder:
             freed += await asyncio.to_thread(remove, unused_since)
         return gone, freed
 
-    async def _finish(self, order: BuildOptions, state: State, epoch: int | None, *, listed: bool) -> Image:
+    async def _finish(
+        self, order: BuildOptions, state: State, epoch: int | None, holding: ExitStack, *, listed: bool
+    ) -> Image:
         labels = {**state.config.labels, **order.labels}
         steps = self.cache.chain(state.key) if order.tells_steps else None
         config = changed(state.config, created=state.made or now(), labels=labels, build_steps=steps)
@@ -152,7 +154,7 @@ class Builder:
         if epoch is not None:
             config = history.dated(config, state.inherited, epoch)
         return await self.engine.images.assemble(
-            config, state.files, step=not listed, private_to=order.private_to
+            config, state.files, step=not listed, private_to=order.private_to, holding=holding
         )
 
     def _users(self) -> list[ImageUser]:
@@ -225,16 +227,16 @@ class _Run:
             key = cache_key(key, "of stack", owner.stack, owner.refreshed_at)
         found = cache.find(key) if cached else None
         if found is not None:
+            self._hold(found)
             report.cached()
         else:
             config = state.config
             bare = ImageConfig(architecture=config.architecture, os=config.os, created=now())
             async with make() as made:
                 found = await self._builder.engine.images.add_layer(
-                    made, bare, state.files, step=True, private_to=self.order.private_to
+                    made, bare, state.files, step=True, private_to=self.order.private_to, holding=self._stack
                 )
             cache.put(key, state.key, found, what)
-        self._hold(found)
         return replace(state, files=found, key=key)
 
     def known(self, state: State) -> bool:

@@ -60,6 +60,7 @@ class _Solve:
         self.listed = self.tells_steps = True
         self.epoch: int | None = None
         self.keeping = ExitStack()
+        self.ended = False
 
 
 class Control:
@@ -150,6 +151,7 @@ class Control:
             record.error.code, record.error.message = Status.CANCELLED.value, "context canceled"
             raise
         finally:
+            solve.ended = True
             solve.keeping.close()
             solve.progress.end()
             if request.attrs and not request.internal:  # without any it is a talk before the build
@@ -271,6 +273,8 @@ class Control:
         image = await _told(
             self.build(options, solve.session, solve.progress, keeping=keeping, inputs=inputs)
         )
+        if not solve.ended:
+            solve.keeping.enter_context(self._builder.engine.images.held(image))  # until it has its names
         reference = f"{len(solve.images) + 1}"
         solve.images[reference], solve.epoch = image, _epoch(options)
         return reference
@@ -292,8 +296,9 @@ class Control:
         images = self._builder.engine.images
         results = {name: images.get(each) for name, each in solve_request.input_images(inputs or {}).items()}
         async with AsyncExitStack() as stack:
+            holding = stack.enter_context(ExitStack())  # it closes last, so no prune comes before the return
             for result in results.values():
-                stack.enter_context(images.held(result))
+                holding.enter_context(images.held(result))
             asked = await stack.enter_async_context(self._asked(options, session, progress, upload))
             order = await asked.order(results)
             for name in order.cache_from:
@@ -305,6 +310,7 @@ class Control:
                 else:
                     vertex.done()
             image = await self._builder.build(order, progress, keeping)
+            holding.enter_context(images.held(image))
             await asyncio.to_thread(asked.keep)
         return image
 

@@ -1,5 +1,7 @@
 """This module creates images from layers on this node, for a commit or a build."""
 
+from contextlib import ExitStack
+
 from cluster.errors import InvalidArgument
 from cluster.values.reference import Reference
 from worker.images.catalog import check_name
@@ -28,9 +30,11 @@ class ImageFactory:
         *,
         step: bool = False,
         private_to: PrivateTo = None,
+        holding: ExitStack | None = None,
     ) -> Image:
         """Create an image from the layers of `below` and these changes on top. A build `step` is an unlisted
-        image, and consumes the upper directory, which otherwise stays. Raises InvalidArgument, OSError."""
+        image, and consumes the upper directory, which otherwise stays. Nobody can delete the image until
+        `holding` closes. Raises InvalidArgument, OSError."""
         reference = new_name(name)
         staged = self._index.layers.stage()
         try:
@@ -38,7 +42,9 @@ class ImageFactory:
             diff_ids = [*(below.diff_ids if below is not None else ()), layer.diff_id]
             async with self._index.lease(diff_ids):
                 await self._index.threads.run(lambda: self._index.layers.commit(staged, layer))
-                image = await self._assemble(config, diff_ids, reference, step=step, private_to=private_to)
+                image = await self._assemble(
+                    config, diff_ids, reference, step=step, private_to=private_to, holding=holding
+                )
         finally:
             await self._index.threads.run(lambda: self._index.layers.discard(staged))
         if step:
@@ -57,12 +63,15 @@ class ImageFactory:
         step: bool = False,
         layers: int | None = None,
         private_to: PrivateTo = None,
+        holding: ExitStack | None = None,
     ) -> Image:
         """Create an image with a new configuration from the first `layers` layers of `below` (default: all),
-        or from none. For `step`, see `add_layer`."""
+        or from none. For `step` and `holding`, see `add_layer`."""
         diff_ids = list(below.diff_ids[:layers]) if below is not None else []
         async with self._index.lease(diff_ids):
-            return await self._assemble(config, diff_ids, None, step=step, private_to=private_to)
+            return await self._assemble(
+                config, diff_ids, None, step=step, private_to=private_to, holding=holding
+            )
 
     async def _assemble(
         self,
@@ -72,8 +81,11 @@ class ImageFactory:
         *,
         step: bool,
         private_to: PrivateTo,
+        holding: ExitStack | None = None,
     ) -> Image:
         content = encode_config(config, diff_ids)
+        if holding is not None:
+            holding.enter_context(self._index.held(digest_of(content)))
         names = [name] if name is not None else []
         await self._index.add(content, decode_config(content), names, step=step, private_to=private_to)
         return self._index.get(digest_of(content))

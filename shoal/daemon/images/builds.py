@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterable, Callable, Collection, Mapping, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import msgspec
@@ -147,7 +148,7 @@ class StackBuilds:
     ) -> Image:
         builder, stack = self._builder, owner.stack
         dates = await in_thread(builder.stack_files.date, stack, order.services[0], listings)
-        async with in_threads(builder.workspaces.folder) as scratch:
+        async with AsyncExitStack() as holding, in_threads(builder.workspaces.folder) as scratch:
             folders = {name: scratch / str(number) for number, name in enumerate(listings)}
             for name, folder in folders.items():
                 if not await in_thread(
@@ -167,6 +168,7 @@ class StackBuilds:
             for warning in support.ATTRIBUTES.check(f"build-arg:{name}" for name in given):
                 lines.warn(warning)
             image = await builder.build(options, lines)
+            holding.enter_context(builder.engine.images.held(image))  # it has no name yet
         made = platform_of(builder.engine.images.document(image.id))
         if made.architecture and not satisfies(options.platform, made):
             raise InvalidArgument(
