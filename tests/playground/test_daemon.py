@@ -73,6 +73,11 @@ def test_what_an_operator_moved_copied_or_mounted_stays(archive: Path) -> None:
         assert "moved/_data" in cluster.refused("start", made)
         cluster.docker("rm", "--volumes", made)
         assert "unmount it first" in cluster.refused("volume", "rm", mounted)
+        cluster.docker("volume", "create", "whole")
+        cluster.docker("volume", "create", "--driver", "shoal", "--opt", "storage=folder", "replicated")
+        for name, point in (("whole", "whole"), ("replicated", "replicated/_data")):
+            cluster.playground.run("host1", ["mount", "--bind", f"{data}/nas", f"{data}/volumes/{point}"])
+            assert "unmount it first" in cluster.refused("volume", "rm", name)
         cluster.docker("volume", "prune", "--all", "--force")
         for kept in ("nas/file", "volumes/moved/old", f"containers/{made}.bak"):
             assert (data / kept).exists()

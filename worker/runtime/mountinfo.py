@@ -58,8 +58,8 @@ def is_mount_point(path: Path) -> bool:
     return mount_of(path).point == str(path)
 
 
-def mounted_within(folder: Path) -> Path | None:
-    """Return a mount point that is this folder or lies below it, if there is one."""
+def mounted_within(folder: Path) -> list[Path]:
+    """Return the mount points that are this folder or lie below it."""
     prefix = f"{folder.resolve()}/"
     entries = parse(Path("/proc/thread-self/mountinfo").read_text(errors="surrogateescape"))
-    return next((Path(each.point) for each in entries if f"{each.point}/".startswith(prefix)), None)
+    return [Path(each.point) for each in entries if f"{each.point}/".startswith(prefix)]

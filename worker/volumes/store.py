@@ -113,6 +113,9 @@ class VolumeStore:
                 self._volumes[home.name] = self._load(home)
             elif (home / _RECORD).exists():
                 self._without_data(home)
+            elif home.is_symlink():
+                log.warning("a volume's link leads to no data, and is left out", extra={"path": str(home)})
+        self._links = [each for each in self.all() if _is_link(each.path)]
 
     def _has_disk(self, home: Path) -> bool:
         if (home / DISK_IMAGE).exists() and self._load(home).driver == replicated.DRIVER:
@@ -122,6 +125,7 @@ class VolumeStore:
     def _without_data(self, home: Path) -> None:
         """Remove a creation that was cut short, but keep a folder whose `_data` somebody has moved."""
         if set(os.listdir(home)) <= _BOOKKEEPING:
+            log.warning("a volume has no data, and is forgotten", extra={"path": str(home)})
             _remove_leftover(home)
             return
         if self._load(home).driver == replicated.DRIVER:  # its records must not vouch for new, empty data
@@ -147,6 +151,9 @@ class VolumeStore:
             record = msgspec.json.decode((home / _RECORD).read_bytes(), type=_Record)
         except (FileNotFoundError, *UNREADABLE):
             record = _Record(home.stat().st_mtime_ns)  # data without a record is still somebody's data
+        if record.owner and not re.fullmatch("[0-9a-f]{64}", home.name):  # somebody has given it a name
+            labels = {key: text for key, text in record.labels.items() if key != ANONYMOUS_LABEL}
+            record = msgspec.structs.replace(record, owner="", labels=labels)
         try:
             used_at = int((home / _USED).read_text())
         except (OSError, ValueError):
@@ -286,6 +293,8 @@ class VolumeStore:
 
     def add_user(self, name: str, container: str) -> None:
         """Note that a container names a volume, which somebody may have moved or deleted by hand."""
+        if name not in self._volumes:
+            log.warning("a container's volume is missing", extra={"volume": name, "container": container})
         self._users.setdefault(name, set()).add(container)
 
     def note_use(self, name: str, at: int) -> None:
@@ -347,9 +356,7 @@ class VolumeStore:
         if users:
             raise Conflict(f"remove {name}: volume is in use - [{', '.join(sorted(users))}]")
         self._let_go(name, must=True)
-        volume = self._volumes[name]
-        if volume.driver == "local" and (point := _foreign_mount(volume.path)):
-            raise Conflict(f"remove {name}: a file system is mounted at {point}: unmount it first")
+        self._check_removable(self._volumes[name])
         doomed = self._root / f".removed-{self._rng.getrandbits(64):016x}"
         with suppress(FileNotFoundError):  # somebody has deleted its directory by hand
             (self._root / name).rename(doomed)
@@ -358,6 +365,17 @@ class VolumeStore:
             _remove_leftover(doomed)
         else:
             self._sweep(doomed)
+
+    def _check_removable(self, volume: Volume) -> None:
+        """Raise Conflict if the removal would delete files that are not only this volume's."""
+        home = volume.path.parent
+        if home.is_symlink() or self._has_disk(home):
+            return
+        check_unmounted(volume.path)
+        for other in self._links:
+            exists = other.name != volume.name and other.name in self._volumes
+            if exists and Path(os.path.realpath(other.path)).is_relative_to(home.resolve()):
+                raise Conflict(f"remove {volume.name}: volume {other.name} is a link to its folder")
 
     def _let_go(self, name: str, *, must: bool = False) -> None:
         """Unmount the file system behind a volume that nobody uses any more; its files stay."""
@@ -372,11 +390,18 @@ class VolumeStore:
             log.warning("can't unmount a volume", extra={"volume": name, "error": str(error)})
 
 
-def _foreign_mount(data: Path) -> Path | None:
-    """Return a mount point that a volume's removal would empty. Links are not followed by a removal."""
-    if data.parent.is_symlink() or data.is_symlink():
-        return None
-    return data.parent if data.parent.is_mount() else mounted_within(data)
+def _is_link(data: Path) -> bool:
+    return data.is_symlink() or data.parent.is_symlink()
+
+
+def check_unmounted(data: Path) -> None:
+    """Raise Conflict if something is mounted on a volume's folder or within its data, which is to go."""
+    home = data.parent.resolve()
+    for point in mounted_within(home):
+        if point == home or point.is_relative_to(home / data.name):
+            raise Conflict(
+                f"remove {data.parent.name}: a file system is mounted at {point}: unmount it first"
+            )
 
 
 def _remove_leftover(home: Path) -> None:
@@ -385,8 +410,8 @@ def _remove_leftover(home: Path) -> None:
         if home.is_symlink():
             log.warning("a removed volume was a link; its files stay", extra={"path": os.readlink(home)})
             home.unlink()
-        elif point := mounted_within(home):
-            log.warning("a removed volume stays until this is unmounted", extra={"path": str(point)})
+        elif points := mounted_within(home):
+            log.warning("a removed volume stays until this is unmounted", extra={"path": str(points[0])})
         else:
             remove_tree(home)
     except OSError as error:
@@ -395,6 +420,8 @@ def _remove_leftover(home: Path) -> None:
 
 def _check_vacant(home: Path) -> None:
     """Raise Conflict if a new, empty volume would hide files in its folder, and delete them one day."""
+    if home.is_symlink() and not home.exists():
+        raise Conflict(f"create {home.name}: {home} is a link to {os.readlink(home)}, which does not exist")
     if not home.is_dir() or (home / "_data").is_dir():
         return
     if found := set(os.listdir(home)) - _BOOKKEEPING - {"lost+found"}:

@@ -76,6 +76,31 @@ def test_removing_a_linked_volume_removes_the_link(tmp_path: Path, caplog) -> No
     assert "its files stay" in caplog.text
 
 
+def test_a_volume_that_another_links_to_stays(tmp_path: Path) -> None:
+    home = store(tmp_path).create("old").path.parent
+    home.symlink_to(home.rename(home.with_name("new")))
+    volumes = store(tmp_path)
+    with pytest.raises(Conflict, match="volume old is a link to its folder"):
+        volumes.remove("new")
+    volumes.remove("old")
+    volumes.remove("new")
+    assert list(home.parent.iterdir()) == []
+
+
+def test_an_anonymous_volume_that_somebody_has_named_stays(tmp_path: Path) -> None:
+    home = store(tmp_path).create(owner="container").path.parent
+    home.rename(home.with_name("saved"))
+    volumes = store(tmp_path)
+    volumes.take_up({})
+    assert not volumes.get("saved").anonymous
+
+
+def test_a_dangling_link_is_named(tmp_path: Path) -> None:
+    (store(tmp_path).root / "data").symlink_to("/absent")
+    with pytest.raises(Conflict, match="is a link to /absent, which does not exist"):
+        store(tmp_path).create("data")
+
+
 def test_a_link_to_a_disk_that_is_not_mounted_yet_stays(tmp_path: Path) -> None:
     data = store(tmp_path).create("data").path
     data.rmdir()
