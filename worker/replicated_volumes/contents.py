@@ -27,7 +27,7 @@ from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE, DATA, EARLIER, INCOMING, Storage
 from worker.runtime.rootfs import remove_tree
 from worker.syscalls import sync_file_system
-from worker.volumes.store import size_of, write_durably
+from worker.volumes.store import check_unmounted, size_of, write_durably
 
 __all__ = ["Contents", "new_set_aside", "touch_changed"]
 
@@ -188,7 +188,9 @@ class Contents(Storage):
         return min(max((max(0, path.lstat().st_mtime_ns) for path in paths), default=0), MAX_TIME)
 
     def empty(self) -> None:
-        """Delete the volume's data and snapshots, and mark it blank."""
+        """Delete the volume's data and snapshots, and mark it blank. Raises Conflict for a foreign mount."""
+        if self.storage != IMAGE:
+            check_unmounted(self.data)
         self._exchange(self.stage())
         self.note(State("blank"))
         self._clear()

@@ -8,24 +8,11 @@ from contextlib import suppress
 from cluster.errors import Conflict, ShoalError
 from cluster.seams import SECOND, Clock
 from cluster.volumes.leases import Promise, Release
-from cluster.volumes.replicated import (
-    DRIVER,
-    FOLDER,
-    Ask,
-    Copied,
-    CopyError,
-    Duties,
-    Duty,
-    Folder,
-    Named,
-    Wanted,
-)
-from worker.replicated_volumes.contents import Contents
+from cluster.volumes.replicated import DRIVER, Ask, Copied, CopyError, Duties, Duty, Folder, Named, Wanted
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers, Nothing
 from worker.replicated_volumes.receiver import CopyReceiver, Source
 from worker.replicated_volumes.state import State
-from worker.volumes.store import check_unmounted
 
 log = logging.getLogger("shoal.volumes")
 
@@ -46,12 +33,6 @@ def _newer(state: State, duty: Duty) -> bool:
     """Tell whether a removed volume's folder is of a later time than what the user has removed. The removal
     has a generation of its own, which a move that the managers don't know of has, too."""
     return state.generation + (state.role == "present") > duty.generation
-
-
-def _delete_data(contents: Contents) -> None:
-    if contents.storage == FOLDER:
-        check_unmounted(contents.data)
-    contents.empty()
 
 
 class VolumeDuties:
@@ -117,7 +98,7 @@ class VolumeDuties:
         ):
             contents = await self._local.open(name)  # an ended container keeps the folder, not the data
             if not contents.is_empty():
-                await blocking(_delete_data, contents)
+                await blocking(contents.empty)
             for each in contents.set_aside():
                 await blocking(contents.discard, each.id)
         async with self._asking:
@@ -211,7 +192,7 @@ class VolumeDuties:
             return
         if not contents.is_empty():  # an ended container may keep the folder for long
             await self._managers.ask("/vacate", Named(duty.volume), Nothing)
-            await blocking(_delete_data, contents)
+            await blocking(contents.empty)
         await blocking(contents.discard_former_copies, duty.converted_from)
         if not contents.set_aside():
             await self.remove(duty.volume)
