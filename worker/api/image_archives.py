@@ -9,7 +9,7 @@ from aiohttp import web
 from cluster.api.request import api_version
 from cluster.api.rules import ADMIN, OPERATOR
 from cluster.errors import InvalidArgument, NotImplementedHere
-from cluster.values.reference import Reference, tagged
+from cluster.values.reference import Reference, is_image, tagged
 from worker import node
 from worker.api.http import JSONStream, add_route
 from worker.api.platforms import PLATFORMS, asked_platforms, check_provided
@@ -63,22 +63,17 @@ class _Handlers:
         return response
 
     def _all_tags(self, names: list[str]) -> list[str]:
-        """A repository without a tag means all its tags, if `latest` is not there."""
-        found: list[str] = []
-        for name in names:
-            try:
-                self._images.get(name)
-                found.append(name)
-            except NoSuchImage:
-                tags = self._tags_of(name)
-                if not tags:
-                    raise
-                found += tags
-        return found
+        """A repository without a tag means all its tags. Anything else, such as an id, means one image."""
+        return list(dict.fromkeys(tag for name in names for tag in self._tags_of(name) or [name]))
 
     def _tags_of(self, name: str) -> list[str]:
+        """The tags of a repository, however it is spelled; none if `name` is more or less than one."""
+        if not is_image(name):
+            return []
+        repository = Reference.parse_name(name)
+        spellings = (repository.familiar, repository.other_spelling.familiar)
         tags = [tag for image in self._images.list() for tag in image.repo_tags]
-        return sorted(tag for tag in tags if tag.rpartition(":")[0] == name)
+        return sorted(tag for tag in tags if tag.rpartition(":")[0] in spellings)
 
     @while_client_waits
     async def push(self, request: web.Request) -> web.StreamResponse:

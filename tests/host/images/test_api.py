@@ -1,7 +1,9 @@
 """The API of images over a real store: manifests, platforms, origins and attestations."""
 
+import io
 import json
 import random
+import tarfile
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -230,6 +232,30 @@ async def test_an_image_is_asked_for_by_its_platform(node: Node) -> None:
     both = {"platform": AMD64, "manifests": "1"}
     async with node.client.get("/v1.55/images/app:1/json", params=both) as answer:
         assert answer.status == 400
+
+
+async def saved_tags(node: Node, *names: str) -> list[str]:
+    async with node.client.get("/v1.55/images/get", params=[("names", name) for name in names]) as answer:
+        assert answer.status == 200, await answer.text()
+        with tarfile.open(fileobj=io.BytesIO(await answer.read())) as archive:
+            manifest = archive.extractfile("manifest.json")
+            assert manifest is not None
+            return sorted(tag for image in json.load(manifest) for tag in image["RepoTags"] or ())
+
+
+async def test_a_name_without_a_tag_saves_all_its_tags(node: Node) -> None:
+    for name in ("app:1", "app:latest", "app/other:2", "host:5000/app:3", "host:5000/app:latest"):
+        await node.load(docker_archive(make_image([make_tar(member("name", name.encode()))]), name))
+    for spelled in ("app", "library/app", "docker.io/library/app"):
+        assert await saved_tags(node, spelled) == ["app:1", "app:latest"]
+    assert await saved_tags(node, "host:5000/app") == ["host:5000/app:3", "host:5000/app:latest"]
+    assert await saved_tags(node, "app:1", "app", "app/other") == ["app/other:2", "app:1", "app:latest"]
+    await node.store.tag("app:1", "a.example/app:4")
+    assert await saved_tags(node, "a.example:443/app") == ["a.example/app:4"]
+    assert await saved_tags(node, "app:latest") == ["app:latest"]
+    assert await saved_tags(node, hex_of(node.store.get("app:1").id)[:12]) == []
+    async with node.client.get("/v1.55/images/get", params=[("names", "app"), ("names", "none")]) as answer:
+        assert answer.status == 404
 
 
 async def test_shared_sizes_are_told_on_request(node: Node) -> None:
