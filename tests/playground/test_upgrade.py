@@ -40,7 +40,7 @@ print(json.dumps([answered, failed]))
 """
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(params=RELEASES[:2])
 def old(request: pytest.FixtureRequest, archive: Path) -> Iterator[MixedCluster]:
     with released_playground(request.param) as cluster:
         cluster.load(archive)

@@ -13,11 +13,12 @@ from typing import Any
 from shoal.install.collisions import PACKAGES
 from tests.support.cluster import Cluster, playground
 
-FIRST, SECOND = RELEASES = ("d44a6e9", "4b1d2732")
+FIRST, SECOND, THIRD = RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd")
+VERSIONS = {FIRST: "0.1.0", SECOND: "0.1.0", THIRD: "0.2.0"}
 CACHE = Path("/var/cache/shoal/releases")
 
 _ROOT = Path(__file__).parents[2]
-_METADATA = "Metadata-Version: 2.1\nName: shoal\nVersion: 0.1.0\n"
+_METADATA = "Metadata-Version: 2.1\nName: shoal\nVersion: {}\n"
 _DAEMON = """#!/bin/sh
 if [ ! -e {folder}/upgraded-$(hostname) ]; then export PYTHONPATH={code}; fi
 exec {python} -P -c 'import sys; sys.argv[0] = "shoald"
@@ -40,8 +41,8 @@ def code_of(release: str, cache: Path = CACHE) -> Path:
     with tempfile.TemporaryDirectory(dir=cache) as parent:
         (fresh := Path(parent, release)).mkdir()
         subprocess.run(["tar", "-x", "-C", fresh], input=archive.stdout, check=True)
-        (described := fresh / "shoal-0.1.0.dist-info").mkdir()
-        (described / "METADATA").write_text(_METADATA)
+        (described := fresh / f"shoal-{VERSIONS[release]}.dist-info").mkdir()
+        (described / "METADATA").write_text(_METADATA.format(VERSIONS[release]))
         # The manager is not root, so it could not keep what it compiles.
         subprocess.run([sys.executable, "-m", "compileall", "-q", fresh], check=True)
         try:
