@@ -106,3 +106,8 @@ class TaskSpec(Spec, frozen=True):
     runtime: str = ""
     networks: list[NetworkAttachmentConfig] | None = None
     log_driver: DriverConfig | None = None
+
+    @property
+    def image(self) -> str:
+        """Return the image of its container; "" if it has none."""
+        return self.container_spec.image if self.container_spec is not None else ""

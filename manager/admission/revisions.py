@@ -11,6 +11,8 @@ from cluster.objects import GoodVersion, Node, Service, UpdateStatus
 from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import with_defaults
 from cluster.states import UpdateState
+from cluster.values.cluster_images import is_cluster_image
+from cluster.values.logins import bound, login_for, registry_of
 from manager.orchestrator.job import executed, is_job
 from manager.orchestrator.rolling_update import UNDER_WAY
 from manager.orchestrator.rollout import (
@@ -73,7 +75,9 @@ def _good_version(view: View, service: Service, spec: ServiceSpec) -> GoodVersio
         return None
     failed = service.update_status is not None and service.update_status.state is UpdateState.PAUSED
     good = (previous_version(service) if failed else None) or GoodVersion(
-        spec=service.spec, spec_version=service.spec_version, registry_auth=service.registry_auth
+        spec=service.spec,
+        spec_version=service.spec_version,
+        registry_auth=bound(service.registry_auth, service.spec.task_template.image),
     )
     if not same_version(good.spec, spec, placed_alike=False):
         return good
@@ -146,6 +150,7 @@ def with_credential(service: Service, old: Service, auth: str) -> Service:
     """
     if not auth:
         return service
+    auth = bound(auth, service.spec.task_template.image)
     rollout, good = service.rollout, service.last_good
     if (
         rollout
@@ -157,9 +162,21 @@ def with_credential(service: Service, old: Service, auth: str) -> Service:
     return replace(service, registry_auth=auth, rollout=rollout)
 
 
+def login_warnings(service: Service, old: Service | None) -> list[str]:
+    """Warn when a write leaves a service with a login that is not for its image's registry."""
+    login, image = service.registry_auth, service.spec.task_template.image
+    if not login or login_for(login, image) or is_cluster_image(image):
+        return []
+    if old is not None and (old.registry_auth, old.spec.task_template.image) == (login, image):
+        return []
+    return [
+        f"the login of service {service.spec.name} is for {registry_of(login)}, and is not sent to the "
+        "registry of its image: if that needs one, log in there and update with --with-registry-auth"
+    ]
+
+
 def _repository(spec: ServiceSpec) -> str:
-    container = spec.task_template.container_spec
-    folder, _, name = (container.image if container else "").partition("@")[0].rpartition("/")
+    folder, _, name = spec.task_template.image.partition("@")[0].rpartition("/")
     return f"{folder}/{name.partition(':')[0]}"
 
 

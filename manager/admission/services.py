@@ -23,6 +23,7 @@ from cluster.validation.combinations import precedence_warnings
 from cluster.validation.handover import claims
 from cluster.validation.network_options import check_endpoint_options
 from cluster.validation.specs import check_service, check_service_update
+from cluster.values.logins import bound
 from cluster.volumes.replicated import follows
 from manager.admission.affinity import check_affinity
 from manager.admission.images import check_images
@@ -135,6 +136,8 @@ def admit(
         _validate(tx, old, new, origin)
     if old is not None:
         new = with_problems(tx, old, new, now)
+        if changed and new.registry_auth:  # an earlier release may have stored it without its registry
+            new = replace(new, registry_auth=bound(new.registry_auth, old.spec.task_template.image))
     if origin in _MANUAL:
         new = replace(new, allows_empty_volumes=allow_empty_volumes)
     return Admitted(

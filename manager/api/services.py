@@ -23,7 +23,7 @@ from cluster.validation.specs import mode_word
 from cluster.volumes.empty_volumes import ALLOW, GO_ON, HEADER, REFUSE
 from manager.admission.lookup import find_service
 from manager.admission.references import named
-from manager.admission.revisions import with_credential
+from manager.admission.revisions import login_warnings, with_credential
 from manager.admission.services import Origin, admit
 from manager.api.access import ACCESS
 from manager.api.answer import answer, encoded_answer
@@ -120,8 +120,9 @@ def created(request: web.Request, tx: Transaction, spec: ServiceSpec, id: str, a
     access, allow_empty = request.app[ACCESS], request.headers.get(HEADER) == ALLOW
     complete, now = named(tx, spec, access.rng), access.clock.now()
     service, warnings, _ = admit(tx, complete, None, now, new_id=id, allow_empty_volumes=allow_empty)
-    tx.create(replace(service, registry_auth=auth, sent_objects=sent_objects(spec.task_template)))
-    return warnings + volume_warnings(request, tx, None, service)
+    service = with_credential(service, service, auth)
+    tx.create(replace(service, sent_objects=sent_objects(spec.task_template)))
+    return warnings + login_warnings(service, None) + volume_warnings(request, tx, None, service)
 
 
 def volume_warnings(request: web.Request, tx: Transaction, old: Service | None, new: Service) -> list[str]:
@@ -171,7 +172,9 @@ def updated(
         service = replace(service, sent_objects=sent_objects(spec.task_template))
     else:
         warnings += outdated_warnings(tx, service.spec) + route_warnings(tx, service)
-    tx.update(with_credential(service, old, auth))  # unchanged, too: a new version
+    service = with_credential(service, old, auth)
+    tx.update(service)  # unchanged, too: a new version
+    warnings += login_warnings(service, old)
     return warnings + (volume_warnings(request, tx, old, service) if changed else [])
 
 

@@ -24,6 +24,7 @@ from cluster.rbac import STACK
 from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
+from cluster.values.logins import login_for
 from cluster.volumes.local_data import started
 from manager.constraint.enforcer import violation
 from manager.failover.awaited import NodesById, Waiting
@@ -122,7 +123,7 @@ class TaskFactory:
             held=held(service),
             log_driver=None if service.spec.task_template.log_driver else self.log_driver,
             bounded_log=self.bounded_logs,
-            registry_auth=service.registry_auth,
+            registry_auth=login_for(service.registry_auth, service.spec.task_template.image),
             not_before=not_before,
             restarts=restarts or RestartHistory(),
             trace="" if restarts else service.trace,

@@ -38,6 +38,7 @@ from cluster.states import Role
 from cluster.validation.specs import check_service
 from cluster.values.acme import tsig_key
 from cluster.values.htpasswd import users_of
+from cluster.values.logins import bound, login_for
 from cluster.values.reference import Reference
 from manager.backup.file import MAGIC, Header, Scrypt, read_header
 from manager.keys.sealing import Damaged, WrongKey, seal, unseal
@@ -135,6 +136,7 @@ def _challenges(data: bytes) -> None:
 
 
 def _registry_auth(data: bytes) -> None:
+    login_for(bound(data.decode("latin-1"), "registry.example/app"), "app")
     RegistryAuth.decode(data.decode("latin-1"))
 
 

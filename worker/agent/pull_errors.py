@@ -12,4 +12,4 @@ def told(error: Exception, image: str, auth: RegistryAuth | None, service: str) 
     give = f"`docker service update --with-registry-auth {service}` or `shoal service refresh-auth {service}`"
     if auth is not None:
         return f"{said}; the service's credential was refused, it may have expired: log in again, then {give}"
-    return f"{said}; the service was given no credential: log in, then {give}"
+    return f"{said}; the service was given no credential for this registry: log in, then {give}"

@@ -7,6 +7,7 @@ from cluster.objects import Task
 from cluster.rbac import STACK
 from cluster.telemetry.tracing import Tracer, of_task
 from cluster.values.cluster_images import pinned, short
+from cluster.values.logins import bound, login_for
 from cluster.values.reference import Reference
 from worker.agent.executor import TaskRejected
 from worker.agent.pull_errors import told
@@ -92,9 +93,5 @@ class TaskImages:
 
 
 def credential(task: Task, reference: Reference) -> RegistryAuth | None:
-    """Return the service's credential if `reference` is in the same registry as its own image; a mounted
-    image may be from another. Raises InvalidArgument."""
-    own = task.spec.container_spec.image if task.spec.container_spec else ""
-    if Reference.parse(own).domain not in (reference.domain, reference.other_spelling.domain):
-        return None
-    return RegistryAuth.decode(task.registry_auth)
+    """Return the service's credential if it is for the registry of `reference`. Raises InvalidArgument."""
+    return RegistryAuth.decode(login_for(bound(task.registry_auth, task.spec.image), reference.name))

@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager, nullcontext
 
 from cluster.errors import ShoalError
 from cluster.seams import system_random
+from cluster.values.logins import registry_at
 from cluster.values.reference import Reference
 from worker.images.auth import RegistryAuth
 from worker.images.catalog import looks_like_id
@@ -277,9 +278,7 @@ class Transfers:
 
     async def login(self, server: str, auth: RegistryAuth) -> None:
         """Check credentials with a registry: host, host:port or a URL. Raises RegistryUnauthorized."""
-        domain = server.removeprefix("https://").removeprefix("http://").partition("/")[0]
-        if not domain or domain in ("index.docker.io", "registry-1.docker.io"):
-            domain = "docker.io"
+        domain = registry_at(server) or "docker.io"
         await self._puller.login(Reference.parse(f"{domain}/library/login"), auth)
 
     async def push(

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from cluster.api.spec_json import spec_json
 from cluster.objects import Config, Network, Secret, Service
+from cluster.values.logins import bound
 from manager.store import View
 from manager.store.tables import references, stack_of
 from manager.versions.payloads import OF
@@ -45,7 +46,11 @@ async def restore_stack(proxy: ManagerProxy, state: View, stack: str, say: Calla
         name, now = service.spec.name, running.get(service.spec.name)
         if now is not None and now["ID"] == service.id and now["Version"]["Index"] == service.version:
             continue
-        spec = service.last_good.spec if service.last_good else service.spec
+        good = service.last_good or service
+        spec = good.spec
+        login = bound(good.registry_auth, spec.task_template.image) or bound(
+            service.registry_auth, service.spec.task_template.image
+        )
         text = json.dumps(spec_json(replace(spec, name=name)))
         for old_id, new_id in ids.items():
             text = text.replace(f'"{old_id}"', f'"{new_id}"')
@@ -55,6 +60,6 @@ async def restore_stack(proxy: ManagerProxy, state: View, stack: str, say: Calla
         path = (
             f"/services/{now['ID']}/update?version={now['Version']['Index']}" if now else "/services/create"
         )
-        headers = {"X-Registry-Auth": service.registry_auth} if service.registry_auth else {}
+        headers = {"X-Registry-Auth": login} if login else {}
         await proxy.ask("POST", path, wanted, headers=headers)
         say(f"{'updated' if now else 'created'} service {name}")

@@ -16,7 +16,8 @@ ROUTE = "/shoal/services/a_web"
 
 
 def _login(name: str) -> dict[str, str]:
-    return {"X-Registry-Auth": base64.urlsafe_b64encode(f'{{"username": "{name}"}}'.encode()).decode()}
+    login = f'{{"username": "{name}", "serveraddress": "docker.io"}}'
+    return {"X-Registry-Auth": base64.urlsafe_b64encode(login.encode()).decode()}
 
 
 def _stored(api: Api) -> Service:

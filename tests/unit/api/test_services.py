@@ -251,7 +251,9 @@ async def test_a_certificate_stays_while_a_service_needs_it(api: Api) -> None:
 
 
 async def test_registry_credentials_are_kept_and_never_shown(api: Api) -> None:
-    auth = base64.urlsafe_b64encode(b'{"username":"u","password":"secret"}').decode()
+    auth = base64.urlsafe_b64encode(
+        b'{"username":"u","password":"secret","serveraddress":"docker.io"}'
+    ).decode()
     answer = await api.ok("POST", "/services/create", service_body(), **{"X-Registry-Auth": auth})
     stored = api.manager.store.view().get(Service, answer["ID"])
     assert stored is not None

@@ -69,7 +69,7 @@ async def test_an_update_under_way_is_not_begun_again(api: Api) -> None:
 async def test_a_new_credential_is_kept_and_changes_nothing_else(api: Api) -> None:
     id = await api.service()
     before = await api.ok("GET", f"/services/{id}")
-    auth = base64.urlsafe_b64encode(b'{"username":"new"}').decode()
+    auth = base64.urlsafe_b64encode(b'{"username":"new","serveraddress":"docker.io"}').decode()
     path = f"/services/{id}/update?version={before['Version']['Index']}"
     stored = api.manager.store.view().get(Service, id)
     assert stored is not None
