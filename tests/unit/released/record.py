@@ -1,53 +1,81 @@
-"""Records the public names of the releases in `names.txt`: `python -m tests.unit.released.record`."""
+"""Records the releases' public names and their forms in `names.txt`: `python -m tests.unit.released.record`.
+
+A line there names a module. The indented lines below it each have a name, the numbers of the releases that
+had it in this form (1 is the first), and the form (see forms.py).
+"""
 
 import ast
+import json
 import subprocess
+import sys
+import tempfile
 from collections import defaultdict
 from collections.abc import Iterator
+from importlib import import_module
 from pathlib import Path
+from typing import NamedTuple
 
-from shoal.install.collisions import PACKAGES
-from tests.support.releases import RELEASES
+from tests.unit.released import forms
 
 NAMES = Path(__file__).with_name("names.txt")
-CLIENT_FACING = ("shoal.cli.client", "shoal.playground.playground", "shoal.stack")
-"""The modules and packages whose classes' public members are recorded too, as `Class.member`."""
 
 
-def recorded() -> dict[str, list[str]]:
+class Name(NamedTuple):
+    name: str
+    """`function`, `Class` or `Class.member`."""
+    releases: str
+    form: str = ""
+
+
+def recorded() -> dict[str, list[Name]]:
     """Return the released names by module."""
-    return {module: names for module, *names in map(str.split, NAMES.read_text().splitlines())}
+    modules: dict[str, list[Name]] = {}
+    names: list[Name] = []
+    for line in NAMES.read_text().splitlines():
+        if line[0] == " ":
+            names.append(Name(*line.split(maxsplit=2)))
+        else:
+            names = modules[line] = []
+    return modules
 
 
-def defined(body: list[ast.stmt], members: bool = False) -> Iterator[str]:
-    """Yield the public names that the body of a module or class defines, or lists in `__all__`.
-
-    A module's logger, `log`, is not among them.
-    """
-    for node in body:
-        names = []
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-            names = [node.name]
-            if members and isinstance(node, ast.ClassDef):
-                names += [f"{node.name}.{member}" for member in defined(node.body)]
-        elif isinstance(node, ast.Assign | ast.AnnAssign):
-            targets = node.targets if isinstance(node, ast.Assign) else [node.target]
-            names = [each.id for target in targets for each in ast.walk(target) if isinstance(each, ast.Name)]
-            if names == ["__all__"] and node.value:
-                names = ast.literal_eval(node.value)
-        yield from (name for name in names if not name.startswith("_") and name != "log")
+def _public_names(code: Path) -> Iterator[tuple[str, dict[str, str]]]:
+    """Import each module of a release, and yield it with the forms of its names."""
+    for path in sorted(code.glob("*/**/*.py")):
+        if path.name != "__main__.py":
+            name = ".".join(path.relative_to(code).with_suffix("").parts).removesuffix(".__init__")
+            module = import_module(name)
+            assert module.__file__ == str(path)
+            names = {}
+            for each in forms.defined(ast.parse(path.read_text()).body):
+                names[each] = forms.form(value := getattr(module, each))
+                if isinstance(value, type) and value.__module__ == name:
+                    names |= {f"{each}.{member}": form for member, form in forms.members(value).items()}
+            yield name, names
 
 
-def _git(*arguments: str) -> str:
-    return subprocess.check_output(["git", *arguments], text=True)
+def _record() -> None:
+    from tests.support.releases import RELEASES, code_of
+
+    modules: dict[str, dict[tuple[str, str], str]] = defaultdict(lambda: defaultdict(str))
+    for number, release in enumerate(dict.fromkeys((*RELEASES, "d3b3c1fd")), 1):
+        with tempfile.TemporaryDirectory() as cache:
+            code = code_of(release, Path(cache))
+            path = f"{code}:{Path(__file__).parents[3]}"
+            command = [sys.executable, "-P", __file__, str(code)]
+            for module, names in json.loads(subprocess.check_output(command, env={"PYTHONPATH": path})):
+                releases = modules[module]
+                for name_and_form in names.items():
+                    releases[name_and_form] += str(number)
+    with NAMES.open("w") as file:
+        for module, names in sorted(modules.items()):
+            print(module, file=file)
+            for (name, form), numbers in sorted(names.items(), key=lambda item: (item[0][0], item[1])):
+                print(f" {name} {numbers} {form}".rstrip(), file=file)
 
 
 if __name__ == "__main__":
-    modules: dict[str, set[str]] = defaultdict(set)
-    for release in RELEASES:
-        for path in _git("ls-tree", "-r", "--name-only", release, *PACKAGES).split():
-            if path.endswith(".py") and not path.endswith("__main__.py"):
-                module = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-                tree = ast.parse(_git("show", f"{release}:{path}"))
-                modules[module].update(defined(tree.body, module.startswith(CLIENT_FACING)))
-    NAMES.write_text("".join(" ".join([name, *sorted(modules[name])]) + "\n" for name in sorted(modules)))
+    if sys.argv[1:]:
+        json.dump(list(_public_names(Path(sys.argv[1]))), sys.stdout)
+    else:
+        _record()
