@@ -22,3 +22,4 @@ class Channel(Record, frozen=True):
     url: str
     told: tuple[Told, ...] = ()
     error: str = ""  # why deliveries keep failing
+    include_output: bool = False  # its messages may quote what tasks and dumps printed

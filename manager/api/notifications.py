@@ -29,11 +29,13 @@ MAX_CHANNELS, MAX_URL = 5, 2000
 
 
 class Wanted(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
-    """A request gives a whole channel. The default type is mail for an SMTP URL, and otherwise webhook."""
+    """A request gives a whole channel. The default type is mail for an SMTP URL, and otherwise webhook.
+    With `IncludeOutput`, its messages quote what failing tasks, hooks and dumps printed."""
 
     name: str
     url: str = msgspec.field(name="URL")
     type: Literal["webhook", "slack", "mail", "heartbeat"] | None = None
+    include_output: bool = False
 
 
 @documented(returns=list[Json])
@@ -42,7 +44,13 @@ async def list_channels(request: web.Request) -> web.Response:
     caller(request).require(UserRole.ADMIN)
     errors = request.app[ACCESS].board.reasons[NOTIFICATIONS]
     channels = cluster_of((await read(request)).view).channels
-    return answer([{"Name": e.name, "Type": e.type, "Error": errors.get(e.name, e.error)} for e in channels])
+    return answer(
+        [
+            {"Name": e.name, "Type": e.type, "Error": errors.get(e.name, e.error)}
+            | ({"IncludeOutput": True} if e.include_output else {})
+            for e in channels
+        ]
+    )
 
 
 @documented(body=Wanted, status=204)
@@ -55,7 +63,7 @@ async def add_channel(request: web.Request) -> web.Response:
     url = asked.url.strip()
     kind = asked.type or ("mail" if url.lower().startswith("smtp") else "webhook")
     _check_url(kind, url)
-    channel = Channel(name=asked.name, type=kind, url=url)
+    channel = Channel(name=asked.name, type=kind, url=url, include_output=asked.include_output)
 
     def write(tx: Transaction) -> None:
         check_allows(tx, CHANNELS)

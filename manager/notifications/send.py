@@ -4,12 +4,15 @@ import asyncio
 from html import escape
 
 import aiohttp
+from msgspec.structs import replace
 
 from cluster.objects.notifications import Channel
 from cluster.protocol.connection_errors import reason
 from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND
+from cluster.values.task_output import without_output
 from manager.notifications.decide import Change
+from manager.overview.problem import Problem
 
 RETRY = 15 * SECOND
 _TIMEOUT = aiohttp.ClientTimeout(total=5)
@@ -43,8 +46,24 @@ def payload(channel: Channel, cluster: str, change: Change) -> dict[str, object]
     }
 
 
+def _for_channel(channel: Channel, change: Change) -> Change:
+    """Return the change without what tasks printed, unless the channel asks for that."""
+    if channel.include_output:
+        return change
+
+    def plain(problem: Problem) -> Problem:
+        return problem._replace(text=without_output(problem.text), advice=without_output(problem.advice))
+
+    return change._replace(
+        began=[plain(each) for each in change.began],
+        worse=[plain(each) for each in change.worse],
+        ended=[replace(each, text=without_output(each.text)) for each in change.ended],
+    )
+
+
 async def send(channel: Channel, cluster: str, change: Change) -> str:
     """Send a message, and return why that failed, or "". The reason never holds the URL."""
+    change = _for_channel(channel, change)
     if channel.type == "mail":
         return await _mail(channel, cluster, change)
     try:

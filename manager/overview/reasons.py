@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from cluster.objects import Service
+from cluster.values.task_output import with_last_line
 from manager.explain import ServiceExplanation, TaskExplanation
 from manager.explain.jobs import job_advice, job_reasons
 from manager.explain.words import many, place, sentence
@@ -36,8 +37,8 @@ def with_job_reasons(
 ) -> Reasons:
     """Return a job's failed and missed runs before the `rest` of its reasons."""
     why = job_reasons(view, service, found)
-    if found.failure is not None and (wrote := lines.get(found.failure.task_id)):
-        why[0] += f'; it wrote "{wrote}"'
+    if found.failure is not None:
+        why[0] = with_last_line(why[0], lines.get(found.failure.task_id, ""))
     advice = map(sentence, job_advice(view, service, found, runs=run.active is not None))
     return Reasons(
         (*map(sentence, why), *rest.why)[:_MAX_REASONS],
@@ -56,5 +57,5 @@ def _of_tasks(tasks: Iterable[TaskExplanation], lines: Mapping[str, str]) -> Ite
         first = alike[0]
         others = f" and {many(len(alike) - 1, 'other task')}" if len(alike) > 1 else ""
         wrote = lines.get(first.ended.id) if first.ended else ""
-        reasons = [first.why[0], f'it wrote "{wrote}"'] if wrote else first.why[: 1 if first.ended else 3]
+        reasons = [with_last_line(first.why[0], wrote)] if wrote else first.why[: 1 if first.ended else 3]
         yield f"task {place(first.task)}{others}: {'; '.join(reasons)}"

@@ -27,11 +27,17 @@ def notify() -> None:
     type=click.Choice(["webhook", "slack", "mail", "heartbeat"]),
     help="What the URL receives. Default: mail for an SMTP URL, otherwise webhook.",
 )
+@click.option(
+    "--include-output",
+    is_flag=True,
+    help="Quote what failing tasks, hooks and dumps printed. That may hold secrets.",
+)
 @pass_session
-def add(session: Session, name: str, url: str, kind: str | None) -> None:
+def add(session: Session, name: str, url: str, kind: str | None, include_output: bool = False) -> None:
     """Add a channel, or replace the one of that name. With - as URL, read it from standard input."""
     url = sys.stdin.readline().removeprefix("\ufeff") if url == "-" else url
-    session.engine.post(_PATH, {"Name": name, "URL": url, "Type": kind})
+    output = {"IncludeOutput": True} if include_output else {}  # managers of 0.2.0 refuse the key
+    session.engine.post(_PATH, {"Name": name, "URL": url, "Type": kind, **output})
     print_line(name)
 
 

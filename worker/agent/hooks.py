@@ -10,13 +10,11 @@ from cluster.extensions.container import ContainerOptions, container_options
 from cluster.extensions.hooks import Hook
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
+from cluster.values.task_output import hook_exit
 from worker.health import EXIT_DELAY
 from worker.runtime.runtime import Runtime
 
 log = logging.getLogger("shoal.agent.hooks")
-
-_SHOWN = 200
-"""So much of the end of a failed command's output is told."""
 
 
 class HookFailed(ShoalError):
@@ -46,8 +44,7 @@ async def run_hooks(runtime: Runtime, id: str, hooks: Sequence[Hook], timeout: i
         if result.timed_out:
             raise HookFailed(f"hook {hook}: it took longer than {timeout / SECOND:g} s")
         if result.exit_code:
-            said = " ".join(result.output.decode(errors="replace").split())[-_SHOWN:]
-            raise HookFailed(f"hook {hook}: exit code {result.exit_code}{f': {said}' if said else ''}")
+            raise HookFailed(f"hook {hook}: {hook_exit(result.exit_code, result.output)}")
 
 
 async def after_start(runtime: Runtime, id: str, hooks: Sequence[Hook], clock: Clock) -> None:

@@ -8,6 +8,7 @@ import aiohttp
 from cluster.errors import Unavailable
 from cluster.protocol.frames import MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kind
 from cluster.protocol.tunnels import TunnelRequest
+from cluster.values.task_output import command_exit
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.manager.tunnel import opened_tunnel
 
@@ -80,8 +81,7 @@ async def command_output(
                 raise Unavailable(payload.decode(errors="replace"))
             if kind == Kind.EXIT:
                 if code := int.from_bytes(payload):
-                    said = " ".join(errors.decode(errors="replace").split())
-                    raise Unavailable(f"its command exited with code {code}" + (f": {said}" if said else ""))
+                    raise Unavailable(command_exit(code, errors))
                 if not sending.ended:
                     raise Unavailable("its command ended before it had read the dump")
                 return

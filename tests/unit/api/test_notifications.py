@@ -6,14 +6,19 @@ from types import SimpleNamespace
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer, TestServer
+from hypothesis import given
+from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from cluster.errors import Unavailable
-from cluster.objects import Node, NodeStatus, Task, TaskStatus
+from cluster.objects import Node, NodeStatus, Service, Task, TaskStatus
+from cluster.objects.backup import BackupRun, Backups
 from cluster.objects.formats import NEWEST_FORMAT
 from cluster.objects.task import RestartHistory
+from cluster.protocol.messages import LogChunk
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
+from cluster.values.task_output import command_exit, hook_exit, with_last_line, without_output
 from manager.controller.board import Board
 from manager.dispatcher.observed import Observed
 from manager.health import ManagerHealth, judge
@@ -94,7 +99,13 @@ async def told(api):
             await api.ok("POST", PATH, {"Name": name, "URL": str(server.make_url(f"/{name}"))})
         await after(60)
         yield SimpleNamespace(
-            after=after, broken=broken, notifier=notifier, clock=clock, store=store, texts=texts
+            after=after,
+            broken=broken,
+            notifier=notifier,
+            clock=clock,
+            store=store,
+            texts=texts,
+            url=server.make_url,
         )
 
 
@@ -229,3 +240,44 @@ async def test_one_of_two_surviving_managers_tells_of_a_lost_quorum_and_its_retu
     assert await told.after(60, lambda: look(True)) == ([], [])
     assert await told.after(120, lambda: look(False)) == (["began quorum"],) * 2
     assert await told.after(120, lambda: look(True)) == (["ended quorum"],) * 2
+
+
+@pytest.mark.parametrize("asked", [False, True])
+async def test_what_tasks_print_leaves_the_cluster_only_where_a_channel_asks(api, told, asked):
+    await api.ok("DELETE", f"{PATH}/b")
+    await api.ok("POST", PATH, {"Name": "a", "URL": str(told.url("/a")), "IncludeOutput": asked})
+    errors = {"crash": "task: non-zero exit (1)", "hook": f"hook x: {hook_exit(3, b'SECRET-hook')}"}
+    ids = {name: await api.service(name) for name in errors}
+    dump = BackupRun(warnings=(f"dump of db: {command_exit(1, b'SECRET-dump')}",), ended_at=told.clock.now())
+
+    def fail(tx):
+        tx.create(Node(id="n", status=NodeStatus(state=NodeState.READY)))
+        tx.update(replace(tx.cluster(), backups=Backups(since=told.clock.now(), last_backup=dump)))
+        for name, error in errors.items():
+            status = TaskStatus(state=TaskState.FAILED, error=error)
+            wanted = {"service_id": ids[name], "slot": 1, "node_id": "n", "desired_state": TaskState.RUNNING}
+            wanted["spec"] = tx.get(Service, ids[name]).spec.task_template
+            tx.create(Task(id=name, status=status, **wanted | {"desired_state": TaskState.SHUTDOWN}))
+            tx.create(Task(id=f"{name}-again", restarts=RestartHistory(count=3, streak=3), **wanted))
+
+    async def logs(request):
+        yield LogChunk(request=0, task_id="crash", timestamp=0, stream=2, data=b"SECRET-log\n")
+
+    await told.store.update_retrying(fail)
+    notifier = Notifier(told.store, told.clock, SimpleNamespace(observed=Observed, logs=logs), Board())
+    await told.after(30, notifier.look)
+    for name in errors:
+        await api.ok("DELETE", f"/services/{name}")
+    await told.store.update_retrying(lambda tx: tx.update(replace(tx.cluster(), backups=None)))
+    await told.after(60, notifier.look)
+    for word in ("Problem:", "Resolved:"):
+        text = "".join(line for each in told.texts for line in each.splitlines() if line.startswith(word))
+        assert all(cause in text for cause in ("non-zero exit (1)", "exit code 3", "exited with code 1"))
+        assert [f"SECRET-{each}" in text for each in ("log", "hook", "dump")] == [asked] * 3
+
+
+@given(st.text(min_size=1), st.integers(-1, 255))
+def test_nothing_that_a_program_prints_changes_what_is_left(printed, code):
+    assert without_output(with_last_line("it failed", printed)) == "it failed."
+    for quoting in (hook_exit, command_exit):
+        assert without_output(quoting(code, printed.encode())).rstrip(".") == quoting(code, b"")
