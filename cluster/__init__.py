@@ -1,5 +1,12 @@
 """Shoal's parts share these objects, specs, messages and identities: pure data and pure functions."""
 
+import os
+import sys
+
 from cluster import released
 
 released.install(__name__)
+if sys.platform == "linux" and not (hasattr(os, "pidfd_open") and hasattr(os, "memfd_create")):
+    from cluster import missing_calls
+
+    missing_calls.add()
