@@ -1,5 +1,6 @@
 """This module loads users' certificates and keys: PEM in any text file, whatever surrounds it."""
 
+import functools
 import os
 import re
 import ssl
@@ -17,12 +18,22 @@ _SEQUENCE = (b"\x30\x81", b"\x30\x82")
 
 
 def client_context(roots: bytes = b"") -> ssl.SSLContext:
-    """Return a TLS client context that trusts these CAs or, without any, the system's.
+    """Return a TLS client context that trusts these CAs or, without any, the system's."""
+    return as_docker(ssl.create_default_context(cadata=roots.decode() or None))
 
-    It believes whom docker believes. From Python 3.13 on, ssl's own default refuses authorities without a key
+
+@functools.cache
+def system_context() -> ssl.SSLContext:
+    """Return one shared context that trusts the system's CAs, for requests to servers outside the cluster."""
+    return client_context()
+
+
+def as_docker(context: ssl.SSLContext) -> ssl.SSLContext:
+    """Have a context believe whom docker believes, and return it.
+
+    From Python 3.13 on, the defaults of ssl, aiohttp and requests refuse authorities without a key
     identifier, which many companies have.
     """
-    context = ssl.create_default_context(cadata=roots.decode() or None)
     context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
 

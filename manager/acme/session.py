@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import os
 import socket
+import ssl
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +18,9 @@ import josepy
 import requests
 from acme import errors, messages
 from acme.client import ClientNetwork, ClientV2
+from requests.adapters import HTTPAdapter
 
+from cluster.pki.tls_files import as_docker
 from cluster.seams import SECOND
 from cluster.values.quantities import whole
 from manager.acme.decide import MAX_ORDERS
@@ -39,6 +42,18 @@ class NewOrder(messages.NewOrder):
     replaces: str | None = josepy.field("replaces", omitempty=True)
 
 
+class _AsDocker(HTTPAdapter):
+    """Connections believe an authority's certificate as docker would, on every version of Python."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._context = as_docker(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))  # requests adds the CAs
+
+    def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> Any:
+        host, pool = super().build_connection_pool_key_attributes(request, verify, cert)
+        return host, {**pool, "ssl_context": self._context}
+
+
 class Session:
     """A session holds the connections to one authority, for one account key or none."""
 
@@ -53,6 +68,7 @@ class Session:
             user_agent="shoal",
             timeout=_TIMEOUT_SECONDS,
         )
+        self.network.session.mount("https://", _AsDocker())
         self.network.session.hooks["response"].append(self._note)
         self.client: ClientV2
 

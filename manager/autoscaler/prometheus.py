@@ -7,6 +7,7 @@ import aiohttp
 import msgspec
 from yarl import URL
 
+from cluster.pki.tls_files import system_context
 from cluster.protocol.connection_errors import reason
 
 _TIMEOUT = aiohttp.ClientTimeout(total=4)
@@ -41,7 +42,9 @@ class Prometheus:
             return "the leading manager's daemon.json names no `prometheus`"
         try:
             async with (
-                aiohttp.ClientSession(timeout=_TIMEOUT) as http,
+                aiohttp.ClientSession(
+                    connector=aiohttp.TCPConnector(ssl=system_context()), timeout=_TIMEOUT
+                ) as http,
                 http.get(
                     f"{self._url}/api/v1/query", params={"query": query}, allow_redirects=False
                 ) as answer,

@@ -3,7 +3,6 @@
 import logging
 import re
 import smtplib
-import ssl
 from contextlib import closing, suppress
 from email.header import Header
 from email.mime.text import MIMEText
@@ -12,6 +11,7 @@ from typing import NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from cluster.errors import InvalidArgument
+from cluster.pki.tls_files import client_context
 from cluster.protocol.connection_errors import reason
 
 log = logging.getLogger("shoal.manager.notifications")
@@ -72,7 +72,7 @@ def send_mail(account: Account, subject: str, text: str, timeout: float) -> str:
     message["Date"], message["Message-ID"] = formatdate(), make_msgid(domain=domain)
     message["Auto-Submitted"] = "auto-generated"
     try:
-        tls = ssl.create_default_context()
+        tls = client_context()
         with closing(
             smtplib.SMTP_SSL(account.host, account.port, domain, timeout=timeout, context=tls)
             if account.scheme == "smtps"

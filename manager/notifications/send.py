@@ -7,6 +7,7 @@ import aiohttp
 from msgspec.structs import replace
 
 from cluster.objects.notifications import Channel
+from cluster.pki.tls_files import system_context
 from cluster.protocol.connection_errors import reason
 from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND
@@ -68,7 +69,9 @@ async def send(channel: Channel, cluster: str, change: Change) -> str:
         return await _mail(channel, cluster, change)
     try:
         async with (
-            aiohttp.ClientSession(timeout=_TIMEOUT) as http,
+            aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(ssl=system_context()), timeout=_TIMEOUT
+            ) as http,
             http.post(
                 as_typed(channel.url), json=payload(channel, cluster, change), allow_redirects=False
             ) as answer,

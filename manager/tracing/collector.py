@@ -8,6 +8,7 @@ from typing import Self
 
 import aiohttp
 
+from cluster.pki.tls_files import system_context
 from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND, Clock
 from cluster.telemetry.otlp import encode
@@ -46,7 +47,9 @@ class Collector:
 
     async def run(self) -> None:
         """Send what there is, every second, until cancelled."""
-        async with aiohttp.ClientSession(timeout=_TIMEOUT) as http:
+        async with aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(ssl=system_context()), timeout=_TIMEOUT
+        ) as http:
             while True:
                 await self._clock.sleep(_PERIOD)
                 while self._waiting and await self._send(http):

@@ -13,6 +13,7 @@ from urllib.parse import unquote, urlsplit
 import aiohttp
 
 from cluster.errors import InvalidArgument
+from cluster.pki.tls_files import system_context
 from cluster.protocol.urls import as_typed
 from worker.build import git
 from worker.build.git import NotFetched
@@ -63,7 +64,9 @@ async def _download(url: str, path: Path) -> str:
     timeout = aiohttp.ClientTimeout(total=None, connect=_CONNECT_SECONDS, sock_read=_STALL_SECONDS)
     try:
         async with (
-            aiohttp.ClientSession(timeout=timeout, trust_env=True) as session,
+            aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(ssl=system_context()), timeout=timeout, trust_env=True
+            ) as session,
             session.get(as_typed(url)) as answer,
         ):
             if answer.status >= 400:

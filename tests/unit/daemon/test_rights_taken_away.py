@@ -134,7 +134,7 @@ class Node:
             if name
             else asyncio.open_unix_connection(self.socket)
         )
-        self.stack.callback(writer.transport.abort)
+        self.stack.callback(lambda: writer.transport.abort())  # holds the writer, which closes when dropped
         writer.write(said)
         try:
             return await asyncio.wait_for(reader.read(4096), 5), reader
