@@ -22,13 +22,14 @@ from pathlib import Path
 
 import click
 from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 HOME = Path(__file__).parents[3]
 CLIENT = ("cli", "deploy", "migrate", "provision", "stack", "top", "upgrade")
 """These packages of `shoal` make up the client."""
 _OURS = ("shoal", "cluster", "worker", "manager", "netplane")
-_POSIX = ("fcntl", "termios", "tty", "pty", "pwd", "grp", "resource", "syslog", "readline")
+_POSIX = ("fcntl", "termios", "tty", "pty", "pwd", "grp", "resource", "syslog", "readline", "curses")
 _NOT_ON_WINDOWS = {
     os: (
         "getuid",
@@ -47,16 +48,20 @@ _NOT_ON_WINDOWS = {
 }
 
 
+def requirements(**system: str) -> dict[str, SpecifierSet]:
+    """The versions of Shoal's dependencies that pip takes on a system; without one, all dependencies."""
+    versions: dict[str, SpecifierSet] = {}
+    for text in tomllib.loads((HOME / "pyproject.toml").read_text())["project"]["dependencies"]:
+        each = Requirement(text)
+        if not system or not each.marker or each.marker.evaluate(system):
+            name = canonicalize_name(each.name)
+            versions[name] = versions.get(name, SpecifierSet()) & each.specifier
+    return versions
+
+
 def not_installed(platform: str) -> set[str]:
     """The modules of those of Shoal's dependencies that pip leaves out on that system."""
-    required = map(
-        Requirement, tomllib.loads((HOME / "pyproject.toml").read_text())["project"]["dependencies"]
-    )
-    left_out = {
-        canonicalize_name(r.name)
-        for r in required
-        if r.marker and not r.marker.evaluate({"sys_platform": platform})
-    }
+    left_out = requirements().keys() - requirements(sys_platform=platform).keys()
     owners = importlib.metadata.packages_distributions()
     return {module for module, names in owners.items() if left_out & set(map(canonicalize_name, names))}
 
@@ -112,7 +117,8 @@ def main(platform: str, host: str) -> None:
     pretend(platform)
     for package in (f"shoal.{name}" for name in CLIENT if (HOME / "shoal" / name).is_dir()):
         for module in pkgutil.walk_packages(importlib.import_module(package).__path__, f"{package}."):
-            importlib.import_module(module.name)
+            if module.name != "shoal.top.terminal":  # imported only where there is curses
+                importlib.import_module(module.name)
     from shoal.cli import main as cli
 
     Path("name").touch()

@@ -33,3 +33,18 @@ def test_every_command_runs_or_says_that_it_needs_linux(platform: str, tmp_path:
 def test_what_has_no_wheel_or_serves_daemons_is_left_out_there() -> None:
     assert {"pysyncobj", "pyroute2", "aiohttp"} <= other_system.not_installed("win32")
     assert not other_system.not_installed("linux") & {"pysyncobj", "pyroute2", "aiohttp"}
+
+
+@pytest.mark.parametrize(
+    ("machine", "python", "has_wheel"),
+    [("AMD64", "3.14", True), ("AMD64", "3.15", False), ("ARM64", "3.13", False)],
+)
+def test_windows_gets_curses_only_where_it_has_a_wheel(machine, python, has_wheel):
+    system = {"sys_platform": "win32", "platform_machine": machine, "python_version": python}
+    assert ("windows-curses" in other_system.requirements(**system)) is has_wheel
+
+
+@pytest.mark.parametrize(("machine", "newest"), [("x86_64", "48.0.1"), ("arm64", "51.0.1")])
+def test_a_mac_gets_the_newest_cryptography_that_has_a_wheel_for_it(machine, newest):
+    allowed = other_system.requirements(sys_platform="darwin", platform_machine=machine)["cryptography"]
+    assert max(allowed.filter(["48.0.1", "51.0.1"])) == newest

@@ -1,5 +1,8 @@
 """`shoal top`: what stands on the screen, and what keys change."""
 
+import sys
+from types import SimpleNamespace
+
 import pytest
 
 from shoal.top.keys import logged, pressed
@@ -104,3 +107,15 @@ def test_once(engine: FakeEngine, run: Run, monkeypatch: pytest.MonkeyPatch) -> 
     assert done.status == 0
     assert "Service db: 0 of 1 run. No node has 8 GiB." in done.out
     assert "q: quit" not in done.out
+
+
+def test_a_python_without_curses_prints_once(engine, monkeypatch, run):
+    terminal = SimpleNamespace(isatty=lambda: True)
+    monkeypatch.setattr("shoal.top.commands.sys", SimpleNamespace(stdin=terminal, stdout=terminal))
+    monkeypatch.setattr("shoal.top.commands._SECONDS", 0)
+    monkeypatch.setitem(sys.modules, "_curses", None)
+    engine.on("GET", "/shoal/overview", FOUND)
+    done = run("top")
+    assert done.status == 0
+    assert "no curses" in done.err
+    assert "Service db: 0 of 1 run." in done.out
