@@ -9,6 +9,8 @@ from enum import StrEnum
 from functools import cache
 from importlib import resources
 
+from cluster.programs import Shortfall, shortfalls
+
 MANAGERS = {
     "apt": ("apt-get", "apt-get install --no-install-recommends"),
     "dnf": ("dnf", "dnf install"),
@@ -56,6 +58,16 @@ class Need:
         """Return the first of the names that is installed, as a path or a library's name; else None."""
         return next((place for name in self.names if (place := _find(self.kind, name))), None)
 
+    def shortfalls(self) -> dict[str, list[Shortfall]]:
+        """Return what each of the installed programs lacks, by its name."""
+        paths = {name: _program(name) for name in self.names} if self.kind is Kind.PROGRAM else {}
+        return {name: shortfalls(name, path) for name, path in paths.items() if path}
+
+    def outdated(self) -> bool:
+        """Return whether it is installed, but under no name with all that Shoal needs of it."""
+        lacks = self.shortfalls()
+        return bool(lacks) and all(lacks.values())
+
 
 def parse(text: str) -> tuple[Need, ...]:
     """Parse the list of needs. Raises ValueError for an unknown kind or level, or too few words."""
@@ -84,6 +96,15 @@ def missing(*levels: Level) -> list[Need]:
     return [need for need in needs() if need.level in levels and need.found() is None]
 
 
+def replaceable(*levels: Level) -> list[Need]:
+    """Return the outdated dependencies of these levels for which another program could be installed."""
+    return [
+        need
+        for need in needs()
+        if need.level in levels and need.outdated() and len(need.shortfalls()) < len(need.names)
+    ]
+
+
 def manager() -> str | None:
     """Return this machine's package manager, if the list has names for it."""
     return next((name for name, (program, _) in MANAGERS.items() if _program(program)), None)
@@ -100,6 +121,8 @@ def install_command(wanted: Iterable[Need], manager: str | None) -> str | None:
 def _package(need: Need, manager: str) -> str:
     """The package to name: of several, the first that apt knows. Other managers are too slow to ask."""
     first, *others = need.packages[manager]
+    if need.outdated() and need.names[0] in need.shortfalls():  # its package did not help
+        return need.packages[manager][-1]
     if not others or manager != "apt":
         return first
     return next((name for name in need.packages[manager] if _apt_knows(name)), first)

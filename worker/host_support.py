@@ -1,5 +1,7 @@
 """This module detects the kernel's container features for GET /info. Some change at run time."""
 
+import platform
+import sys
 from collections.abc import Collection
 from pathlib import Path
 
@@ -8,6 +10,17 @@ from worker.runtime.defaults import ContainerDefaults
 
 _V1 = Path("/sys/fs/cgroup")
 _SYSCTL = Path("/proc/sys")
+
+
+def unfit_python() -> str:
+    """Say why shoald can't run on this Python, and what to do; "" if it can.
+
+    The numbers of system calls, and the images, are chosen by the kernel's name for the processor.
+    """
+    machine = platform.machine()
+    if sys.maxsize < 1 << 32 and ("64" in machine or machine == "s390x"):
+        return f"this Python has 32 bits, and the kernel ({machine}) 64: install a 64-bit system"
+    return ""
 
 
 def cgroup_support(version: str, controllers: Collection[str]) -> dict[str, bool]:

@@ -20,7 +20,7 @@ from cluster.values.version import VERSION
 from cluster.volumes.replicated import DRIVER
 from netplane.networks import drivers
 from worker.logs import journald
-from worker.runtime.spawn import find
+from worker.runtime.spawn import lacking
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv8l": "arm", "i686": "386"}
 NETWORK_DRIVERS = tuple(drivers.DRIVERS)
@@ -29,7 +29,7 @@ VOLUME_DRIVERS = ("local", DRIVER)
 
 def volume_drivers() -> tuple[str, ...]:
     """Return the volume drivers that are available on this node."""
-    return VOLUME_DRIVERS if find("rsync") else VOLUME_DRIVERS[:1]
+    return VOLUME_DRIVERS[:1] if lacking("rsync") else VOLUME_DRIVERS
 
 
 def log_drivers() -> tuple[str, ...]:

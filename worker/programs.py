@@ -1,20 +1,18 @@
-"""This module finds the programs that run containers, and their versions. It blocks, and looks once."""
+"""This module finds the programs that run containers, and their versions. It blocks."""
 
-import functools
 import json
 import re
-import shutil
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from cluster.errors import Unavailable
+from cluster.programs import RUNTIMES, answer
 from worker.runtime.launch import find_init
+from worker.runtime.spawn import find
 
-RUNTIMES = ("crun", "runc")
 _VERSION = re.compile(r"version:?\s+v?(\S+)")
 _COMMIT = re.compile(r"commit:?\s+(\S+)")
-_SECONDS = 5
 
 
 @dataclass(frozen=True)
@@ -37,7 +35,6 @@ class Programs:
     init: Program | None
 
 
-@functools.cache
 def programs() -> Programs:
     """Find the OCI runtimes, conmon and docker-init, and return their versions."""
     found = [_program(name, features=True) for name in RUNTIMES]
@@ -50,7 +47,7 @@ def programs() -> Programs:
 
 
 def _program(name: str, *, features: bool = False) -> Program | None:
-    path = shutil.which(name)
+    path = find(name)
     return _described(name, Path(path), features=features) if path else None
 
 
@@ -78,14 +75,6 @@ def _features(path: Path) -> dict[str, Any] | None:
 
 def _output(path: Path, word: str) -> str:
     try:
-        done = subprocess.run(
-            [path, word],
-            capture_output=True,
-            text=True,
-            timeout=_SECONDS,
-            check=False,
-            stdin=subprocess.DEVNULL,
-        )
-    except (OSError, subprocess.TimeoutExpired):
+        return answer(str(path), word)
+    except Unavailable:
         return ""
-    return done.stdout if done.returncode == 0 else ""

@@ -11,6 +11,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from cluster.children import python
+from cluster.errors import Unavailable
+from cluster.programs import require
+from netplane.errors import NetworkError
 
 PROGRAM = "haproxy"
 MISSING = f"there is no program {PROGRAM}: install the package of that name"
@@ -25,6 +28,17 @@ _ALLOCATOR = {"MALLOC_TRIM_THRESHOLD_": str(8 << 20)}
 def program() -> str | None:
     """Return HAProxy's path, or None if it is not installed."""
     return shutil.which(PROGRAM, path=f"{os.environ.get('PATH', os.defpath)}:{_FOLDERS}")
+
+
+def usable(path: str | None) -> str:
+    """Return the path that `program` found. Raises NetworkError if there is none, or HAProxy is too old."""
+    if path is None:
+        raise NetworkError(MISSING)
+    try:
+        require(PROGRAM, path)
+    except Unavailable as error:
+        raise NetworkError(str(error)) from error
+    return path
 
 
 def marked(mark: str) -> Iterator[int]:

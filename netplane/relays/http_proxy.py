@@ -172,8 +172,8 @@ class HttpProxy:
         names, former = {port: name for name, port in self.ports.items()}, self._sockets
         if ports == self.ports:
             return False
-        if ports and program() is None:
-            raise NetworkError(MISSING)
+        if ports:
+            launch.usable(program())
         self._sockets = {
             name + family: former[names[port] + family]
             for name, port in ports.items()
@@ -274,9 +274,7 @@ class HttpProxy:
     async def run(self, configuration: Configuration, ports: Mapping[str, int]) -> None:
         """Start or reload HAProxy with this configuration; the latest `steer` holds for it, too. Raises
         NetworkError or a subclass of this module, and then nothing has changed."""
-        path = program()
-        if path is None:
-            raise NetworkError(MISSING)
+        path = launch.usable(program())
         for name, port in ports.items():
             self.take(name, port)
         sockets = {name: each.fileno() for name, each in self._sockets.items()}

@@ -21,6 +21,7 @@ from shoal.daemon.settings.kinds import Switch
 from shoal.daemon.settings.loading import load, tell_idle
 from shoal.daemon.settings.options import HONOURED, OPTIONS
 from shoal.version import version_option
+from worker import host_support
 from worker.runtime import hybrid
 
 log = logging.getLogger("shoal.daemon")
@@ -68,6 +69,9 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
     """
     if not validate and os.geteuid() != 0:
         click.echo("shoald: only root can run containers and networks: start it with sudo", err=True)
+        sys.exit(1)
+    if unfit := host_support.unfit_python():
+        click.echo(f"shoald: {unfit}", err=True)
         sys.exit(1)
     given = {
         option.key: [value] if isinstance(value, str) else value

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from cluster.programs import Ability, works
 from shoal import needs
 from shoal.doctor.findings import Finding, Level
 from shoal.doctor.kernel import cgroups, kernel
@@ -13,6 +14,11 @@ _INSTALL = "install Shoal anew with its dependencies: `pip install .` in its vir
 _SUPERFLUOUS = frozenset({"wireguard-go", "apparmor_parser"})
 """Programs that are only for kernels without, or with, something: what was tried tells if one is wanted."""
 _SYNC_PROGRAMS = frozenset({"drbdsetup", "mkfs.ext4"})
+_COSTS = {
+    Ability.EXEC_GROUPS: "`docker exec --user` is refused",
+    Ability.READ_ONLY_BELOW: "a read-only bind with mounts below it is refused",
+    Ability.ENOSYS: "programs of new images may fail with `Operation not permitted`",
+}
 
 
 def privileges(machine: Machine) -> Iterator[Finding]:
@@ -63,11 +69,14 @@ def tools(machine: Machine) -> Iterator[Finding]:
             yield Finding("tools", subject, Level.MISSING, problem, "shoald does not start", remedy)
         else:
             yield Finding("tools", subject, Level.OK)
+    if machine.python:
+        problem, _, remedy = machine.python.partition(": ")
+        yield Finding("tools", "Python", Level.MISSING, problem, "shoald does not start", remedy)
     for need in needs.needs():
         if need.kind is Kind.PYTHON or _SUPERFLUOUS.intersection(need.names):
             continue
         if need not in machine.missing:
-            yield Finding("tools", _name(need), Level.OK)
+            yield from list(_shortfalls(machine, need)) or [Finding("tools", _name(need), Level.OK)]
             continue
         required = need.level is needs.Level.REQUIRED
         cost = f"needed for {need.use}"
@@ -87,6 +96,22 @@ def tools(machine: Machine) -> Iterator[Finding]:
         yield Finding(
             "tools", "crun", Level.NOTE, "only runc", cost, f"`{command}`" if command else "install crun"
         )
+
+
+def _shortfalls(machine: Machine, need: Need) -> Iterator[Finding]:
+    installed = {name: machine.shortfalls[name] for name in need.names if name in machine.shortfalls}
+    whole = next((name for name, lacks in installed.items() if not lacks), None)
+    fatal = need.level is needs.Level.REQUIRED and not any(map(works, installed.values()))
+    for name, lacks in installed.items():
+        if lacks and whole:
+            cost = f"{whole} starts new containers in its place"
+            yield Finding("tools", name, Level.NOTE, lacks[-1].problem, cost, f"install a newer {name}")
+            continue
+        for each in lacks:
+            cost = _COSTS.get(each.ability, f"needed for {need.use}")
+            yield Finding(
+                "tools", name, Level.MISSING if fatal else Level.NOTE, each.problem, cost, each.remedy
+            )
 
 
 def sync_volumes(machine: Machine) -> Iterator[Finding]:

@@ -27,6 +27,7 @@ from shoal.daemon.settings.loading import load
 from shoal.doctor import listening, trials
 from shoal.doctor.kernel import TRIALS
 from shoal.doctor.machine import CAPABILITIES, Machine, ManagerProcess, Obstacle, Place
+from worker import host_support
 from worker.runtime import cgroups, controllers
 from worker.sync_volumes.needs import lacking
 
@@ -78,6 +79,8 @@ def look(place: Place | None = None) -> Machine:
         name_servers=resolv.host_dns().servers,
         free=_free(place.data_root),
         clock=_clock_is_right(),
+        shortfalls={name: lacks for need in needs.needs() for name, lacks in need.shortfalls().items()},
+        python=host_support.unfit_python(),
     )
 
 

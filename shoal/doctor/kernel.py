@@ -34,7 +34,7 @@ _TRIALS = (
         "container",
         True,
         "no container can start",
-        remedy="`conmon --version; crun --version`: at least 2.0.25 and 0.17 are needed",
+        remedy="see what is said of conmon and crun under `tools`, or install them anew",
         tools=frozenset({"conmon", "crun"}),
         after="overlayfs",
     ),

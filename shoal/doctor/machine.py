@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.defaults import CLUSTER_PORT, DATA_PATH_PORT
+from cluster.programs import Shortfall
 from shoal.needs import Need
 
 CAPABILITIES = {"CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21, "CAP_SYS_RESOURCE": 24}
@@ -83,6 +84,10 @@ class Machine:
     free: int = 100 << 30
     clock: bool = True
     """This is true if the kernel's clock is synchronised."""
+    shortfalls: Mapping[str, Sequence[Shortfall]] = field(default_factory=dict)
+    """This has what each installed program lacks, by its name."""
+    python: str = ""
+    """This is why shoald refuses this Python."""
 
     @property
     def may_try(self) -> bool:

@@ -12,6 +12,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl
 
 from cluster.errors import InvalidArgument, ShoalError
+from cluster.programs import require
 from worker.build.redaction import redacted
 from worker.build.workspace import in_thread, inside
 
@@ -92,8 +93,9 @@ def _switch(query: dict[str, str], key: str, *, default: bool) -> bool:
 
 async def check_out(wanted: Checkout, folder: Path) -> Path:
     """Check out a commit below an empty directory; return the files. Raises InvalidArgument, NotFetched."""
-    if shutil.which("git") is None:
+    if (git := shutil.which("git")) is None:
         raise InvalidArgument("a Git repository needs git, and this node has none: install it")
+    await in_thread(require, "git", git)
     place = folder / "repository"
     place.mkdir()
     address, login = wanted.address, []

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from worker import syscalls
 from worker.replicated_volumes.pipes import CopyFailed
+from worker.runtime import spawn
 from worker.runtime.mountinfo import is_mount_point
 from worker.runtime.spawn import ENVIRONMENT, find, find_program
 
@@ -34,6 +35,8 @@ def lacking() -> str:
     """Say why this node can't keep volumes in disk images; "" if nothing is known to be missing."""
     if not find("btrfs") or not find("mkfs.btrfs"):
         return "btrfs-progs is not installed"
+    if too_old := spawn.lacking("btrfs"):
+        return too_old
     return "" if os.path.exists(_CONTROL) else "the kernel has no loop devices"
 
 

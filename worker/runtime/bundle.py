@@ -184,7 +184,8 @@ def _arguments(config: ContainerConfig, host: Host) -> list[str]:
         return list(config.args)
     if host.init is None:
         raise InvalidArgument(
-            "init needs a static init on this node: install the package tini (apt-get install tini)"
+            "init needs a static init on this node: install the package tini-static, or tini where "
+            "there is no such package, or catatonit"
         )
     return [INIT_TARGET, "--", *config.args]
 

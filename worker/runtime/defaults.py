@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from cluster.programs import RUNTIMES, ablest
 from cluster.seams import SECOND
 from worker.model.container import DEFAULT_SHM_SIZE, ContainerConfig, LogConfig, Rlimit, SeccompMode, Struct
 from worker.model.id_map import IdMap
@@ -41,12 +42,13 @@ class ContainerDefaults(Struct, frozen=True):
 
     def program(self, name: str) -> OCIProgram:
         """Return the OCI runtime with this name; "" is the default. Raises Unavailable if it is not
-        installed. The names of dockerd's own runtimes fall back to whichever of them is installed."""
+        installed. The names of dockerd's own runtimes fall back to whichever of them lacks least."""
         name = name or self.runtime
         chosen = self.runtimes.get(name) or OCIProgram(name)
         if name in BUILTIN_RUNTIMES and name not in self.runtimes:
-            chosen = OCIProgram(next((each for each in (name, *BUILTIN_RUNTIMES) if find(each)), name))
-        return OCIProgram(find_program(chosen.path), chosen.arguments)
+            installed = ((RUNTIMES[0], path) for each in (name, *RUNTIMES) if (path := find(each)))
+            chosen = OCIProgram(ablest(installed)[0] or name)
+        return OCIProgram(find(chosen.path) or find_program(chosen.path), chosen.arguments)
 
     @property
     def stop_grace_ns(self) -> int:

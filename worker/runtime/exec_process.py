@@ -26,6 +26,13 @@ def exec_credentials(paths: ContainerPaths, config: ContainerConfig, user: str) 
     )
 
 
+def changes_groups(paths: ContainerPaths, process: bytes) -> bool:
+    """Return whether an exec's process spec has other supplementary groups than its container."""
+    own = msgspec.json.decode((paths.bundle / "config.json").read_bytes())["process"]
+    groups = [set(each["user"].get("additionalGids") or ()) for each in (own, msgspec.json.decode(process))]
+    return groups[0] != groups[1]
+
+
 def exec_process(
     paths: ContainerPaths,
     argv: Sequence[str],

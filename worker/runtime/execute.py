@@ -6,10 +6,11 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from pathlib import Path
 
+from cluster.programs import Ability
 from cluster.seams import Clock
 from worker.model.container import ContainerConfig, ExecResult
 from worker.runtime.directory import Layout
-from worker.runtime.exec_process import exec_process
+from worker.runtime.exec_process import changes_groups, exec_process
 from worker.runtime.process import send_signal
 from worker.runtime.sealed import runnable
 from worker.runtime.session import Session
@@ -65,6 +66,7 @@ class Executor:
         process = exec_process(
             self._layout.of(id), argv, env=env, user=user, cwd=cwd, privileged=privileged, config=config
         )
+        self._check_groups(id, user, process)
         spec.write_bytes(process)
         command = self._programs(id).command("exec", "--process", str(spec), "--pid-file", str(pid_file), id)
         running = _Exec(command, pid_file, self._programs(id).null, output_limit)
@@ -95,10 +97,16 @@ class Executor:
         process = exec_process(
             paths, argv, env=env, user=user, cwd=cwd, tty=tty, privileged=privileged, config=config
         )
+        self._check_groups(config.id, user, process)
         name = f"session-{os.urandom(6).hex()}"  # one of an earlier daemon's may still run
         session = Session(programs, config.id, paths.execs, name, process, tty=tty, stdin=stdin)
         self._note(config.id, session)
         return session
+
+    def _check_groups(self, id: str, user: str, process: bytes) -> None:
+        """Refuse a command to which the container's runtime would give groups that are not its user's."""
+        if user and changes_groups(self._layout.of(id), process):
+            self._programs(id).runtime.require(Ability.EXEC_GROUPS)
 
 
 class _Exec:

@@ -13,7 +13,8 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster import log_drivers
-from cluster.errors import InvalidArgument, ShoalError
+from cluster.errors import InvalidArgument, ShoalError, Unavailable
+from cluster.programs import Ability, require
 from worker import syscalls
 from worker.logs.attributes import tag_or_id
 from worker.model.container import ContainerConfig, ContainerState, MountKind, ProcessIdentity, ResourceLimits
@@ -36,6 +37,7 @@ from worker.runtime.cgroups import Cgroups, parent_path
 from worker.runtime.copy_up import fill_volumes
 from worker.runtime.defaults import BUILTIN_RUNTIMES
 from worker.runtime.directory import ContainerPaths, Layout, write_spec
+from worker.runtime.mountinfo import mounted_within
 from worker.runtime.process import identify, send_signal
 from worker.runtime.spawn import OCIProgram, Programs, RuntimeFailed
 from worker.runtime.user_namespaces import UserNamespace
@@ -81,7 +83,8 @@ class Launched:
 
 def find_init() -> Path | None:
     """Return the path of a static init to mount into containers, if this node has one."""
-    return next((Path(path) for path in INIT_CANDIDATES if os.access(path, os.X_OK)), None)
+    places = (*INIT_CANDIDATES, *(os.path.basename(path) for path in INIT_CANDIDATES))
+    return next(map(Path, filter(None, map(spawn.find, places))), None)
 
 
 def inspect_host(cgroups: Cgroups, open_files: int | None = None, init: str = "") -> bundle.Host:
@@ -146,6 +149,8 @@ class Launcher:
         own = paths.secret_state if config.secret_env else None
         programs = dataclasses.replace(self.programs, runtime=runtime, own_state=own)
         check_mounts(config)
+        require("conmon", programs.conmon)
+        runtime.require()
         if bundle.apparmor_profile(config, self.host) == apparmor.PROFILE:
             apparmor.ensure_loaded()
         try:
@@ -157,6 +162,7 @@ class Launcher:
             namespace = self.layout.user_namespace(config.ids)
             user = self._mount(config, paths, namespace)
             wanted = replace(self._limited(config), mounts=mounting.prepare(config, paths, namespace))
+            _check_read_only(wanted, runtime)
             self._write_bundle(wanted, paths, user, mounting.shared_memory(config, paths), namespace)
             streams = _streams(config, programs.null) if namespace is not None else ""
             pid = self._create(programs, config, paths, checkpoint, streams)
@@ -261,7 +267,11 @@ class Launcher:
         return replace(config, resources=limits.possible(config.resources, controllers))
 
     def _host_now(self) -> bundle.Host:
-        return dataclasses.replace(self.host, swap_accounting=self.cgroups.swap_accounting())
+        """Packages come and go while the daemon runs; an init that the operator has chosen stays."""
+        init = self.host.init
+        if init is None or (str(init) in INIT_CANDIDATES and not init.exists()):
+            init = find_init()
+        return dataclasses.replace(self.host, swap_accounting=self.cgroups.swap_accounting(), init=init)
 
     def _conmon_options(self, config: ContainerConfig, paths: ContainerPaths) -> list[str]:
         options = [
@@ -331,6 +341,17 @@ class Launcher:
             paths.home.rename(doomed)
             rootfs.remove_files(doomed)
         return doomed
+
+
+def _check_read_only(config: ContainerConfig, runtime: OCIProgram) -> None:
+    """Refuse a read-only bind in which this runtime would leave a mount writable."""
+    try:
+        runtime.require(Ability.READ_ONLY_BELOW)
+    except Unavailable as error:
+        for point in config.mounts:
+            guarded = point.read_only and point.recursive and point.read_only_recursive
+            if guarded and point.source and set(mounted_within(point.source)) - {point.source.resolve()}:
+                raise Unavailable(f"{point.target} has mounts below it, and {error}") from error
 
 
 def _streams(config: ContainerConfig, null: Path) -> str:

@@ -42,7 +42,7 @@ from worker.runtime.launch import ContainerStartFailed, Launched, Launcher
 from worker.runtime.logs import RuntimeLogs
 from worker.runtime.process import open_process, send_signal
 from worker.runtime.recorder import Recorder
-from worker.runtime.spawn import Programs, find_program, must_run, thread_pool
+from worker.runtime.spawn import Programs, find, find_program, must_run, thread_pool
 from worker.runtime.stopping import KILL, ends_within, parse_signal
 from worker.runtime.table import Entry, Observer
 from worker.runtime.user_namespaces import UserNamespace
@@ -85,7 +85,9 @@ class OCIRuntime(Execs):
         self.defaults = defaults or ContainerDefaults()
         layout = Layout(root.absolute(), run.absolute())
         self.controllers = Controllers(frozenset(LIMITS))
-        programs = Programs(find_program(conmon), self.defaults.program(""), layout.run / "oci")
+        programs = Programs(
+            find(conmon) or find_program(conmon), self.defaults.program(""), layout.run / "oci"
+        )
         found = cgroups or detect()
         parent = "/" + cgroup_parent.strip("/")
         host = launch.inspect_host(found, open_files, init)
@@ -231,7 +233,7 @@ class OCIRuntime(Execs):
     async def _launch(
         self, entry: Entry, restarts: int, created: Callable[[], None], checkpointed: Path | None
     ) -> None:
-        runtime = self.defaults.program(entry.config.runtime)
+        runtime = await self._threaded(self.defaults.program, entry.config.runtime)
         if checkpointed is not None:
             checkpoint.check(entry.config)
             runtime = restore.program(self.defaults)

@@ -16,6 +16,7 @@ from pathlib import Path
 import msgspec
 
 from cluster.errors import ShoalError, Unavailable
+from cluster.programs import RUNTIMES, Ability, require
 from cluster.protocol.codec import UNREADABLE
 from worker.runtime.sealed import runnable
 from worker.syscalls import CLONE_FS, unshare
@@ -35,12 +36,23 @@ def find(name: str) -> str | None:
 
 
 def find_program(name: str) -> str:
-    """Return the absolute path of a program. Raises Unavailable, with advice, if it is missing."""
+    """Return the absolute path of a program. Raises Unavailable, with advice, if it is missing or too
+    old."""
     path = find(name)
     if path is None:
         package = Path(name).name
         raise Unavailable(f"{name} is not installed on this node: install the package {package}")
+    require(Path(name).name, path)
     return path
+
+
+def lacking(name: str) -> str:
+    """Say why a program can't be used, and what to do; "" if it can."""
+    try:
+        find_program(name)
+    except Unavailable as error:
+        return str(error)
+    return ""
 
 
 class OCIProgram(msgspec.Struct, frozen=True):
@@ -48,6 +60,10 @@ class OCIProgram(msgspec.Struct, frozen=True):
 
     path: str
     arguments: tuple[str, ...] = ()
+
+    def require(self, ability: Ability = Ability.WORK) -> None:
+        """Raise Unavailable unless the runtime, as it is installed now, has this ability."""
+        require(RUNTIMES[0], self.path, ability)  # it is judged as what it says that it is
 
 
 @dataclass(frozen=True)

@@ -13,8 +13,9 @@ import socket
 from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
-from cluster.errors import ShoalError
+from cluster.errors import ShoalError, Unavailable
 from cluster.objects.backup import BackupStore
+from cluster.programs import oldest, require
 from cluster.validation.backup import sftp_server
 
 PIECE = 1 << 18
@@ -142,7 +143,14 @@ async def restic(store: BackupStore, cache: Path | None, arguments: Sequence[str
     """Start restic, and end it when the block is left."""
     program = shutil.which("restic")
     if program is None:
-        raise ResticError(f"restic is not installed on {socket.gethostname()}: install the package restic")
+        raise ResticError(
+            f"restic is not installed on {socket.gethostname()}: install the package restic, "
+            f"or restic's own binary where that is older than {oldest('restic')}"
+        )
+    try:
+        await asyncio.to_thread(require, "restic", program)
+    except Unavailable as error:
+        raise ResticError(f"on {socket.gethostname()}, {error}") from error
     environment = {
         name: os.environ[name] for each in _INHERITED for name in (each, each.lower()) if name in os.environ
     }

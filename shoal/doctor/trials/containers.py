@@ -1,7 +1,6 @@
 """These trials test what the worker needs: overlayfs, cgroups with limits, conmon and crun."""
 
 import os
-import shutil
 import tempfile
 import time
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ from shoal.doctor.trials.leftovers import NAME, place_of
 from worker import syscalls
 from worker.model.container import ContainerConfig, LogConfig, MountKind, MountPoint, ResourceLimits
 from worker.runtime import cgroups, controllers, directory, hybrid, rootfs, spawn
+from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.directory import Layout
 from worker.runtime.launch import Launcher, inspect_host
 
@@ -54,8 +54,7 @@ def container(data_root: Path) -> str:
     with _folder(data_root) as folder, tempfile.TemporaryDirectory(prefix=NAME, dir="/run") as run:
         layout = Layout(folder, Path(run))
         layout.make()
-        runtime = "crun" if shutil.which("crun") else "runc"
-        oci = spawn.OCIProgram(spawn.find_program(runtime))
+        oci = ContainerDefaults().program("")
         programs = spawn.Programs(spawn.find_program("conmon"), oci, layout.run / "oci")
         host = inspect_host(found)
         parent = f"/{Path(run).name}"

@@ -135,7 +135,7 @@ async def test_older_backups_outlive_broken_ones_in_a_real_repository(tmp_path):
 
 async def test_a_missing_bucket_is_told_without_waiting_for_restics_retries(tmp_path, monkeypatch):
     said = "Stat(<config/>) returned error, retrying after 1s: Stat: The specified bucket does not exist"
-    (tmp_path / "restic").write_text(f"#!/bin/sh\necho '{said}' >&2\nexec sleep 600\n")
+    (tmp_path / "restic").write_text(f"#!/bin/sh\necho '{said}' >&2\n[ $1 = version ] || exec sleep 600\n")
     (tmp_path / "restic").chmod(0o700)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     with pytest.raises(NoRepository):
