@@ -7,6 +7,9 @@ from cluster.objects.service import Endpoint
 from cluster.spec import DriverConfig, GenericResource, Limits, PortConfig, TaskSpec
 from cluster.states import TaskState
 
+MACHINE_STOPS = "its machine stops"
+"""A task has this message from when its node begins to stop it for a shutdown."""
+
 
 class ContainerStatus(Record, frozen=True):
     """A container status has the id, pid, exit code and addresses of a task's container."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
+from cluster.objects.task import MACHINE_STOPS
 from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskState
 from cluster.volumes.replicated import volumes_of
@@ -214,7 +215,10 @@ def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | No
 
 def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int) -> None:
     task = report.task
-    if task.status.healthy and not task.status.ready:
+    if task.status.message == MACHINE_STOPS:
+        report.why.append("its machine stops: it gets no new connections, and is stopped")
+        report.next.append("it is replaced as any task of a node that is down, or when the machine is back")
+    elif task.status.healthy and not task.status.ready:
         report.why.append("its readiness check fails: it runs on, without new connections")
         report.next.append("it gets connections again as soon as the check succeeds")
     elif task.status.healthy:

@@ -29,9 +29,10 @@ from shoal.daemon.settings import disk_marks, values
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.settings.config import listeners as addresses
 from shoal.daemon.settings.reloading import Reloading
+from shoal.daemon.shutdown import shut_down
 from shoal.daemon.swarm.node import SwarmNode
 from shoal.daemon.swarm.parts import SwarmParts
-from shoal.daemon.systemd import Systemd
+from shoal.daemon.systemd import Systemd, machine_stops
 from worker.build.builder import Builder
 from worker.containers.containers import Containers
 from worker.engine import Engine
@@ -64,14 +65,18 @@ class Daemon:
         self._counts = Counts()
         self._disk: DiskWatch
         self._builder: Builder
+        self._standalone: Containers
+        self._machine_stops = False
         self._traces = config.traces or values.collector(os.environ.get("OTEL_EXPORTER_OTLP_ENDPOINT", ""))
         collector = Collector.of_process(self._traces, "shoald", self._clock) if self._traces else None
         self._collector = collector
         self._tracer = Tracer(self._clock, self._rng, collector.take if collector else None)
 
     async def run(self) -> None:
-        """Run until SIGTERM or SIGINT. Containers, their network and their traffic go on afterwards."""
+        """Run until SIGTERM or SIGINT. Containers, their network and their traffic go on afterwards, unless
+        the machine stops: systemd says so, or SIGPWR."""
         stop = self._handle_signals()
+        self._machine_stops |= await asyncio.to_thread(machine_stops)
         log_accept_errors_once(asyncio.get_running_loop())
         listeners.check_free(self._config)
         async with AsyncExitStack() as stack:
@@ -80,14 +85,32 @@ class Daemon:
             log.info("shoald is up", extra={"data_root": str(swarm.engine.data_root)})
             self._systemd.ready()
             try:
-                await _until(stop, *swarm.loops(), *(loop() for loop in api_loops), *self._loops(swarm))
+                loops = [*swarm.loops(), *(loop() for loop in api_loops), *self._loops(swarm)]
+                await _first(self._end(stop, swarm), *loops)
             finally:
                 self._systemd.stopping()
-            log.info("shoald stops; containers run on")
+            log.info("shoald stops" if self._machine_stops else "shoald stops; containers run on")
+
+    async def _end(self, stop: asyncio.Event, swarm: SwarmParts) -> None:
+        """Return when the daemon is to end. One that was started during a shutdown does not wait to stop the
+        containers."""
+        if not self._machine_stops:
+            await stop.wait()
+        async with self._systemd.extending():
+            if self._machine_stops or await asyncio.to_thread(machine_stops):
+                self._machine_stops = True
+                await shut_down(swarm, self._standalone)
+            await stop.wait()
 
     def _handle_signals(self) -> asyncio.Event:
-        """Reload the settings on SIGHUP, and return the event that SIGTERM and SIGINT set."""
+        """Reload the settings on SIGHUP, and return the event that SIGTERM, SIGINT and SIGPWR set."""
         stop, loop = asyncio.Event(), asyncio.get_running_loop()
+
+        def power_off() -> None:
+            self._machine_stops = True
+            stop.set()
+
+        loop.add_signal_handler(signal.SIGPWR, power_off)
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stop.set)
         loop.add_signal_handler(signal.SIGHUP, self._reloading.asked.set)
@@ -120,7 +143,7 @@ class Daemon:
         engine.images.ask(
             Sharing(engine.images, store, swarm.membership, swarm.ports[config.image_port], clock)
         )
-        standalone = Containers(engine, clock, self._rng, attachments)
+        standalone = self._standalone = Containers(engine, clock, self._rng, attachments)
         server = TunnelServer(engine.runtime, swarm.agents.one_offs, swarm.agents.task)
         tunnels = NodeTunnels(server, store, swarm.membership)
         swarm.agents.tunnel = tunnels.wanted
@@ -199,9 +222,9 @@ def _status(engine: Engine, node: SwarmNode) -> str:
     return f"swarm {node.ping_state}; containers running: {running}"
 
 
-async def _until(stop: asyncio.Event, *work: Awaitable[None]) -> None:
-    """Run until `stop` is set; whatever ends before that ends the daemon, with its error."""
-    running = [asyncio.ensure_future(part) for part in (stop.wait(), *work)]
+async def _first(*work: Awaitable[None]) -> None:
+    """Run until one part ends, which ends the daemon, with its error."""
+    running = [asyncio.ensure_future(part) for part in work]
     try:
         done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
         for part in done:

@@ -65,7 +65,8 @@ class _Command(click.Command):
 def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
     """Shoal's node daemon: runs containers and serves the Docker Engine API.
 
-    SIGHUP has it read the configuration file again.
+    SIGHUP has it read the configuration file again. SIGTERM ends it and leaves the containers running, unless
+    systemd is shutting the machine down. SIGPWR stops the containers first.
     """
     if not validate and os.geteuid() != 0:
         click.echo("shoald: only root can run containers and networks: start it with sudo", err=True)

@@ -4,17 +4,37 @@ A message is a datagram to the socket that the environment names. Without system
 watchdog is fed from shoald's own loop, so that a loop that hangs starves it.
 """
 
+import asyncio
 import logging
 import os
 import socket
-from collections.abc import Callable, MutableMapping
+import subprocess
+from collections.abc import AsyncIterator, Callable, MutableMapping
+from contextlib import asynccontextmanager
 
+from cluster.cancellation import cancel_and_wait
 from cluster.seams import SECOND, Clock
 
 log = logging.getLogger("shoal.daemon.systemd")
 
 STATUS_EVERY = 10 * SECOND
+EXTENSION = 60 * SECOND
+"""While shoald is at work on a stop, systemd is asked again and again to wait this much longer."""
 _MICROSECOND = 1000
+_ANSWER_SECONDS = 20
+
+
+def machine_stops() -> bool:
+    """Return whether systemd is shutting the machine down. This blocks."""
+    command = ("systemctl", "is-system-running")
+    try:
+        done = subprocess.run(command, capture_output=True, timeout=_ANSWER_SECONDS, check=False)
+    except FileNotFoundError:
+        return False
+    except (OSError, subprocess.TimeoutExpired) as error:
+        log.warning("can't ask systemd whether the machine stops", extra={"error": str(error)})
+        return False
+    return done.stdout.strip() == b"stopping"
 
 
 class Systemd:
@@ -36,6 +56,21 @@ class Systemd:
     def stopping(self) -> None:
         """Tell systemd that the shutdown has begun."""
         self._tell("STOPPING=1")
+
+    @asynccontextmanager
+    async def extending(self) -> AsyncIterator[None]:
+        """Keep the unit's TimeoutStopSec from running out during the block, and for a while after it."""
+
+        async def extend() -> None:
+            while True:
+                self._tell(f"EXTEND_TIMEOUT_USEC={EXTENSION // _MICROSECOND}")
+                await self._clock.sleep(SECOND)
+
+        task = asyncio.create_task(extend())
+        try:
+            yield
+        finally:
+            await cancel_and_wait(task)
 
     async def run(self, alive: Callable[[], bool], status: Callable[[], str]) -> None:
         """Feed the watchdog while `alive` says so, and tell `status` when it has changed. Never returns."""

@@ -4,7 +4,7 @@ import fcntl
 import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib import resources
 from pathlib import Path
 
@@ -13,6 +13,12 @@ from shoal.daemon.settings.config import DEFAULT_CONFIG_FILE, DaemonConfig, list
 from shoal.install import docker_service, release
 
 UNIT = Path("/etc/systemd/system/shoald.service")
+_NEEDRESTART = Path("/etc/needrestart/conf.d")
+COMPANIONS = {
+    UNIT.with_name("shoal-shutdown.service"): "shoal-shutdown.service",
+    _NEEDRESTART / "shoal.conf": "needrestart.txt",
+}
+"""These files are installed with the unit, from those of this package. Ansible's role has them as well."""
 _BOOTED = Path("/run/systemd/system")
 _DOCKERS_SOCKETS = (Path("/run/docker.sock"), Path("/var/run/docker.sock"))
 _DOCKERS_UNITS = ("docker.socket", "docker.service")
@@ -21,8 +27,11 @@ _LINES_OF_LOG = 5
 
 def unit(prefix: Path) -> str:
     """Return the text of the systemd unit, which Ansible's role uses as well."""
-    template = resources.files("shoal.install").joinpath("shoald.service").read_text(encoding="utf-8")
-    return template.replace("{{ shoal_prefix }}", str(prefix))
+    return _text("shoald.service").replace("{{ shoal_prefix }}", str(prefix))
+
+
+def _text(name: str) -> str:
+    return resources.files("shoal.install").joinpath(name).read_text(encoding="utf-8")
 
 
 def check_systemd() -> None:
@@ -83,11 +92,15 @@ def check_docker(config: DaemonConfig) -> None:
 
 
 def write_unit(prefix: Path) -> None:
-    """Write the unit, if it is not there as it should be, and have systemd read it."""
-    text = unit(prefix)
-    if not UNIT.exists() or UNIT.read_text() != text:
-        UNIT.write_text(text)
-        UNIT.chmod(0o644)
+    """Write the unit and its companions, if they are not as they should be, and have systemd read them."""
+    for path, text in {
+        UNIT: unit(prefix),
+        **{path: _text(name) for path, name in COMPANIONS.items()},
+    }.items():
+        if not path.exists() or path.read_text() != text:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text)
+            path.chmod(0o644)
     _systemctl("daemon-reload")
 
 
@@ -124,7 +137,12 @@ def remove() -> None:
     if UNIT.exists():
         _systemctl("disable", "--quiet", "--now", UNIT.name)
         subprocess.run(["systemctl", "kill", "--signal=KILL", UNIT.name], capture_output=True, check=False)
-        UNIT.unlink()
+        subprocess.run(["systemctl", "stop", "shoal-shutdown.service"], capture_output=True, check=False)
+        for path in (UNIT, *COMPANIONS):
+            path.unlink(missing_ok=True)
+        with suppress(OSError):  # needrestart is installed, and has files there
+            _NEEDRESTART.rmdir()
+            _NEEDRESTART.parent.rmdir()
         _systemctl("daemon-reload")
 
 

@@ -120,6 +120,97 @@ def test_after_a_reboot_the_task_starts_on_its_own_data(cluster: Cluster) -> Non
     eventually("it has the data of the first", lambda: runs(cluster, successor) == 2)
 
 
+def closing(name: str) -> tuple[str, ...]:
+    """Return a command that takes a while to close at SIGUSR1, exits with 0, and notes all that in /d."""
+    trap = f"echo signal >>/d/{name}; sleep 1; echo closed >>/d/{name}; exit 0"
+    return "sh", "-c", f"trap '{trap}' USR1; echo started >>/d/{name}; while :; do sleep 0.2; done"
+
+
+def pretend_shutdown(cluster: Cluster, host: str) -> None:
+    """Give a host, until it loses power, a systemctl that says what systemd's says during a shutdown."""
+    program = "/usr/local/sbin/systemctl"
+    script = f"printf '#!/bin/sh\\necho stopping; exit 1\\n' >{program} && chmod +x {program}"
+    done = cluster.playground.run(host, ["sh", "-c", f"mount -t tmpfs tmpfs /usr/local/sbin && {script}"])
+    assert done.returncode == 0, done.stderr
+
+
+def boot(cluster: Cluster, host: str) -> None:
+    cluster.playground.kill(host)
+    cluster.playground.start(host)
+
+
+def test_a_machine_that_stops_stops_its_tasks_in_order_and_they_come_back(cluster: Cluster) -> None:
+    hook = ("--label", 'shoal.container.pre-stop=sh -c "echo hook >>/d/db"')
+    policy = ("--stop-signal", "SIGUSR1", "--stop-grace-period", "1m", "--restart-condition", "on-failure")
+    (task,) = cluster.run("db", *VOLUME, *ON_WORKERS, *hook, *policy, "--", *closing("db"))
+    host = cluster.host_of(task)
+    here = ("--constraint", f"node.hostname=={host}", "--restart-delay", "200ms")
+    (deaf,) = cluster.run("deaf", *here, "--stop-grace-period", "3s", "--", "sleep", "1d")
+    cluster.playground.restart_daemon(host)
+    assert cluster.enter(task, "cat /d/db").split() == ["started"], "a restart of shoald stops nothing"
+    eventually("it has a session", lambda: "session opened" in last_run(cluster, host))
+
+    pretend_shutdown(cluster, host)
+    try:
+        cluster.playground.stop_daemon(host)
+        (waiting,) = cluster.tasks("db")
+        assert (waiting["Status"]["State"], waiting["Status"]["Message"]) == ("running", "its machine stops")
+    finally:
+        boot(cluster, host)
+    successor = cluster.replaced("db", task)
+    assert cluster.host_of(successor) == host
+    order = ["started", "hook", "signal", "closed", "started"]
+    eventually("it has the data", lambda: cluster.enter(successor, "cat /d/db").split() == order)
+    cluster.replaced("deaf", deaf)
+    for old, code in ((task, 0), (deaf, 137)):
+        status = cluster.client().api.inspect_task(old["ID"])["Status"]
+        assert status["Err"] == "stopped, because its machine was shut down"
+        assert status["ContainerStatus"]["ExitCode"] == code
+
+
+def last_run(cluster: Cluster, host: str) -> str:
+    return cluster.playground.host(host).log.read_text().rpartition("shoald stops")[2]
+
+
+@pytest.mark.parametrize("daemon", ["runs", "is stopped"])
+def test_a_machine_that_stops_stops_its_plain_containers_and_their_policies_hold(
+    cluster: Cluster, daemon: str
+) -> None:
+    host, policies = "host3", ("always", "unless-stopped", "on-failure", "no")
+    run = ("run", "--detach", "--pull", "never", "--stop-signal", "SIGUSR1", "--volume", "plain:/d")
+    cluster.docker("volume", "create", "-o", "type=tmpfs", "-o", "device=tmpfs", "mounted", host=host)
+    for policy in policies:
+        words = ("--name", policy, "--restart", policy, "--volume", "mounted:/m", "busybox")
+        cluster.docker(*run, *words, *closing(policy), host=host)
+
+    def noted(name: str) -> list[str]:
+        return (Path(cluster.inspect("volume", "plain", host)["Mountpoint"]) / name).read_text().split()
+
+    def mounted() -> bool:
+        return "volumes/mounted/_data" in cluster.playground.run(host, ["cat", "/proc/mounts"]).stdout
+
+    try:
+        eventually("all have begun", lambda: all(noted(each) for each in policies))
+        assert mounted()
+        if daemon == "runs":
+            cluster.playground.run(host, ["sh", "-c", "kill -s PWR $(cat /run/shoald.pid)"])
+        else:  # as shoal-shutdown.service does it
+            cluster.playground.stop_daemon(host)
+            pretend_shutdown(cluster, host)
+            cluster.playground.restart_daemon(host)
+        eventually("the volume is unmounted", lambda: not mounted())
+        cluster.playground.stop_daemon(host)
+        boot(cluster, host)
+        for policy in policies[:-1]:
+            eventually(policy, lambda name=policy: noted(name) == ["started", "signal", "closed", "started"])
+        assert noted("no") == ["started", "signal", "closed"]
+        state = cluster.inspect("container", "no", host)["State"]
+        assert (state["Status"], state["ExitCode"], state["Error"]) == ("exited", 0, "")
+    finally:
+        cluster.attempt("rm", "--force", *policies, host=host)
+        cluster.attempt("volume", "rm", "plain", "mounted", host=host)
+
+
 def test_a_crash_loop_stays_with_its_volume_and_so_does_a_service_that_is_made_anew(cluster: Cluster) -> None:
     script = (
         "cd /d; echo run >> runs; [ $(wc -l < runs) -gt 6 ] || exit 1; echo lasts | tee index.html; sleep 1d"

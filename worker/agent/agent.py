@@ -44,7 +44,7 @@ from cluster.states import TaskState
 from worker.agent.activation import RequestedServices, tell_visits
 from worker.agent.csi_requests import CSIHandler, CSIRequests
 from worker.agent.diagnosis import DiagnosisResponder, Examiner
-from worker.agent.driver import TaskDriver
+from worker.agent.driver import UNHEALTHY_GRACE, TaskDriver
 from worker.agent.executor import Executor
 from worker.agent.find_leader import Channel, SessionClosed
 from worker.agent.log_server import LogServer, LogSource
@@ -169,6 +169,7 @@ class Agent:
         self._channel_tasks: list[asyncio.Task[None]] = []
         self._described = NodeDescription()
         self._seeking = self._hellos_differ = False
+        self._halting = False
         self.secrets: dict[str, Secret] = {}
         self.configs: dict[str, Config] = {}
 
@@ -213,6 +214,22 @@ class Agent:
             running.cancel()
         if self._running:
             await asyncio.wait(self._running.values())
+
+    def halt(self) -> None:
+        """Stop every task and start no other, because the machine stops. The managers hear that the tasks
+        take no traffic; of their ends they hear after the boot, when a successor can run here."""
+        self._halting = True
+        for driver in self._drivers.values():
+            driver.halt()
+
+    async def halted(self, *, writers: bool = False) -> None:
+        """Wait after `halt` until no task runs; with `writers`, only until none has traffic or writes to a
+        volume or path."""
+        if writers and self._drivers:
+            await self._clock.sleep(UNHEALTHY_GRACE)
+        for driver in list(self._drivers.values()):
+            if driver.writes or not writers:
+                await driver.halted()
 
     async def abandon(self) -> None:
         """Stop and remove every task and clear all state, because the node leaves its cluster."""
@@ -414,6 +431,8 @@ class Agent:
     def _begin(self, task: Task, status: TaskStatus) -> None:
         driver = TaskDriver(task, status, self._executor, self._clock, self._report, self._drivers.values())
         self._drivers[task.id] = driver
+        if self._halting:
+            driver.halt()
         running = asyncio.create_task(driver.run(), name=f"task {task.id}")
         self._running[task.id] = running
         running.add_done_callback(lambda _: self._ended.put_nowait(task.id))

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from cluster.errors import ShoalError
 from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.objects import ContainerStatus, Task, TaskStatus
+from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskState
@@ -24,6 +25,7 @@ log = logging.getLogger("shoal.agent")
 UNHEALTHY_GRACE = SECOND
 
 NOT_READY = "not ready: it gets no new connections"
+HALTED = "stopped, because its machine was shut down"
 
 T = TypeVar("T")
 
@@ -53,6 +55,10 @@ class TaskDriver:
         self._others = others
         self._over = asyncio.Event()
         self._takes_over = False
+        self._halting = False
+        self._halted = asyncio.Event()
+        if status.state.terminal:
+            self._halted.set()
 
     def update(self, task: Task) -> None:
         """Accept the managers' new version of the task; its desired state counts, not its status."""
@@ -64,12 +70,26 @@ class TaskDriver:
         self._removed = True
         self._changed.set()
 
+    def halt(self) -> None:
+        """Stop the task's container, or start none, because the machine stops."""
+        self._halting = True
+        self._changed.set()
+
+    async def halted(self) -> None:
+        """Wait after `halt` until the task's container does not run."""
+        await self._halted.wait()
+
+    @property
+    def writes(self) -> bool:
+        """Return whether the task may write to a volume, or to a path of the machine."""
+        return bool(_writes_to(self.task))
+
     async def run(self) -> None:
         """Drive the task until it is removed. Cancelling this leaves a running container untouched."""
         await self._persistently("adopting", self._adopt)
         while True:
             self._changed.clear()
-            action = next_action(self.status.state, self.task.desired_state, self._removed)
+            action = next_action(self.status.state, self.task.desired_state, self._removed, self._halting)
             try:
                 match action:
                     case Action.ACCEPT:
@@ -82,6 +102,8 @@ class TaskDriver:
                         await self._await_exit()
                     case Action.STOP:
                         await self._stop()
+                    case Action.HALT:
+                        await self._halt()
                     case Action.AWAIT_START | Action.AWAIT_REMOVAL:
                         await self._changed.wait()
                     case Action.REMOVE:
@@ -97,7 +119,7 @@ class TaskDriver:
 
     async def _fail(self, action: Action, error: Exception) -> None:
         self._log(action.name.lower(), error)
-        if action in (Action.STOP, Action.REMOVE):
+        if action in (Action.STOP, Action.REMOVE, Action.HALT):
             # Trying again is all that can be done: the container must not outlive its task.
             await self._clock.sleep(SECOND)
             return
@@ -129,6 +151,11 @@ class TaskDriver:
     async def _adopt(self) -> None:
         """After a restart: compare what was last reported with what is there."""
         if self.status.state < TaskState.PREPARING or self.status.state.terminal:
+            return
+        if self.status.message == MACHINE_STOPS:
+            # Whatever its exit code, it has not done its work: a policy of on-failure must replace it.
+            ended = await self._executor.stop(self.task)
+            self._set(TaskState.FAILED, "stopped", error=HALTED, container=ended.container)
             return
         found = await self._executor.find(self.task)
         if found is ContainerPresence.ENDED and self.status.state >= TaskState.STARTING:
@@ -248,6 +275,17 @@ class TaskDriver:
             await self._executor.remove(self.task)
         self._set(TaskState.SHUTDOWN, "shutdown", container=ended.container)
 
+    async def _halt(self) -> None:
+        """The task's state stays: the managers would place its successor on this node, or away from its data.
+        The next daemon knows by the message why the container has ended."""
+        if await self._executor.find(self.task) is ContainerPresence.RUNNING:
+            self.status = replace(self.status, ready=False)
+            self._set(self.status.state, MACHINE_STOPS)
+            await self._clock.sleep(UNHEALTHY_GRACE)
+            await self._executor.stop(self.task)
+        self._halted.set()
+        await self._changed.wait()
+
     def _ended(self, ended: Ended, complete: str = "finished") -> None:
         state = ended_state(ended.container.exit_code)
         error = ended.error or ("" if state is TaskState.COMPLETE else _exit_text(ended.container))
@@ -271,7 +309,7 @@ class TaskDriver:
                 if working.done():
                     return working.result()
                 self._changed.clear()
-                if self._removed or self.task.desired_state >= TaskState.SHUTDOWN:
+                if self._removed or self._halting or self.task.desired_state >= TaskState.SHUTDOWN:
                     self._changed.set()
                     return _STOPPED
         finally:
@@ -290,6 +328,7 @@ class TaskDriver:
         )
         if self.status.state.terminal:
             self._over.set()
+            self._halted.set()
         self._report(self.task, self.status)
 
 

@@ -20,17 +20,21 @@ class Action(Enum):
     STOP = auto()  # signal, wait, record
     AWAIT_REMOVAL = auto()  # ended; its logs stay readable
     REMOVE = auto()  # forget everything
+    HALT = auto()  # the machine stops: stop what runs, and start nothing
 
 
-def next_action(state: TaskState, desired: TaskState, removed: bool) -> Action:
+def next_action(state: TaskState, desired: TaskState, removed: bool, halting: bool = False) -> Action:
     """Return the next action for a task in `state` that should be in `desired`.
 
     `removed` is true once the managers have dropped the task: nothing of it may stay on the node.
+    `halting` is true once the machine stops.
     """
     if state > TaskState.RUNNING:
         return Action.REMOVE if removed or desired >= TaskState.REMOVE else Action.AWAIT_REMOVAL
     if removed or desired >= TaskState.SHUTDOWN:
         return Action.STOP
+    if halting:
+        return Action.HALT
     if state < TaskState.ACCEPTED:
         return Action.ACCEPT
     if state < TaskState.READY:

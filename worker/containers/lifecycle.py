@@ -4,7 +4,7 @@ import asyncio
 import functools
 import logging
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import (
     AbstractContextManager,
     AsyncExitStack,
@@ -18,7 +18,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
+from cluster.cancellation import cancel_and_wait
+from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
 from cluster.seams import Clock, Random
 from worker.containers import device_requests, links
 from worker.containers.attach import Attachments
@@ -66,6 +67,8 @@ class Lifecycle:
         self._names: set[str] = set()  # of containers that are being made
         self._held: set[str] = set()  # those that are being restarted by a user
         self._seen: dict[str, int] = {}  # when a container ended that was seen to
+        self._detaching: set[asyncio.Task[None]] = set()
+        self._halting = False
         self.attachments = Attachments(engine.runtime)
         self.execs = Execs(engine.runtime, clock, rng)
 
@@ -105,7 +108,7 @@ class Lifecycle:
             return True
         config, state = self._runtime.get(id)
         record = record_of(config)
-        if record is None or state.status is not ContainerStatus.EXITED or id in self._held:
+        if record is None or state.status is not ContainerStatus.EXITED or id in self._held or self._halting:
             return False
         return state.finished_at != self._seen.get(id) and restarts(
             record.host.restart_policy, state, stopped_by_user=record.stopped_by_user
@@ -138,9 +141,8 @@ class Lifecycle:
             config, state = self._runtime.get(id)
             if state.running:
                 return
-            record = standalone(config)
-            if record.stopped_by_user:
-                record = replace(record, stopped_by_user=False)
+            self._check_not_halting()
+            record = replace(standalone(config), stopped_by_user=False, stopped_with_machine=False)
             try:
                 before = made_of(checkpoint).addresses if checkpoint else {}
                 opened = await self._connected(config, record, number, before)
@@ -149,6 +151,7 @@ class Lifecycle:
                 created = functools.partial(self.attachments.created, id, loop)
                 async with AsyncExitStack() as stack:
                     await self._with_volumes(stack, config, number)
+                    self._check_not_halting()
                     await self._runtime.start_container(
                         id, restarts=number, created=created, checkpointed=checkpoint
                     )
@@ -157,6 +160,10 @@ class Lifecycle:
                 if not self._runtime.get(id)[1].running:  # it may, if this was cancelled at the last moment
                     await asyncio.shield(self._failed_start(config, record))
                 raise _start_refusal(error) from error
+
+    def _check_not_halting(self) -> None:
+        if self._halting:
+            raise Unavailable("the machine is shutting down: no container starts any more")
 
     async def _with_volumes(self, stack: AsyncExitStack, config: ContainerConfig, number: int) -> None:
         """Get leave to use the container's replicated volumes. What is refused has failed to start."""
@@ -198,7 +205,8 @@ class Lifecycle:
         self, config: ContainerConfig, state: ContainerState, *, ran: int, stopped_by_user: bool
     ) -> None:
         """Have a container restarted after a life of `ran` ns, if its policy wants that."""
-        if restarts(standalone(config).host.restart_policy, state, stopped_by_user=stopped_by_user):
+        policy = standalone(config).host.restart_policy
+        if not self._halting and restarts(policy, state, stopped_by_user=stopped_by_user):
             again = functools.partial(self._start_again, config.id, state.restarts + 1)
             self._restarts.schedule(config.id, ran, again)
 
@@ -219,6 +227,22 @@ class Lifecycle:
         await self._runtime.stop(config.id, config.stop_grace_ns if grace is None else grace, signal)
         await self._settled(config)
         return True
+
+    async def halt(self, but: Collection[str] = ()) -> None:
+        """Stop all containers at once, except those with the ids `but`, and start none any more, because the
+        machine stops. No user has stopped them: their restart policies hold after the boot."""
+        self._halting = True
+        ids = [config.id for config, _ in self._runtime.list() if config.id not in but]
+        await asyncio.gather(*(_calm(id, self._halt(id)) for id in ids))
+
+    async def _halt(self, id: str) -> None:
+        with suppress(NotFound):
+            await self._runtime.settled(id)
+            config, state = self._runtime.get(id)
+            if state.running and (record := record_of(config)) is not None:
+                noted = with_record(config, replace(record, stopped_with_machine=True))
+                await _calm(id, self._runtime.note(noted))
+            await self._runtime.stop(id)
 
     async def restart(self, name: str, grace: int | None = None, signal: str = "") -> None:
         """Stop a container, and start it again. A task's is only stopped: its service starts another."""
@@ -339,9 +363,7 @@ class Lifecycle:
         changes = self._runtime.watch()
         try:
             async with asyncio.TaskGroup() as group:
-                self._runtime.before_exit = lambda config: (
-                    self._release(config.id, group) if config.record else None
-                )
+                self._runtime.before_exit = lambda config: self._release(config.id) if config.record else None
                 for config, state in self._runtime.list():
                     if config.record:
                         group.create_task(_calm(config.id, self._take_up(config, state)))
@@ -350,15 +372,19 @@ class Lifecycle:
                         group.create_task(_calm(id, self._after_end(id)))
         finally:
             self._runtime.before_exit = None
+            await cancel_and_wait(*self._detaching)
             await self._restarts.close()
             await self.execs.close()
 
-    async def _release(self, id: str, group: asyncio.TaskGroup) -> None:
+    async def _release(self, id: str) -> None:
         """Free an exited container's ports and networks, so that whoever hears of the exit can use them."""
         await _calm(id, self._engine.network.remove_sandbox(id))
-        await asyncio.wait(
-            [group.create_task(_calm(id, self._attachable.detach(id)))], timeout=_DETACH_SECONDS
-        )
+        if self._runtime.before_exit is None:  # `run` has ended: the next daemon gives the addresses back
+            return
+        detaching = asyncio.create_task(_calm(id, self._attachable.detach(id)))
+        self._detaching.add(detaching)
+        detaching.add_done_callback(self._detaching.discard)
+        await asyncio.wait([detaching], timeout=_DETACH_SECONDS)
 
     async def _take_up(self, config: ContainerConfig, state: ContainerState) -> None:
         if state.running:
@@ -369,7 +395,12 @@ class Lifecycle:
         self._seen[config.id] = state.finished_at
         record = standalone(config)
         policy = record.host.restart_policy
-        if restarts_with_daemon(policy, state, stopped_by_user=record.stopped_by_user):
+        if restarts_with_daemon(
+            policy,
+            state,
+            stopped_by_user=record.stopped_by_user,
+            stopped_with_machine=record.stopped_with_machine,
+        ):
             # From this moment on it is a restarting one: a prune leaves it alone.
             self._restarts.at_once(config.id, functools.partial(self._start_again, config.id, 0))
             return

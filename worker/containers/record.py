@@ -21,6 +21,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     stopped_by_user: bool = False
     needs_shareable_ipc: bool = False
     """The IPC namespace that it joins must be shareable. Containers of earlier releases may join any."""
+    stopped_with_machine: bool = False
+    """It ran until its machine was shut down, so its exit code does not say that its work is done."""
 
 
 def encode(record: Record) -> str:

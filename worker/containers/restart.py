@@ -44,8 +44,13 @@ def restarts(policy: RestartPolicy, state: ContainerState, *, stopped_by_user: b
     return False
 
 
-def restarts_with_daemon(policy: RestartPolicy, state: ContainerState, *, stopped_by_user: bool) -> bool:
-    """Return whether an exited container starts with the daemon; `always` includes stopped ones."""
+def restarts_with_daemon(
+    policy: RestartPolicy, state: ContainerState, *, stopped_by_user: bool, stopped_with_machine: bool = False
+) -> bool:
+    """Return whether an exited container starts with the daemon; `always` includes stopped ones, and
+    `on-failure` those that a shutdown has interrupted."""
+    if stopped_with_machine and policy.name == "on-failure":
+        return not stopped_by_user
     started = state.started_at > 0
     return started and restarts(policy, state, stopped_by_user=stopped_by_user and policy.name != "always")
 

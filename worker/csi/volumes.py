@@ -10,6 +10,7 @@ from cluster.objects import CSIDriver
 from cluster.protocol.csi import Attachment, Order, Outcome, Verb
 from cluster.seams import SECOND, Clock
 from worker.csi.errors import DriverError
+from worker.runtime.mountinfo import mounted_within
 
 if TYPE_CHECKING:  # gRPC and protobuf are imported with the first driver: most nodes have none
     from worker.csi.driver import Driver
@@ -36,6 +37,10 @@ class CSIVolumes:
     def names(self) -> frozenset[str]:
         """Return the names of all drivers, including those that do not answer."""
         return frozenset(self._drivers)
+
+    def mount_points(self) -> list[Path]:
+        """Return where the drivers have staged and published volumes on this node."""
+        return [each for each in mounted_within(self._root) if {"staged", "published"} & {*each.parts[-3:-1]}]
 
     async def run(self, clock: Clock, changed: Callable[[], None]) -> None:
         """Probe the drivers until cancelled, and call `changed` when their descriptions change."""

@@ -57,6 +57,7 @@ class LocalVolumes:
         """This counts the container starts for each volume, including containers removed since."""
         self.load_mirrors: Callable[[LocalVolumes], Mirrors] | None = None
         self.has_mirrors = asyncio.Event()
+        self.machine_stops = False
         self._mirrors: Mirrors | None = None
 
     @property

@@ -202,6 +202,10 @@ class ReplicatedVolumes:
                 task.cancel()
             await asyncio.gather(self._duties.stop(), *self._serving, return_exceptions=True)
 
+    def stop_with_daemon(self) -> None:
+        """Have the devices of sync volumes stopped when `run` ends, because the machine stops."""
+        self._local.machine_stops = True
+
     async def _keep_mirrors(self) -> None:
         await self._local.has_mirrors.wait()
         await self._local.mirrors.run()

@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-import subprocess
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, suppress
 
@@ -12,7 +11,6 @@ from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import MIN_SIZE
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.managers import Managers
-from worker.runtime.spawn import ENVIRONMENT, find
 from worker.sync_volumes.devices import Files
 from worker.sync_volumes.tunnels import Tunnels
 from worker.sync_volumes.volume import SyncVolume
@@ -22,7 +20,6 @@ log = logging.getLogger("shoal.volumes")
 MOUNT_TIMEOUT_SECONDS = 60.0
 MAX_REPORTS = 3
 """So many reports are under way at once. With more, a busy leader would answer each after its timeout."""
-_GRACE = 10 * SECOND
 _SHUTDOWN_SECONDS = 22.0
 """This is less than systemd waits for shoald."""
 
@@ -53,8 +50,7 @@ class SyncVolumes:
                     volume = await self._new.get()
                     group.create_task(self._keep(volume), name=f"sync volume {volume.name}")
         finally:
-            stops = await asyncio.to_thread(_machine_stops)
-            if stops:
+            if self._local.machine_stops:
                 await asyncio.gather(*map(self._shut_down, self._volumes.values()))
 
     async def _keep(self, volume: SyncVolume) -> None:
@@ -63,12 +59,8 @@ class SyncVolumes:
 
     async def _shut_down(self, volume: SyncVolume) -> None:
         """Stop a device while there is a network: without one, unmounting it would hang."""
-        stops = (self._local.runtime.stop(id, _GRACE) for id in self._local.running(volume.name))
         try:
             async with asyncio.timeout(_SHUTDOWN_SECONDS):
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(_GRACE / SECOND + 1):
-                        await asyncio.gather(*stops, return_exceptions=True)
                 while volume.copy.observed.up:
                     with suppress(ShoalError):
                         await volume.stop()
@@ -143,13 +135,3 @@ class SyncVolumes:
     async def remove(self, name: str) -> None:
         """Stop a volume's device and delete its files, for a user. Raises ShoalError, OSError."""
         await self._volume(name).remove()
-
-
-def _machine_stops() -> bool:
-    if not (systemctl := find("systemctl")):
-        return False
-    with suppress(OSError, subprocess.TimeoutExpired):
-        command = (systemctl, "is-system-running")
-        done = subprocess.run(command, capture_output=True, env=ENVIRONMENT, timeout=3, check=False)
-        return done.stdout.strip() == b"stopping"
-    return False

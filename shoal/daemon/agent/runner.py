@@ -242,6 +242,20 @@ class AgentRunner:
         if self._session is not None:
             self._session.reconnect()
 
+    async def halt(self) -> None:
+        """Stop all tasks, because the machine stops.
+
+        The session ends as soon as it may, so that the managers place tasks elsewhere. But while a task still
+        writes to a volume, its node must not count as down: a successor would start on the same data.
+        """
+        if (agent := self._agent) is None:
+            return
+        agent.halt()
+        await agent.halted(writers=True)
+        for task in self._tasks[1:]:
+            task.cancel()
+        await agent.halted()
+
     async def stop(self) -> None:
         """Stop the agent; containers keep running."""
         for task in self._tasks:

@@ -44,7 +44,7 @@ class FloatingAddresses:
         self._find_trouble, self._trouble = trouble, ""
         self._keep_clear_of = keep_clear_of
         self._asking = Asking(store, clock)
-        self._cut_off = False
+        self._cut_off = self._leaving = False
         self._holdings: dict[str, Holding] = {}
         # With threads of their own, renewals never wait behind other work.
         self._threads = ThreadPoolExecutor(MAX_FLOATING_ADDRESSES, "floating")
@@ -52,6 +52,10 @@ class FloatingAddresses:
     def served(self) -> dict[str, bool]:
         """Return whether this node serves each address that it is a candidate for."""
         return {address: each.claim().serving for address, each in self._holdings.items()}
+
+    def hand_over(self) -> None:
+        """Ask the leader from now on to give the addresses to other nodes."""
+        self._leaving = True
 
     async def run(self) -> None:
         """Work until cancelled, then hand the addresses over."""
@@ -74,7 +78,7 @@ class FloatingAddresses:
     async def _renew(self) -> None:
         while await self.wanted.wait():
             begun = self._clock.monotonic()
-            soon = await self._round(self._trouble)
+            soon = await self._round(_STOPPING if self._leaving else self._trouble)
             await self._clock.sleep(RETRY if soon else begun + RENEWAL - self._clock.monotonic())
 
     def _report(self, trouble: str) -> Report:

@@ -32,7 +32,6 @@ def stand_ins(here: Callable[[], Kernel]) -> list[tuple[Any, str, Any]]:
         (tunnels, "remove_all", lambda: here().close_tunnels()),
         (copy, "slots", unsynced),
         (volumes, "Files", files),
-        (volumes, "_machine_stops", lambda: False),
     ]
 
 

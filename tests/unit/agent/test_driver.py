@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cluster.cancellation import cancel_and_wait
 from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.objects import OneOff, Task, TaskStatus
+from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SystemClock
 from cluster.spec import ContainerSpec, Mount, TaskSpec
 from cluster.states import TaskState
@@ -90,6 +91,37 @@ async def test_a_clean_exit_is_complete(story: Story) -> None:
     await story.until(TaskState.RUNNING)
     story.executor.exit("t")
     assert (await story.until(TaskState.COMPLETE)).error == ""
+
+
+async def test_a_machine_that_stops_takes_the_task_out_of_traffic_and_keeps_its_state(
+    story: Story, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(driver_module, "UNHEALTHY_GRACE", 0)
+    story.begin()
+    await story.until(TaskState.RUNNING)
+    story.executor.found["t"] = ContainerPresence.RUNNING
+    story.driver.halt()
+    await story.driver.halted()
+    assert story.executor.calls == ["prepare t", "start t", "stop t"]
+    last = story.reports[-1]
+    assert (last.state, last.fit, last.message) == (TaskState.RUNNING, False, MACHINE_STOPS)
+
+
+async def test_a_machine_that_stops_starts_nothing(story: Story) -> None:
+    story.executor.prepare_gate = asyncio.Event()
+    story.begin()
+    await story.until(TaskState.PREPARING)
+    story.driver.halt()
+    await story.driver.halted()
+    assert story.executor.calls == ["prepare t"]
+    assert story.driver.status.state is TaskState.PREPARING
+
+
+async def test_a_task_that_its_machine_stopped_has_not_completed(story: Story) -> None:
+    story.driver.status = TaskStatus(state=TaskState.RUNNING, message=MACHINE_STOPS, ready=False)
+    story.executor.found["t"] = ContainerPresence.ENDED
+    story.begin()
+    assert (await story.until(TaskState.FAILED)).error == driver_module.HALTED
 
 
 async def test_a_pull_is_broken_off_when_the_task_should_stop(story: Story) -> None:

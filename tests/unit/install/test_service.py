@@ -3,6 +3,9 @@
 import configparser
 from pathlib import Path
 
+import pytest
+import yaml
+
 from shoal.install import remains, service
 
 ROLE = Path(__file__).parents[3] / "ansible/roles/shoal/templates/shoald.service.j2"
@@ -22,6 +25,21 @@ def test_the_unit_takes_nothing_from_containers_and_ends_none() -> None:
 
 def test_ansible_writes_the_same_unit() -> None:
     assert ROLE.read_text().replace("{{ shoal_prefix }}", "/srv/x") == service.unit(Path("/srv/x"))
+
+
+def test_the_unit_brings_its_companions_and_ansible_writes_the_same(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tasks = yaml.safe_load((ROLE.parents[1] / "tasks/service.yml").read_text())
+    copied = {copy["dest"]: copy["src"] for task in tasks if (copy := task.get("ansible.builtin.copy"))}
+    by_ansible = {path.name: ROLE.parents[1] / "files" / copied[str(path)] for path in service.COMPANIONS}
+    here = {tmp_path / "new" / path.name: name for path, name in service.COMPANIONS.items()}
+    monkeypatch.setattr(service, "UNIT", tmp_path / "shoald.service")
+    monkeypatch.setattr(service, "COMPANIONS", here)
+    monkeypatch.setattr(service, "_systemctl", lambda *_: None)
+    service.write_unit(Path("/opt/shoal"))
+    assert "Wants=network-online.target shoal-shutdown.service" in service.UNIT.read_text()
+    assert [path.read_text() for path in here] == [by_ansible[path.name].read_text() for path in here]
 
 
 def test_mounts_are_found_at_and_below_a_folder_alone() -> None:

@@ -5,6 +5,25 @@
     mode: "0644"
   register: shoal_unit
 
+- name: Write the unit that stops containers at a shutdown without the daemon
+  ansible.builtin.copy:
+    src: shoal-shutdown.service
+    dest: /etc/systemd/system/shoal-shutdown.service
+    mode: "0644"
+  register: shoal_shutdown_unit
+
+- name: Make the folder of needrestart's settings
+  ansible.builtin.file:
+    path: /etc/needrestart/conf.d
+    state: directory
+    mode: "0755"
+
+- name: Keep needrestart from restarting the daemon after every run of apt
+  ansible.builtin.copy:
+    src: needrestart.txt
+    dest: /etc/needrestart/conf.d/shoal.conf
+    mode: "0644"
+
 - name: Make the folder of systemd's generators
   ansible.builtin.file:
     path: /etc/systemd/system-generators
@@ -30,7 +49,8 @@
 - name: Start the daemon, now and with the machine
   ansible.builtin.systemd_service:
     name: shoald.service
-    daemon_reload: "{{ shoal_unit is changed or shoal_alias is changed or shoal_no_alias is changed }}"
+    daemon_reload: >-
+      {{ shoal_unit is changed or shoal_shutdown_unit is changed or shoal_alias is changed or shoal_no_alias is changed }}
     enabled: true
     state: started
   register: shoal_started
