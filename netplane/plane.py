@@ -152,6 +152,7 @@ class NetPlane:
         await follow_links(shared)
         await self._relays.start()
         await self._shoal_ports.start(work, shared.balancers)
+        await work.run(shared.balancers.host.started)
         self._http.start()
         await self._repairer.start(self._kernel.routes)
         work.later(self._look_around())

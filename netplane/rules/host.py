@@ -21,8 +21,10 @@ from netplane.relays.datagrams import REDIRECT_SUBNET
 from netplane.relays.proxy_protocol import MARK, VERSIONS
 
 TABLE = "shoal"
-# Raised when the tables' frame changes, so that a newer daemon does not adopt an older one's.
 LAYOUT = "layout_14"
+"""An earlier release keeps tables that have an empty chain with its layout's name until its records arrive,
+and replaces others at once. So the frame has those chains, and all sets and chains that they stand for."""
+_MARKERS = "\n  ".join(f"chain {name} {{\n  }}" for name in ("layout_12", LAYOUT))
 FAMILIES = ("ip", "ip6")
 Place = tuple[str, str]
 """A place is the family and name of a set or a map."""
@@ -104,8 +106,7 @@ _GUARD = """table bridge {table} {{
   set senders {{ type ifname . ether_addr . ipv4_addr; }}
   set senders6 {{ type ifname . ether_addr . ipv6_addr; }}
   map guarded {{ type ifname : counter; }}
-  chain {layout} {{
-  }}
+  {markers}
   {advertisements}
   chain prerouting {{
     type filter hook prerouting priority -300
@@ -154,8 +155,7 @@ def _frame(family: str) -> str:
   map to_host {{ type ifname : counter; }}
   {gateway_modes.sets(family)}
   {own}
-  chain {LAYOUT} {{
-  }}
+  {_MARKERS}
   chain proxy_v1 {{
   }}
   chain proxy_v2 {{
@@ -244,18 +244,18 @@ def check_advertised() -> str:
 def _guard(*, advertised: bool) -> str:
     return _GUARD.format(
         table=TABLE,
-        layout=LAYOUT,
+        markers=_MARKERS,
         port=PORT_PREFIX,
         advertisements=_ADVERTISEMENTS if advertised else "",
         jump="icmpv6 type nd-neighbor-advert jump advertisements" if advertised else "",
     )
 
 
-def frame(*, guard: bool = True, advertised: bool = True) -> str:
-    """Return the commands that replace all tables with empty skeletons. `guard`: include the family `bridge`,
-    if the kernel has it; `advertised`: include that set."""
+def frame(*, guard: bool = True, advertised: bool = True, replace: bool = True) -> str:
+    """Return the commands that declare all tables as skeletons. `guard`: include the family `bridge`, if the
+    kernel has it; `advertised`: include that set; `replace`: first delete the tables that are there."""
     families = (*FAMILIES, "bridge") if guard else FAMILIES
-    fresh = "".join(f"table {each} {TABLE}\ndelete table {each} {TABLE}\n" for each in families)
+    fresh = "".join(f"table {each} {TABLE}\ndelete table {each} {TABLE}\n" for each in families if replace)
     return (
         fresh + "".join(_frame(each) for each in FAMILIES) + (_guard(advertised=advertised) if guard else "")
     )

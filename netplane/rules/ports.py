@@ -27,6 +27,15 @@ RELAYED = tuple(
 """These sets and maps hold the relayed TCP and UDP ports, of the routing mesh and of single containers."""
 VIA_MAPS = {"via_at": "ip6 daddr . meta l4proto . th dport", "via": "meta l4proto . th dport"}
 """These maps, each with its key, hold the relayed ports that are published at an IPv6 address."""
+HOST_PORTS = (
+    "host_ports",
+    "host_ports_at",
+    "routed_ports",
+    "relayed_host_ports",
+    "datagrams_host_ports",
+    *VIA_MAPS,
+)
+"""These sets and maps hold nothing but ports of single containers."""
 
 
 def publish(before: Mapping[PortKey, Published], after: Mapping[PortKey, Published]) -> str:

@@ -2,9 +2,11 @@
 
 Each change is one incremental transaction. After a failed one, or when another program removed rules, the
 tables are rewritten in full, also in one transaction. Existing connections continue, because conntrack
-remembers their translation. Runs in the plane's worker thread.
+remembers their translation. Until the cluster's records are known, the tables are renewed in place instead
+(`netplane.rules.renewal`). Runs in the plane's worker thread.
 """
 
+import contextlib
 import functools
 import logging
 import re
@@ -31,17 +33,15 @@ from netplane.networks.overlay import device_names
 from netplane.relays.datagrams import redirect_address
 from netplane.rules import host as host_rules
 from netplane.rules import ports as port_rules
+from netplane.rules import renewal, udp_ports
 from netplane.rules import routes as route_rules
-from netplane.rules import udp_ports
-from netplane.rules.host import ADVERTISED, FAMILIES, LAYOUT, NOTHING, TABLE, Contents
+from netplane.rules.host import ADVERTISED, FAMILIES, NOTHING, TABLE, Contents
 
 Ports = Mapping[PortKey, Published]
 Routes = Mapping[str, Routed]
 
 log = logging.getLogger("shoal.netplane")
 
-_CHAIN = re.compile(r"chain (port_\w+) \{\n(.*?)\n\t\}", re.DOTALL)
-_LED = re.compile(r"\b(\w+ \. \d+ : goto port_\w+)")
 _COUNTER = re.compile(r"counter (?:(isolated|to_host|spoofed)_)?(\S+) \{\s*packets (\d+) bytes (\d+)")
 
 
@@ -85,11 +85,11 @@ class HostTable:
         self._sandboxes: dict[str, SandboxRecord] = {}
         self.closed: set[str] = set()
         """The host ports of these sandboxes are closed for now."""
+        self._alone_renewed = False  # an earlier run's tables were renewed, and no records will come
         self._framed = False  # True once the kernel holds what is remembered here
 
     def start(self, segments: Collection[Segment], sandboxes: Iterable[SandboxRecord]) -> None:
-        """Keep the tables of an earlier run, so that published ports go on until the records arrive. Those of
-        another layout are replaced, and the ports that are open in them stay open."""
+        """Renew the tables of an earlier run, of any release. All that they serve goes on."""
         self._sandboxes = {record.sandbox.id: record for record in sandboxes}
         self._segments = tuple(segments)
         try:
@@ -103,10 +103,11 @@ class HostTable:
             except NetworkError as error:
                 self._advertised = False
                 log.warning("containers' IPv6 neighbour advertisements are not checked: %s", error)
-        try:
-            for family in (*FAMILIES, "bridge") if self._guard else FAMILIES:
-                self._rules.list(f"chain {family} {TABLE} {LAYOUT}")
-        except NetworkError:
+        self._write_whole(starting=True)
+
+    def started(self) -> None:
+        """Clear what an earlier run left, now that all is known. In a cluster, the first records do that."""
+        if self._alone_renewed:
             self._write_whole()
 
     def apply(
@@ -342,53 +343,53 @@ class HostTable:
             log.warning("the host's rules: %s; rewriting them", error)
             self._write_whole()
 
-    def _write_whole(self) -> None:
+    def _write_whole(self, *, starting: bool = False) -> None:
         self._framed = False
-        carried = "" if self._ports_known else self._carried()
         self._networks = host_rules.networks(self._segments, guard=self._guard)
-        guests = self._guests(self._sandboxes.values())
+        listing = "" if self._ports_known else self._listing()
+        awaits_records = renewal.serves_a_cluster(listing)
+        renewed = bool(listing) and (starting or awaits_records) and self._renew(listing)
+        self._alone_renewed = renewed and not awaits_records
+        if not renewed:
+            self._rules.run(self._frame(replace=True) + self._contents())
+        self._framed = True
+        self._rebalance_udp(self._udp(), whole=self._ports_known)
+
+    def _renew(self, listing: str) -> bool:
+        """Write what is known into the listed tables. Return False if the kernel refuses that."""
+        frame = self._frame(replace=False)
+        known = [(family, name) for family in FAMILIES for name in port_rules.HOST_PORTS]
+        try:
+            self._rules.run(renewal.clearing(listing, frame, known) + frame + self._contents())
+        except NetworkError as error:
+            log.warning("published ports are closed until the cluster's records are here: %s", error)
+            return False
+        return True
+
+    def _listing(self) -> str:
+        tables = []
+        for family in (*FAMILIES, "bridge") if self._guard else FAMILIES:
+            with contextlib.suppress(NetworkError):  # there is none
+                tables.append(self._rules.list(f"table {family} {TABLE}"))
+        return "".join(tables)
+
+    def _frame(self, *, replace: bool) -> str:
+        return host_rules.frame(guard=self._guard, advertised=self._advertised, replace=replace)
+
+    def _contents(self) -> str:
+        """Return the commands that add all that is known to the frame. They leave alone what is not."""
         commands = [
-            host_rules.frame(guard=self._guard, advertised=self._advertised),
             host_rules.proxies(self._proxies),
-            port_rules.relay(self._relay or {}),
-            host_rules.shoal_ports(self._shoal_ports),
-            host_rules.linked(self._linked or ()),
+            "" if self._relay is None else port_rules.relay(self._relay),
+            host_rules.shoal_ports(self._shoal_ports) if self._shoal_ports else "",
+            "" if self._linked is None else host_rules.linked(self._linked),
         ]
+        guests = self._guests(self._sandboxes.values())
         for contents in (self._networks, self._cluster, self._control, self._taken, self._teams, guests):
             commands.append(host_rules.change(NOTHING, contents))
         commands += [self._open(record) for record in self._sandboxes.values()]
         commands.append(port_rules.publish({}, self._ports))
         commands.append(route_rules.route({}, self._routes))
-        try:
-            self._rules.run("".join([*commands, carried]))
-        except NetworkError as error:
-            if not carried:
-                raise
-            log.warning("published ports are closed until the cluster's records are here: %s", error)
-            carried = ""
-            self._rules.run("".join(commands))
-        # What was carried over is not known well enough to be changed: it is replaced with the first records.
-        self._framed = not carried
-        self._rebalance_udp(self._udp(), whole=self._ports_known)
-
-    def _carried(self) -> str:
-        """The commands that open the mesh's ports as the kernel has them open now."""
-        commands = []
-        for family in FAMILIES:
-            try:
-                table = self._rules.list(f"table {family} {TABLE}")
-            except NetworkError:
-                continue  # there is none
-            for name, body in _CHAIN.findall(table):
-                commands.append(f"add chain {family} {TABLE} {name}\n")
-                for line in body.splitlines():
-                    # nft prints a translation to addresses and ports in words that it does not read.
-                    rule = line.strip()
-                    if " . " in rule.partition("dnat")[2]:
-                        rule = rule.replace(f"dnat {family} to", f"dnat {family} addr . port to")
-                    commands.append(f"add rule {family} {TABLE} {name} {rule}\n")
-            if led := _LED.findall(table):
-                commands.append(f"add element {family} {TABLE} ports {{ {', '.join(led)} }}\n")
         return "".join(commands)
 
 

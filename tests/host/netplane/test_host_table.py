@@ -1,5 +1,6 @@
 """The host's rules on a real kernel: the mesh by IPv6, walls, guards, and rules that others take away."""
 
+import re
 import subprocess
 import sys
 import time
@@ -16,6 +17,7 @@ from cluster.values.ports import Protocol
 from netplane.rules.host import LAYOUT
 from tests.host.netplane.lab_cluster import APP, INGRESS, OUTSIDE, PORT, VIP, Cluster, six_underlay
 from tests.support.network_lab import REPOSITORY, Lab
+from tests.support.releases import FIRST, RELEASES, code_of
 
 pytestmark = pytest.mark.host
 
@@ -213,6 +215,57 @@ def test_an_older_layout_is_replaced_and_ports_stay_open(lab: Lab) -> None:
     assert cluster.through(1) == ["ConnectionRefusedError"]  # the records have no task
     held.touch()
     assert '"broken": false' in hold.communicate()[0]
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_what_a_release_serves_goes_on_until_the_records_are_here(lab: Lab, release: str) -> None:
+    """The release's own frame is filled with every kind of thing that only the records tell of."""
+    host = lab.host("host1", "192.0.2.1")
+    host.kill_plane()
+    module = "netplane.host_rules" if release == FIRST else "netplane.rules.host"
+    script = f"import {module} as rules; print(rules.frame())"
+    host.run(f"PYTHONPATH={code_of(release)} {sys.executable} -P -c '{script}' | nft -f -")
+    served = {
+        "set nodes": "192.0.2.2",
+        "set tunnel_ports": "4789",
+        "set bridges": "sho0123456789",
+        "set masqueraded": "10.0.1.0/24",
+        "map ports": "tcp . 8080 : goto port_tcp_8080",
+    }
+    if release != FIRST:
+        served |= {"map http": "10.0.0.2 : goto http_10_0_0_2", "set taken": "tcp . 22"}
+    for chain in ("port_tcp_8080", "http_10_0_0_2"):
+        host.run(f"nft add chain ip shoal {chain} && nft add rule ip shoal {chain} dnat to 10.0.0.9")
+    for place, element in served.items():
+        host.run(f"nft 'add element ip shoal {place.split()[1]} {{ {element} }}'")
+    theirs = set(re.findall(r"(?:set|map|chain) \w+ \{", host.run("nft list ruleset")))
+
+    host.start_plane()
+    host.call("create_network", '{"Name": "local"}')
+    host.call("join", "node1", host.address, 4789)
+    for place, element in served.items():
+        assert element in host.run(f"nft list {place.replace(' ', ' ip shoal ')}"), place
+    assert host.run("nft list table ip shoal").count("dnat to 10.0.0.9") == 2
+    assert host.run("nft list chain ip shoal published").count("vmap @ports") == 1
+
+    host.apply(DataplaneChanges(full=True))
+    ours = host.run("nft list ruleset")
+    assert "10.0.0.9" not in ours
+    assert "sho0123456789" not in ours
+    if release != FIRST:  # going back, it finds all that it needs, and so replaces nothing
+        assert {each for each in theirs if each not in ours} == {
+            "chain port_tcp_8080 {",
+            "chain http_10_0_0_2 {",
+        }
+
+
+def test_a_node_of_no_cluster_starts_with_nothing_stale(lab: Lab) -> None:
+    host = lab.host("host1", "192.0.2.1")
+    rules = host.run("nft -s list ruleset")
+    host.kill_plane()
+    host.run("nft 'add element ip shoal masqueraded { 10.9.0.0/24 }; flush chain ip shoal forward'")
+    host.start_plane()
+    assert _sorted(host.run("nft -s list ruleset")) == _sorted(rules)
 
 
 def test_the_managers_port_is_the_host_s_whatever_is_published_on_it(lab: Lab) -> None:
