@@ -127,7 +127,7 @@ class Orders:
         except BaseException:
             await blocking(contents.unstage)
             raise
-        keep = not (said.spare and contents.state.role in ("copy", "blank"))
+        keep = not (said.spare and (contents.state.role == "copy" or contents.state.for_image))
         state = contents.state if contents.state.role == "present" and not said.spare else State()
         old = new_set_aside(order.action, self._clock.now())
         kept = await blocking(contents.swap, source, old, state, keep=keep)

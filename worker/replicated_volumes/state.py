@@ -3,6 +3,7 @@
 from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from cluster.volumes.replicated import Verdict
 
@@ -11,9 +12,9 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     """The state says what a volume's folder holds.
 
     `present`: it is or was the present data, of `generation`. `copy`: another node's, of `generation` and the
-    volume `lineage`. `blank`: a task's container was made with it, and has not run. "": an earlier release
-    made it, or a user outside of any cluster. `released`: the node makes its owner no promises.
-    `handed_over`: the present data has moved on from here.
+    volume `lineage`. `blank`: it was empty. "": an earlier release made it, or a user outside of any cluster.
+    `released`: the node makes its owner no promises. `handed_over`: the present data has moved on from here.
+    `for_image`: a task's container is made with the blank folder, so its image may fill it.
     """
 
     role: Literal["", "present", "copy", "blank"] = ""
@@ -21,6 +22,7 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     lineage: int = 0
     released: bool = False
     handed_over: bool = False
+    for_image: bool = False
 
     def outdated(self, generation: int) -> bool:
         """Tell whether the data has moved away since this generation, which restored managers may name."""
@@ -29,11 +31,31 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.handed_over and self.generation >= generation
 
 
+def believed(record: State | None, owned: int, *, owned_later: bool, empty: bool) -> State:
+    """Return the state of a folder that shoald finds at its start. Its record counts only as far as the
+    folder bears it out: an earlier release, which keeps no record, may have run since.
+
+    `owned` is the generation that any release has last owned here, or 0. With `owned_later`, it did so after
+    the record was written.
+    """
+    if record is None:
+        return State(generation=owned)
+    if record.role == "present" and not record.handed_over:
+        overruled = owned > record.generation or (owned_later and owned != record.generation)
+    else:
+        overruled = owned_later
+    if overruled:
+        return State(generation=owned)
+    if record.role == "blank" and not empty and not record.for_image:
+        return State(released=record.released)
+    return replace(record, for_image=False)  # the files may be the image's, or anybody's
+
+
 def replaceable(state: State, verdict: Verdict | None) -> bool:
-    """Tell whether all of a folder's content lives on elsewhere, so that it need not be set aside. `verdict`
+    """Tell whether all of a folder's files live on elsewhere, so that they need not be set aside. `verdict`
     is None where the managers are too old to give one."""
     if state.role == "blank":
-        return True
+        return state.for_image
     if verdict is None:
         return state.role != "present"
     if state.generation > verdict.generation:  # the managers were restored from a backup

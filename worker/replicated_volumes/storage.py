@@ -17,7 +17,7 @@ from cluster.volumes.replicated import FOLDER, IMAGE
 from worker import syscalls
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.pipes import CopyFailed
-from worker.replicated_volumes.state import State
+from worker.replicated_volumes.state import State, believed
 from worker.runtime.rootfs import remove_tree
 from worker.runtime.spawn import ENVIRONMENT
 from worker.syscalls import exchange, sync_file_system
@@ -41,7 +41,8 @@ class Storage:
         """While it exists beside the image, the folder's own files are left-overs."""
         self._stamps = self._home / "stamps"
         self._lock = threading.RLock()
-        self.state = self._load()
+        record, self.state = self._load()
+        self._misrecorded = record not in (None, self.state)
 
     # --- the state ----------------------------------------------------------------------------------------
 
@@ -64,16 +65,22 @@ class Storage:
                 write_durably(self._home / "generation", str(generation).encode())  # for earlier releases
 
     def _store(self, state: State) -> None:
-        if state != self.state:
+        if state != self.state or self._misrecorded:
             write_durably(self._home / "state.json", msgspec.json.encode(state))
-            self.state = state
+            self.state, self._misrecorded = state, False
 
-    def _load(self) -> State:
+    def _load(self) -> tuple[State | None, State]:
+        """Return what the record says, and what is believed."""
+        record, recorded_at, owned, owned_at, empty = None, 0, 0, 0, True
         with suppress(FileNotFoundError, *UNREADABLE):
-            return msgspec.json.decode((self._home / "state.json").read_bytes(), type=State)
+            recorded_at = (file := self._home / "state.json").stat().st_mtime_ns
+            record = msgspec.json.decode(file.read_bytes(), type=State)
         with suppress(FileNotFoundError, ValueError):
-            return State(generation=int((self._home / "generation").read_text()))
-        return State()
+            file = self._home / "generation"
+            owned, owned_at = int(file.read_text()), file.stat().st_mtime_ns
+        with suppress(OSError):  # a folder that can't be read is looked at again before it is emptied
+            empty = self.is_empty()
+        return record, believed(record, owned, owned_later=owned_at > recorded_at, empty=empty)
 
     # --- the disk -----------------------------------------------------------------------------------------
 

@@ -120,8 +120,8 @@ class ReplicatedVolumes:
                 if answer.source:
                     await self._taking.copy(name, wanted, _source(answer), "prepare")
                 if contents.is_empty() and not self._local.running(name):
-                    if contents.state == State():  # what the image puts into it is nobody's data
-                        await blocking(contents.note, State("blank"))
+                    if contents.state == State() or contents.state.role == "blank":
+                        await blocking(contents.note, State("blank", for_image=True))
                     if not wanted.plain:
                         await self._local.try_image(name)
 

@@ -76,11 +76,13 @@ def end_filling(home: Path) -> None:
         sync_directory(home)
 
 
-async def drop_async(contents: Contents, now: int, *, keep_copy: bool = False, conversion: str = "") -> None:
+async def drop_async(
+    contents: Contents, now: int, *, keep_copy: bool = False, conversion: str = "", saved: bool = False
+) -> None:
     """Clear a folder of what it had as an async volume, so that the device can be mounted there.
 
-    Data that may be nowhere else is set aside; with `keep_copy`, a copy is, too, for `conversion`. It can be
-    repeated after any interruption. `now` is in ns.
+    Data that may be nowhere else is set aside; with `keep_copy`, a copy is, too, for `conversion`. `saved`: the
+    caller has just set all of it aside. It can be repeated after any interruption. `now` is in ns.
     """
     home, image = contents.data.parent, contents.storage == IMAGE
     if not image and contents.data.is_mount():
@@ -91,7 +93,7 @@ async def drop_async(contents: Contents, now: int, *, keep_copy: bool = False, c
             async with staged(home, each) as folder:
                 await copy_into(contents.path_of(each.id), folder)
     copy = contents.state.role == "copy" or contents.state.handed_over
-    if contents.state.role != "blank" and (keep_copy or not copy) and not contents.is_empty():
+    if not (saved or contents.state.for_image) and (keep_copy or not copy) and not contents.is_empty():
         record = new_set_aside(FORMER_COPY, now, conversion) if copy else new_set_aside("convert", now)
         async with staged(home, record) as folder:
             await copy_into(contents.data, folder)

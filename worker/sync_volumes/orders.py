@@ -17,7 +17,6 @@ from worker.replicated_volumes.local import LocalVolumes, blocking, minding_room
 from worker.replicated_volumes.managers import Managers
 from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.point_in_time import PointInTimeViews
-from worker.replicated_volumes.state import State
 from worker.runtime.rootfs import remove_tree
 from worker.sync_volumes import ext4, folders, set_aside
 from worker.syscalls import sync_file_system
@@ -112,8 +111,7 @@ class SyncOrders:
                 begun = await self._begin(name, order, replace(asked, step="begin", source=source))
                 if begun.size and not begun.was_sync:
                     self._ownership.forget(name)
-                    await blocking(contents.note, State("blank"))  # all of it is in `source`
-                    await folders.drop_async(contents, self._clock.now())
+                    await folders.drop_async(contents, self._clock.now(), saved=True)  # as `source`
             await self._fill(name, order, source, begun)
         return Done(source)
 

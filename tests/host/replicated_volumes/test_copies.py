@@ -190,3 +190,20 @@ async def test_a_node_that_has_lost_its_image_gives_no_empty_copy(node):
         await b.take(a, image=True)
     assert b.contents.state == State("copy", 1, 7)
     assert (b.data / "small").read_text() == "one"
+
+
+@BOTH
+@pytest.mark.parametrize("restart", [True, False])
+async def test_files_in_a_folder_that_is_recorded_as_blank_are_set_aside(node, image, restart):
+    a, b = node("a"), node("b")
+    fill(await a.own(image=image))
+    await b.take(a, image=image)
+    b.contents.empty()
+    (b.data / "ledger").write_text("only here")
+    if restart:
+        b.contents.close()
+        b.start()
+    await b.take(a, image=image)
+    assert tree(b.data) == tree(a.data)
+    (kept,) = b.contents.set_aside()
+    assert (b.contents.path_of(kept.id) / "ledger").read_text() == "only here"
