@@ -26,6 +26,7 @@ log = logging.getLogger("shoal.agent")
 
 _FRAME = struct.Struct("<II")  # length and CRC-32 of the record that follows
 _SLACK = 1 << 20  # bytes of outdated records that are always tolerated
+JOURNAL = "tasks.journal"
 WITHHELD = "-"
 """This placeholder is stored instead of a task's registry credential, which the managers have."""
 
@@ -64,7 +65,7 @@ class AgentState:
     def __init__(self, directory: Path, disk: Disk | None = None) -> None:
         self._directory = directory
         self._disk = disk or SystemDisk()
-        self._journal = directory / "tasks.journal"
+        self._journal = directory / JOURNAL
         self._dataplane = directory / "dataplane.msgpack"
         self._encoder = msgspec.msgpack.Encoder()
         self._tasks: dict[str, Assigned] = {}

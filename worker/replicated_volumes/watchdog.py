@@ -2,16 +2,20 @@
 
 import fcntl
 import hashlib
+import logging
 import subprocess
 import sys
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Literal, Protocol
 
 from cluster.errors import Unavailable
 from worker.replicated_volumes import watchdog_process
 from worker.runtime.cgroups import thaw
+
+log = logging.getLogger("shoal.volumes")
 
 Action = Literal["kill", "thaw"]
 
@@ -32,8 +36,10 @@ class Watchdog(Protocol):
 class ProcessWatchdog:
     """This watchdog is a separate process. `folder` holds its orders, on a tmpfs."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, folder: Path, signs_of_life: tuple[Path, Path] | None = None) -> None:
+        """`signs_of_life` are shoald's PID file and the agent's journal. By them the watchdog sees that a
+        release which does not know it has got the node, and withdraws its orders."""
+        self._folder, self._signs_of_life = folder, signs_of_life or ()
 
     def arm(self, action: Action, name: str, until: int, groups: Iterable[Path], note: bytes = b"") -> None:
         """Give an order, and see that a watchdog runs. Raises Unavailable, OSError."""
@@ -53,16 +59,32 @@ class ProcessWatchdog:
         order.with_suffix(".note").unlink(missing_ok=True)
 
     def resume(self) -> list[bytes]:
-        """End the freezes of an earlier shoald, and return the notes of its other orders."""
+        """End the freezes of an earlier shoald, which answers the roll call, and return the notes of its
+        other orders. Call it before the agent starts."""
         for order in self._folder.glob("thaw-*.order"):
             for group in order.read_text().splitlines()[1:]:
                 thaw(Path(group))
             order.unlink()
             order.with_suffix(".note").unlink(missing_ok=True)
+        if any(self._folder.glob("kill-*.order")):
+            self._replace()
         return [note.read_bytes() for note in sorted(self._folder.glob("kill-*.note"))]
 
     def _order(self, action: Action, name: str) -> Path:
         return self._folder / f"{action}-{hashlib.sha256(name.encode()).hexdigest()[:32]}.order"
+
+    def _replace(self) -> None:
+        """Start this release's watchdog; only then end the one that runs, which goes with its lock."""
+        lock, former = self._folder / "lock", self._folder / "lock.former"
+        try:
+            lock.touch()
+            lock.rename(former)
+            self._start()
+            former.unlink()
+        except (Unavailable, OSError) as error:
+            log.warning("the watchdog of an earlier shoald goes on: %s", error)
+            with suppress(OSError):
+                former.rename(lock)
 
     def _start(self) -> None:
         with (self._folder / "lock").open("a") as lock:
@@ -71,7 +93,8 @@ class ProcessWatchdog:
             except BlockingIOError:
                 return
             fcntl.flock(lock, fcntl.LOCK_UN)  # a child that is being started may have the descriptor, too
-        command = (sys.executable, "-I", "-S", watchdog_process.__file__, str(self._folder))
+        paths = map(str, (self._folder, *self._signs_of_life))
+        command = (sys.executable, "-I", "-S", watchdog_process.__file__, *paths)
         null = subprocess.DEVNULL
         if subprocess.run(
             command, stdin=null, stdout=null, stderr=null, cwd="/", env={}, check=False

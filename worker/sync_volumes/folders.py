@@ -81,8 +81,9 @@ async def drop_async(
 ) -> None:
     """Clear a folder of what it had as an async volume, so that the device can be mounted there.
 
-    Data that may be nowhere else is set aside; with `keep_copy`, a copy is, too, for `conversion`. `saved`: the
-    caller has just set all of it aside. It can be repeated after any interruption. `now` is in ns.
+    Data that may be nowhere else is set aside; with `keep_copy`, a copy is, too, for `conversion`.
+    `saved`: the caller has just set all of it aside. It can be repeated after any interruption. `now` is
+    in ns.
     """
     home, image = contents.data.parent, contents.storage == IMAGE
     if not image and contents.data.is_mount():

@@ -26,6 +26,7 @@ from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.settings.manager_account import manager_account
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.node import SwarmNode
+from worker.agent.state import JOURNAL
 from worker.api.images import image_users
 from worker.engine import Engine
 from worker.replicated_volumes.live_migration import LiveMigrations
@@ -43,7 +44,8 @@ class SwarmParts:
         run = Path(config.exec_root).absolute()
         self.store = store = MembershipStore(engine.data_root / "swarm")
         managers = VolumeManagers(store, self.membership, clock)
-        watchdog = ProcessWatchdog(run / "watchdog")
+        signs_of_life = Path(config.pidfile).absolute(), store.worker.absolute() / JOURNAL
+        watchdog = ProcessWatchdog(run / "watchdog", signs_of_life)
         names = engine.data_root / "replicated-volumes.json"
 
         def mirrors(local: LocalVolumes) -> Mirrors:
