@@ -10,6 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from cluster.extensions.http import HttpRoute
+from cluster.released_structs import Adaptable
 from cluster.spec import NetworkSpec
 from cluster.values.ports import Protocol
 
@@ -188,7 +189,7 @@ class Segment:
         return ((self.subnet, self.gateway), *self.more) if self.subnet is not None else self.more
 
 
-class Interface(msgspec.Struct, frozen=True):
+class Interface(msgspec.Struct, frozen=True, metaclass=Adaptable):
     """An interface is one link of a sandbox: `device` inside and, for a veth, `port` on the bridge. A macvlan
     or ipvlan link (model.Child) has a `kind` and no port. Without IPv4, `address` is "" and `prefix` 0."""
 
@@ -240,7 +241,7 @@ def default_interface6(interfaces: Sequence[Interface]) -> Interface | None:
     return min(ways, key=lambda each: (not each.ingress, -each.priority), default=None)
 
 
-class SandboxRecord(msgspec.Struct, frozen=True):
+class SandboxRecord(msgspec.Struct, frozen=True, metaclass=Adaptable):
     """This record keeps a sandbox's state across restarts of the daemon."""
 
     spec: SandboxSpec

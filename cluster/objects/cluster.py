@@ -12,6 +12,7 @@ from cluster.objects.notifications import Channel
 from cluster.objects.quota import Quota
 from cluster.objects.restore import Restore
 from cluster.objects.user import User
+from cluster.released_structs import Adaptable
 from cluster.spec import ClusterSpec
 
 
@@ -75,7 +76,7 @@ class AcmeAccount(Record, frozen=True):
     thumbprint: str = ""
 
 
-class Cluster(StoreObject, frozen=True):
+class Cluster(StoreObject, frozen=True, metaclass=Adaptable):
     """The cluster object holds settings and secrets; exactly one exists, named `default`."""
 
     kind: ClassVar[str] = "cluster"

@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.ingress import NodeIngress
+from cluster.released_structs import Adaptable
 from cluster.spec import NodeSpec, Platform, Resources
 from cluster.states import NodeState, Role
 
@@ -87,7 +88,7 @@ class CSIDriver(Record, frozen=True):
         return place.items() <= self.topology.items()
 
 
-class NodeDescription(Record, frozen=True):
+class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """A node reports this description of itself to the managers."""
 
     hostname: str = ""

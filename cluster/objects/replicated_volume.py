@@ -5,6 +5,7 @@ from typing import ClassVar
 from msgspec.structs import replace
 
 from cluster.objects.base import Record, StoreObject
+from cluster.released_structs import Adaptable
 from cluster.seams import SECOND
 
 VOLUME_LEASES = "volume_leases"
@@ -153,7 +154,7 @@ class Mirror(Record, frozen=True):
         return replace(self, newcomers=self.newcomers | {node_id: epoch})
 
 
-class ReplicatedVolume(StoreObject, frozen=True):
+class ReplicatedVolume(StoreObject, frozen=True, metaclass=Adaptable):
     """This record says where a replicated volume's data is. The id is the volume's name.
 
     Only one node, the owner, has the present data, and only one task may use it. `generation` rises whenever

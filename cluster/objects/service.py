@@ -3,6 +3,7 @@
 from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
+from cluster.released_structs import Adaptable
 from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
 from cluster.states import UpdateState
 
@@ -83,7 +84,7 @@ class Rollout(Record, frozen=True):
         return self.promoted or self.canary
 
 
-class Service(StoreObject, frozen=True):
+class Service(StoreObject, frozen=True, metaclass=Adaptable):
     """A service declares what runs. `spec_version` is the Raft index at which the spec last changed."""
 
     kind: ClassVar[str] = "service"

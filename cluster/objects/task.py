@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.service import Endpoint
+from cluster.released_structs import Adaptable
 from cluster.spec import DriverConfig, GenericResource, Limits, PortConfig, TaskSpec
 from cluster.states import TaskState
 
@@ -23,7 +24,7 @@ class ContainerStatus(Record, frozen=True):
     """The container has volumes at these paths that are removed with it, such as its image's."""
 
 
-class TaskStatus(Record, frozen=True):
+class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     """A task status has the observed state. `message` says what happens; `error` says why it failed."""
 
     state: TaskState = TaskState.NEW
@@ -79,7 +80,7 @@ class OneOff(Record, frozen=True):
     """Its terminal begins with these rows and columns."""
 
 
-class Task(StoreObject, frozen=True):
+class Task(StoreObject, frozen=True, metaclass=Adaptable):
     """A task is one run of a service's container on a node; it is never restarted, only replaced.
 
     `slot` numbers replicas, and a job's completions, from 1; a global service's tasks have slot 0 and are

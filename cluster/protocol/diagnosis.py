@@ -4,6 +4,8 @@ from typing import Any, Literal
 
 import msgspec
 
+from cluster.released_structs import Adaptable
+
 Answer = Literal["full", "part", "silent", "away", "old"]
 """A node sent its report (full), only its clock (part), or nothing in an open session (silent); or it has no
 session (away), or a version without diagnosis (old)."""
@@ -41,7 +43,7 @@ class ProbeTimes(Record, frozen=True):
     sent: tuple[int, ...]
 
 
-class NodeReport(Record, frozen=True):
+class NodeReport(Record, frozen=True, metaclass=Adaptable):
     """A report has a node's results, by node id. Sizes are bytes of IP packets that carried VXLAN."""
 
     mtu: int = 0

@@ -14,6 +14,7 @@ from cluster.objects import User
 from cluster.objects.formats import TASK_RIGHTS
 from cluster.objects.user import with_removed
 from cluster.rbac import digest, new_token, rights_named, role_named
+from cluster.released_structs import Adaptable
 from cluster.validation.user import MAX_USERS, WITH_STACKS, check_user, removed_names
 from cluster.values.quantities import whole
 from cluster.values.timestamps import rfc3339
@@ -25,7 +26,7 @@ from manager.store import Transaction
 from manager.store.format import check_allows
 
 
-class Wanted(msgspec.Struct, frozen=True, rename="pascal"):
+class Wanted(msgspec.Struct, frozen=True, rename="pascal", metaclass=Adaptable):
     """A request describes a user. `token` asks for one; a client certificate with the name works without."""
 
     name: str = ""

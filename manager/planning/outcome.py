@@ -8,6 +8,7 @@ import msgspec
 from cluster.extensions.http import routed_names
 from cluster.extensions.registry import changed_options
 from cluster.objects import Node, Service, Task
+from cluster.released_structs import Adaptable
 from cluster.spec.differences import differences
 from cluster.spec.effective import update_config
 from cluster.spec.stored_form import with_defaults
@@ -55,7 +56,7 @@ class Misfit(_Answer):
     """The task waits for its service's dependencies, not for a node."""
 
 
-class ServiceOutcome(_Answer):
+class ServiceOutcome(_Answer, metaclass=Adaptable):
     """A service's outcome says what would happen to its tasks."""
 
     name: str
@@ -93,7 +94,7 @@ class ObjectOutcome(_Answer):
     action: str
 
 
-class Outcome(_Answer):
+class Outcome(_Answer, metaclass=Adaptable):
     """An outcome says what a change would do. `complete` is False if the simulation ran out of time."""
 
     services: list[ServiceOutcome]

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.programs import RUNTIMES, ablest
+from cluster.released_structs import Adaptable
 from cluster.seams import SECOND
 from worker.model.container import DEFAULT_SHM_SIZE, ContainerConfig, LogConfig, Rlimit, SeccompMode, Struct
 from worker.model.id_map import IdMap
@@ -20,7 +21,7 @@ class Seccomp(Struct, frozen=True):
     profile: str = ""
 
 
-class ContainerDefaults(Struct, frozen=True):
+class ContainerDefaults(Struct, frozen=True, metaclass=Adaptable):
     """These are a node's defaults for containers; each is dockerd's unless configured."""
 
     log: LogConfig = LogConfig()
