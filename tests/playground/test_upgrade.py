@@ -15,7 +15,8 @@ from shoal.upgrade.machine import Checked
 from tests.guarantees.hosts import daemon_pid, manager_pid
 from tests.support import released_state
 from tests.support.cluster import Cluster, Json, eventually
-from tests.support.released_state import PAGE, PORT
+from tests.support.haproxy import path_with_haproxy
+from tests.support.released_state import PAGE, PORT, SITE
 from tests.support.releases import FIRST, RELEASES, MixedCluster, released_playground
 from tests.support.shoal_command import shoal
 
@@ -24,12 +25,13 @@ pytestmark = [pytest.mark.playground, pytest.mark.timeout(900)]
 MANAGERS = ("host1", "host2", "host3")
 _TRAFFIC = """
 import json, select, sys, time, urllib.request
-page, *urls = sys.argv[1:]
+page, site, *urls = sys.argv[1:]
 opener, answered, failed = urllib.request.build_opener(urllib.request.ProxyHandler({})), 0, []
 while not select.select([sys.stdin], [], [], 0.1)[0]:
     for url in urls:
         try:
-            said = opener.open(url, timeout=60).read().decode()
+            request = urllib.request.Request(url, headers={"Host": site})
+            said = opener.open(request, timeout=60).read().decode()
         except Exception as error:
             said = repr(error)
         if said == page:
@@ -42,19 +44,24 @@ print(json.dumps([answered, failed]))
 
 @pytest.fixture(params=RELEASES[:2])
 def old(request: pytest.FixtureRequest, archive: Path) -> Iterator[MixedCluster]:
-    with released_playground(request.param) as cluster:
+    ingress = () if request.param == FIRST else ("--http-port=80",)
+    with (
+        path_with_haproxy() as path,
+        released_playground(request.param, path, daemon_args=ingress) as cluster,
+    ):
         cluster.load(archive)
         yield cluster
 
 
 @contextmanager
-def traffic(cluster: Cluster) -> Iterator[None]:
-    """Ask every host's published port all the while; no request may fail."""
-    for host in cluster.hosts:
-        ask = ("curl", "-fsS", "-m", "3", f"http://{cluster.address(host)}:{PORT}/")
-        eventually(f"{host} answers", lambda ask=ask: cluster.from_client(*ask).stdout == PAGE)
-    urls = [f"http://{cluster.address(host)}:{PORT}/" for host in cluster.hosts]
-    command = [sys.executable, "-c", _TRAFFIC, PAGE, *urls]
+def traffic(cluster: MixedCluster) -> Iterator[None]:
+    """Ask every host's published port and HTTP ingress all the while; no request may fail."""
+    ports = (PORT,) if cluster.release == FIRST else (PORT, 80)
+    urls = [f"http://{cluster.address(host)}:{port}/" for host in cluster.hosts for port in ports]
+    for url in urls:
+        ask = ("curl", "-fsS", "-m", "3", "-H", f"Host: {SITE}", url)
+        eventually(f"{url} answers", lambda ask=ask: cluster.from_client(*ask).stdout == PAGE)
+    command = [sys.executable, "-c", _TRAFFIC, PAGE, SITE, *urls]
     with cluster.playground.popen("client", command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
         yield
         answered, failed = json.loads(client.communicate("")[0])

@@ -12,6 +12,7 @@ from tests.support.cluster import Cluster, eventually
 from tests.support.releases import FIRST, MixedCluster
 
 PORT, PAGE, SECRET, PASSPHRASE = 8080, "a page", "a secret", "a long passphrase"
+SITE = "web.example.org"
 WORKING = {
     "shoal.allow": "80=web",
     "shoal.container.privileged": "true",
@@ -71,7 +72,8 @@ def fill(old: MixedCluster) -> str:
     old.docker("network", "create", "--driver", "overlay", "--label", "team=a", "inner")
     site = ("--config", "source=page,target=/srv/index.html", "--secret", "key", "--network", "inner")
     serve = ("--", "httpd", "-f", "-h", "/srv")
-    old.create("web", "--replicas", "2", "--publish", f"{PORT}:80", *site, *serve)
+    routed = () if old.release == FIRST else ("--label", f"shoal.http.host={SITE}")
+    old.create("web", "--replicas", "2", "--publish", f"{PORT}:80", *routed, *site, *serve)
     old.create("idle", "--replicas", "0", "--label", "step=none")
     old.create("local", "--mount", "type=volume,source=files,target=/data")
     _labelled(old, "working", WORKING, "--network", "inner")

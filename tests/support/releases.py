@@ -86,14 +86,15 @@ class MixedCluster(Cluster):
 
 
 @contextmanager
-def released_playground(release: str, **settings: Any) -> Iterator[MixedCluster]:
-    """Yield a new playground that the release's code has made."""
+def released_playground(release: str, path: str = "", **settings: Any) -> Iterator[MixedCluster]:
+    """Yield a new playground that the release's code has made. Args: path: the daemons' PATH."""
     folder = Path(tempfile.mkdtemp(prefix="shoal-"))
     try:
         daemon = folder / "shoald"
         daemon.write_text(_DAEMON.format(folder=folder, code=code_of(release), python=sys.executable))
         daemon.chmod(0o755)
-        with playground(daemon=(str(daemon),), **settings) as plain:
+        command = ("env", f"PATH={path}", str(daemon)) if path else (str(daemon),)
+        with playground(daemon=command, **settings) as plain:
             cluster = MixedCluster(plain, release, folder)
             try:
                 # These releases replace the tasks of a node that is silent for three periods.
