@@ -1,6 +1,7 @@
 """What a container may not do, and that ordinary programs do not notice."""
 
 import asyncio
+import json
 import os
 import shutil
 import subprocess
@@ -15,6 +16,7 @@ from worker.model.container import LogConfig, Rlimit, SeccompMode
 from worker.runtime import bpf
 from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.oci import OCIRuntime
+from worker.runtime.seccomp import default_profile
 
 pytestmark = pytest.mark.host
 
@@ -43,6 +45,11 @@ int main(void) {
   TRY("vsock", SYS_socket, 40, SOCK_STREAM, 0)
   TRY("alg", SYS_socket, 38, SOCK_SEQPACKET, 0)
   TRY("netlink", SYS_socket, AF_NETLINK, SOCK_RAW, 0)
+  TRY("future", 600)
+  TRY("statmount", 457, 0, 0, 0, 0)
+  TRY("mseal", 462, 1, 1, 1)
+  TRY("getxattrat", 464, -1, 0, 0, 0, 0, 0)
+  TRY("gap", 400)
   TRY("getpid", SYS_getpid)
   TRY("tcp", SYS_socket, AF_INET, SOCK_STREAM, 0)
   TRY("futex", SYS_futex, 0, 1, 0, 0, 0, 0)
@@ -83,9 +90,53 @@ async def test_default_seccomp_profile(
         "mount", "unshare", "keyctl", "add_key", "bpf", "kexec_load", "reboot", "io_uring_setup",
         "userfaultfd", "perf_event_open", "open_by_handle_at", "vsock", "alg",
     }  # fmt: skip
-    assert found["clone3"] == ENOSYS
+    assert found["clone3"] == found["future"] == found["gap"] == ENOSYS
     assert found["getpid"] == found["tcp"] == found["netlink"] == 0
     assert found["futex"] == EFAULT  # the kernel itself looked at its address
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        {},
+        {"flags": ["SECCOMP_FILTER_FLAG_LOG"]},
+        {"architectures": ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"]},
+    ],
+)
+async def test_a_users_profile_answers_enosys_to_calls_that_are_newer(
+    runtime: OCIRuntime, config: MakeConfig, layer: Path, probe_layer: Path, more: dict[str, object]
+) -> None:
+    usual = json.loads(bytes(default_profile(frozenset(), "x86_64")))["syscalls"][0]["names"]
+    rules = [
+        {"names": [*sorted(set(usual) - {"statmount"}), "clone"], "action": "SCMP_ACT_ALLOW"},
+        {"names": ["acct"], "action": "SCMP_ACT_KILL_PROCESS"},
+    ]
+    profile = json.dumps({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": rules, **more})
+    made = config(
+        "sleep", "1000", layers=(layer, probe_layer), seccomp=SeccompMode.CUSTOM, seccomp_profile=profile
+    )
+    await runtime.create(made)
+    await runtime.start_container(made.id)
+    found = dict(
+        line.split() for line in (await runtime.exec(made.id, ["/probe"])).output.decode().splitlines()
+    )
+    assert [int(found[name]) for name in ("future", "mount", "tcp", "getpid")] == [ENOSYS, EPERM, EPERM, 0]
+
+
+async def test_an_allowed_call_that_libseccomp_lacks_gets_enosys(
+    runtime: OCIRuntime, config: MakeConfig, layer: Path, probe_layer: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The library stands in for one with a gap, as where a distribution has patched later calls in."""
+    library, name_of = bpf._library(), bpf._name
+    assert library is not None
+    number_of = library.seccomp_syscall_resolve_name
+    monkeypatch.setattr(
+        library, "seccomp_syscall_resolve_name", lambda name: -1 if name == b"getpid" else number_of(name)
+    )
+    monkeypatch.setattr(bpf, "_name", lambda *asked: "" if name_of(*asked) == "getpid" else name_of(*asked))
+    monkeypatch.setattr(bpf, "compiled", bpf.compiled.__wrapped__)
+    found = await probe(runtime, config, (layer, probe_layer))
+    assert (found["getpid"], found["mount"], found["tcp"]) == (ENOSYS, EPERM, 0)
 
 
 async def test_capabilities_open_what_they_guard(
@@ -168,12 +219,13 @@ async def test_a_password_file_that_is_a_link_out_is_not_followed(
         await runtime.start_container(made.id)
 
 
-async def test_the_compiled_filter_is_what_the_runtime_makes(
+async def test_the_compiled_filter_is_what_the_runtime_makes_but_for_enosys(
     node: Node, config: MakeConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     runtime = await node.runtime()
     filters = []
-    for compiled in (bpf.compiled, lambda profile: ""):
+    monkeypatch.setattr(bpf, "with_enosys", lambda program, *_: program)
+    for compiled in (bpf.compiled.__wrapped__, lambda profile: ""):
         monkeypatch.setattr(bpf, "compiled", compiled)
         made = config("sleep", "1000")
         await runtime.create(made)
