@@ -31,9 +31,6 @@ from worker.runtime.users import User
 INIT_TARGET = "/sbin/docker-init"
 CPU_PERIOD = 100_000  # microseconds
 _LAST_GROUP = (1 << 31) - 1
-# What lifts a limit: crun 1.8 writes the runtime specification's -1 as it stands, and the kernel refuses it.
-_ALL_CPUS = 8192 * CPU_PERIOD  # NR_CPUS at most, <linux/threads.h>
-_ALL_PIDS = 1 << 22  # PID_MAX_LIMIT, <linux/threads.h>
 
 MASKED_PATHS = [
     "/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
@@ -239,13 +236,10 @@ def readonly_paths(config: ContainerConfig) -> Sequence[str]:
 
 
 def changed_resources(config: ContainerConfig, before: ResourceLimits, host: Host) -> bytes:
-    """Return the limits for the OCI runtime's `update`, with explicit values for those lifted."""
+    """Return the limits for the OCI runtime's `update`. Those that only `before` has are left out, and are
+    lifted by `limits.lift`."""
     found = _resources(config, host)
     del found["devices"]
-    if before.pids > 0 and "pids" not in found:
-        found["pids"] = {"limit": _ALL_PIDS}
-    if (before.nano_cpus or before.cpu_quota) and "quota" not in found.get("cpu", {}):
-        found.setdefault("cpu", {})["quota"] = _ALL_CPUS
     return msgspec.json.encode(found)
 
 

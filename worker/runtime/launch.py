@@ -298,6 +298,10 @@ class Launcher:
             self.cgroups, self.cgroup(config.id), had.block_devices, limited.resources.block_devices
         )
         spawn.must_run(self.programs_of(config.id).command("update", "--resources", str(path), config.id))
+        try:
+            limits.lift(self.cgroups.directories(self.cgroup(config.id)), had, limited.resources)
+        except OSError as error:
+            raise RuntimeFailed(f"a limit can't be lifted: {error}") from error
 
     def out_of_memory(self, id: str) -> bool:
         """Return whether the OOM killer killed a process of the container."""

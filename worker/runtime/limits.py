@@ -1,6 +1,7 @@
-"""Limits that this node can't enforce are dropped with a warning, as dockerd does."""
+"""Limits that this node can't enforce are dropped with a warning, as dockerd does; others are lifted."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -46,6 +47,25 @@ def possible(wanted: ResourceLimits, controllers: Controllers) -> ResourceLimits
         return found
     rates = tuple(limit for limit in found.block_devices if limit.kind != "weight")
     return replace(found, blkio_weight=0, block_devices=rates)
+
+
+def lift(groups: Iterable[Path], before: ResourceLimits, wanted: ResourceLimits) -> None:
+    """Lift the limits that are no longer wanted, in a cgroup's directories of either version. Raises OSError.
+
+    The OCI runtimes do not agree on how to say that: crun 1.8 hands the specification's -1 to the kernel as
+    it stands, and leaves a limit that is not named.
+    """
+    unlimited = {}
+    if before.pids > 0 >= wanted.pids:
+        unlimited["pids.max"] = "max"
+    if (before.nano_cpus or before.cpu_quota) and not (wanted.nano_cpus or wanted.cpu_quota):
+        unlimited |= {"cpu.cfs_quota_us": "-1", "cpu.max": "max"}
+    if before.memory_swap != wanted.memory_swap == -1:
+        unlimited |= {"memory.memsw.limit_in_bytes": "-1", "memory.swap.max": "max"}
+    for group in groups:
+        for name, text in unlimited.items():
+            if (group / name).exists():
+                (group / name).write_text(text)
 
 
 def warnings(wanted: ResourceLimits, controllers: Controllers) -> list[str]:

@@ -183,6 +183,27 @@ def block_device(tmp_path: Path) -> tuple[str, str]:
     pytest.skip("this machine has no disk")
 
 
+@pytest.mark.parametrize("name", ["crun", "runc"])
+async def test_lifted_limits_read_as_none(runtime: OCIRuntime, config: MakeConfig, name: str) -> None:
+    files = ("pids.max", "cpu.cfs_quota_us", "cpu.max", "memory.memsw.limit_in_bytes", "memory.swap.max")
+    free = ResourceLimits(memory=128 << 20, memory_swap=-1)
+    limited = ResourceLimits(memory=32 << 20, memory_swap=64 << 20, pids=50, cpu_quota=20000)
+
+    def read(id: str) -> list[str]:
+        cgroups, path = runtime.cgroup(id)
+        places = [group / file for group in cgroups.directories(path) for file in files]
+        return [place.read_text().split()[0] for place in places if place.exists()]
+
+    never, lifted = (config("sleep", "1000", resources=each, runtime=name) for each in (free, limited))
+    for made in (never, lifted):
+        await runtime.create(made)
+        await runtime.start_container(made.id)
+    assert {"50", "20000"} <= set(read(lifted.id))
+    await runtime.update_resources(replace(lifted, resources=free))
+    assert read(lifted.id) == read(never.id)
+    assert "max" in read(lifted.id)
+
+
 async def test_a_control_group_of_the_users_own(runtime: OCIRuntime, config: MakeConfig) -> None:
     parent = f"{PARENT}-own/below"
     made = config("sleep", "1000", cgroup_parent=parent, resources=ResourceLimits(pids=50))

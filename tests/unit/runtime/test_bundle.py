@@ -170,16 +170,12 @@ def test_mounts_pass_on_as_far_as_is_asked() -> None:
     assert root("rslave", "shared") == "shared"
 
 
-def test_an_update_tells_of_limits_that_are_lifted() -> None:
+def test_an_update_names_no_number_for_a_limit_that_is_lifted() -> None:
     before = ResourceLimits(pids=7, nano_cpus=10**9, memory=64 << 20)
     now = ContainerConfig(
         id="c", name="c", args=("true",), layers=(), resources=ResourceLimits(memory=64 << 20)
     )
-    told = msgspec.json.decode(bundle.changed_resources(now, before, HOST))
-    assert (told["pids"]["limit"], told["cpu"]["quota"]) == (4194304, 8192 * 100_000)
-    never = msgspec.json.decode(bundle.changed_resources(now, now.resources, HOST))
-    assert "pids" not in never
-    assert "cpu" not in never
+    assert set(msgspec.json.decode(bundle.changed_resources(now, before, HOST))) == {"memory"}
 
 
 def test_the_domain_name_is_set_where_the_container_has_names_of_its_own() -> None:

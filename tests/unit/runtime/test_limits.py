@@ -1,10 +1,12 @@
 """Limits that a node can't keep are left out and named."""
 
+from pathlib import Path
+
 import msgspec
 
 from worker.model.container import DeviceLimit, ResourceLimits
 from worker.runtime.controllers import LIMITS, Controllers
-from worker.runtime.limits import possible, warnings
+from worker.runtime.limits import lift, possible, warnings
 
 WITHOUT_MEMORY = Controllers(frozenset({"cpu", "cpuset", "io", "pids"}), {"memory": "it is switched off"})
 
@@ -37,3 +39,15 @@ def test_nobody_is_warned_of_limits_that_were_not_asked_for() -> None:
     wanted = ResourceLimits(memory=1 << 26, cpuset_cpus="0")
     assert warnings(wanted, Controllers(frozenset(LIMITS))) == []
     assert possible(wanted, Controllers(frozenset(LIMITS))) == wanted
+
+
+def test_limits_are_lifted_in_the_words_of_cgroup_version_2(tmp_path: Path) -> None:
+    files = {"cpu.max": "20000 100000", "pids.max": "7", "memory.swap.max": "8", "memory.max": "8"}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    before = ResourceLimits(cpu_quota=20000, pids=7, memory=8, memory_swap=16)
+    lift([tmp_path], before, before)
+    assert {each.name: each.read_text() for each in tmp_path.iterdir()} == files
+    lift([tmp_path], before, ResourceLimits(memory=8, memory_swap=-1))
+    lifted = {**dict.fromkeys(files, "max"), "memory.max": "8"}
+    assert {each.name: each.read_text() for each in tmp_path.iterdir()} == lifted
