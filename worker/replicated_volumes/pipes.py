@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import socket
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import Protocol
 
@@ -33,27 +34,41 @@ class Stream(Protocol):
 async def speak(
     command: Sequence[str], stream: Stream, environment: Mapping[str, str] | None = None
 ) -> tuple[int, str]:
-    """Run a command with the stream as its stdin and stdout; return its exit code and its stderr."""
-    process = await asyncio.create_subprocess_exec(
-        *command,
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-        env={**ENVIRONMENT, **(environment or {})},
-        start_new_session=True,
-        limit=PIECE,
-    )
-    entry, output, errors = process.stdin, process.stdout, process.stderr
-    assert entry is not None, "all three are pipes"
-    assert output is not None, "all three are pipes"
-    assert errors is not None, "all three are pipes"
+    """Run a command with the stream as its stdin and stdout; return its exit code and its stderr.
+
+    These are sockets. A program that waits in splice(2), as uutils' `cat` does, holds a pipe's lock, and the
+    event loop would stand still at that pipe.
+    """
+    (entry, its_input), (output, its_output) = socket.socketpair(), socket.socketpair()
+    with entry, output:
+        with its_input, its_output:
+            process = await asyncio.create_subprocess_exec(
+                *command,
+                stdin=its_input,
+                stdout=its_output,
+                stderr=asyncio.subprocess.PIPE,
+                env={**ENVIRONMENT, **(environment or {})},
+                start_new_session=True,
+                limit=PIECE,
+            )
+        entry.setblocking(False)
+        output.setblocking(False)
+        return await _converse(process, entry, output, stream)
+
+
+async def _converse(
+    process: asyncio.subprocess.Process, entry: socket.socket, output: socket.socket, stream: Stream
+) -> tuple[int, str]:
+    errors = process.stderr
+    assert errors is not None, "it is a pipe"
     hearing = asyncio.create_task(_hear(stream, entry))
     complaints = asyncio.create_task(_complaints(errors))
     try:
         timeout = _BROKEN_TIMEOUT_SECONDS
         with contextlib.suppress(OSError):  # the other node is gone: what is told here says more
-            while piece := await output.read(PIECE):
+            while piece := await asyncio.get_running_loop().sock_recv(output, PIECE):
                 await stream.send(piece)
+                await asyncio.sleep(0)  # neither may have had to wait
             timeout = _EXIT_TIMEOUT_SECONDS
         async with asyncio.timeout(timeout):
             return await process.wait(), (await complaints).decode(errors="replace")
@@ -64,11 +79,10 @@ async def speak(
             if process.returncode is None:
                 os.killpg(process.pid, signal.SIGKILL)  # what it has started, too
         await cancel_and_wait(hearing, complaints)
-        if not entry.is_closing():
-            entry.transport.abort()
-        for pipe in (output, errors):  # asyncio tells of the exit only when these are read to their end
-            while await pipe.read(PIECE):
-                pass
+        entry.close()
+        output.close()
+        while await errors.read(PIECE):  # asyncio tells of the exit only when this is read to its end
+            pass
         await process.wait()
 
 
@@ -114,12 +128,11 @@ async def _complaints(errors: asyncio.StreamReader) -> bytes:
     return said
 
 
-async def _hear(stream: Stream, process: asyncio.StreamWriter) -> None:
+async def _hear(stream: Stream, process: socket.socket) -> None:
     try:
         with contextlib.suppress(OSError):
             async for piece in stream:
-                process.write(piece)
-                await process.drain()
+                await asyncio.get_running_loop().sock_sendall(process, piece)
     finally:
         if not (task := asyncio.current_task()) or not task.cancelling():
             process.close()

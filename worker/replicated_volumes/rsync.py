@@ -18,7 +18,7 @@ _VANISHED = 24
 _PARTIAL = 23
 """rsync's exit code when some files were not copied, such as one that shrank while it was read."""
 _BETWEEN = "{ cat <&3; kill $$; } 4>&- 2>&- & exec cat >&4 3<&-"
-"""What rsync starts in place of a connection: descriptors 3 and 4 are this process's pipes. When the other
+"""What rsync starts in place of a connection: descriptors 3 and 4 are this process's sockets. When the other
 node is through, rsync has to see the end, and when rsync is, this process."""
 _OPTIONS = (
     *("--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids", "--delete"),

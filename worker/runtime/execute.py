@@ -9,6 +9,7 @@ from pathlib import Path
 from cluster.programs import Ability
 from cluster.seams import Clock
 from worker.model.container import ContainerConfig, ExecResult
+from worker.runtime import relayed_pipes
 from worker.runtime.directory import Layout
 from worker.runtime.exec_process import changes_groups, exec_process
 from worker.runtime.process import send_signal
@@ -120,9 +121,7 @@ class _Exec:
         self._exit: asyncio.Future[int] = self._loop.create_future()
         self._output_ended: asyncio.Future[None] = self._loop.create_future()
         self._ended: asyncio.Future[None] = self._loop.create_future()
-        self._pipe, write_end = os.pipe()
-        os.set_blocking(self._pipe, False)
-        os.fchmod(write_end, 0o777)  # the command's user may open /dev/stdout
+        self._pipe, write_end = relayed_pipes.from_command()
         try:
             self._pid = os.posix_spawn(
                 runnable(command[0]),

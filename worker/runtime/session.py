@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cluster.cancellation import cancel_and_wait
+from worker.runtime import relayed_pipes
 from worker.runtime.process import send_signal
 from worker.runtime.sealed import runnable
 from worker.runtime.spawn import Programs, explain, start_exit_code
@@ -26,8 +27,6 @@ _CHUNK = 32 << 10
 _LINGER_SECONDS = 2.0
 """Seconds that output may take after the command's end: what it left in the background may hold it open."""
 _KILL = 9
-_FOR_ALL = 0o777
-"""Mode of its pipes: whatever user the command has may open /dev/stdout."""
 
 
 class Session:
@@ -73,8 +72,7 @@ class Session:
         actions: list[tuple[object, ...]] = []
         try:
             if stdin and not self._tty:
-                read_end, write_end = os.pipe()
-                os.fchmod(read_end, _FOR_ALL)
+                write_end, read_end = relayed_pipes.to_command()
                 theirs.append(read_end)
                 ours.append(write_end)
                 actions.append((os.POSIX_SPAWN_DUP2, read_end, 0))
@@ -85,15 +83,12 @@ class Session:
                 if self._tty:
                     actions.append((os.POSIX_SPAWN_OPEN, stream, self._null, os.O_WRONLY, 0))
                     continue
-                read_end, write_end = os.pipe()
-                os.fchmod(write_end, _FOR_ALL)
+                read_end, write_end = relayed_pipes.from_command()
                 ours.append(read_end)
                 theirs.append(write_end)
                 actions.append((os.POSIX_SPAWN_DUP2, write_end, stream))
                 self._outputs[stream] = read_end
             actions.append((os.POSIX_SPAWN_DUP2, directory, 9))
-            for descriptor in ours:
-                os.set_blocking(descriptor, False)
             return os.posix_spawn(runnable(command[0]), command, _ENVIRONMENT, file_actions=actions)
         except BaseException:
             for descriptor in ours:

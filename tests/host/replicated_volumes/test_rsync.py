@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.splicing import splicing_cat
 from worker.replicated_volumes.rsync import CopyFailed, give, take
-from worker.runtime.spawn import find
+from worker.runtime.spawn import ENVIRONMENT, find
 from worker.syscalls import mount, unmount
 
 pytestmark = [pytest.mark.host, pytest.mark.skipif(find("rsync") is None, reason="there is no rsync")]
@@ -52,6 +53,17 @@ def folders(tmp_path: Path) -> tuple[Path, Path]:
     source.mkdir()
     target.mkdir()
     return source, target
+
+
+async def test_a_cat_that_splices_holds_up_nothing(
+    folders: tuple[Path, Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source, target = folders
+    splicing_cat(tmp_path / "cat")
+    monkeypatch.setitem(ENVIRONMENT, "PATH", f"{tmp_path}:{ENVIRONMENT['PATH']}")
+    (source / "file").write_bytes(content := os.urandom(2 << 20))
+    await copy(source, target)
+    assert (target / "file").read_bytes() == content
 
 
 async def test_everything_of_a_file_is_copied(folders: tuple[Path, Path]) -> None:

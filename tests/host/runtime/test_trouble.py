@@ -10,9 +10,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from cluster.cancellation import cancel_and_wait
 from cluster.seams import SECOND
 from tests.host.runtime.conftest import Node
 from tests.support.runtime_conformance import MakeConfig
+from tests.support.splicing import splicing_cat
 from worker.model.container import ContainerStatus, MountKind, MountPoint, ResourceLimits
 from worker.runtime import directory
 from worker.runtime.oci import OCIRuntime
@@ -206,3 +208,27 @@ async def test_a_volume_is_filled_whole_or_not_at_all(
     await runtime.create(config("true", mounts=(point,)))
     assert (data / "busybox").exists()
     assert list(data.parent.iterdir()) == [data]
+
+
+async def test_a_command_that_waits_in_splice_holds_up_nothing(
+    runtime: OCIRuntime, config: MakeConfig, layer: Path, tmp_path: Path
+) -> None:
+    """Held up, the loop would go on only when the commands' alarm has ended them."""
+    (tmp_path / "top").mkdir()
+    splicing_cat(tmp_path / "top/splicing")
+    made = config("sleep", "1000", layers=(layer, tmp_path / "top"))
+    await runtime.create(made)
+    await runtime.start_container(made.id)
+    checking = asyncio.create_task(runtime.exec(made.id, ["/splicing", "socket"]))
+    session = runtime.open_exec(made.id, ["/splicing", "socket"])
+    await session.started()
+    session.drain()
+    waiting = ["sh", "-c", "grep -l splicing /proc/[0-9]*/comm | wc -l"]
+    for _ in range(100):
+        if both := (await runtime.exec(made.id, waiting)).output == b"2\n":
+            break
+    await session.release()
+    session.close()
+    assert both
+    assert (await runtime.exec(made.id, waiting)).output == b"2\n"
+    await cancel_and_wait(checking)
