@@ -21,6 +21,7 @@ from shoal.migrate import folder as files
 from shoal.migrate import order, secret_values
 from shoal.migrate.cutover import Move, NotWell, moved
 from shoal.migrate.differences import between, fields_of
+from shoal.migrate.images import missing_images
 from shoal.migrate.pausing import is_job
 from shoal.migrate.planning import Action, Step, steps
 from shoal.migrate.reading import answers
@@ -166,12 +167,14 @@ def write(
         values |= secret_values.from_tasks(_engine(host, from_certs), places, missing, say)
     planned = list(steps(wanted, present, values.keys()))
     refused: list[str] = []
+    auth = Credentials.usual().header if with_registry_auth else lambda image: ""
     if plan:
         for step in planned:
             if step.action in (Action.CREATE, Action.CHANGE):
                 print_line(f"{step}: {step.action.value}")
+        for sentence in missing_images(session.engine, planned, auth):
+            print_line(sentence)
     else:
-        auth = Credentials.usual().header if with_registry_auth else lambda image: ""
         writer = Writer(session.engine, values, start=start, auth=auth, tell=print_line)
         writer.take(planned)
         refused = writer.refused

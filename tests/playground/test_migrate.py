@@ -111,9 +111,16 @@ def test_the_page_about_it(clusters: Cluster, tmp_path: Path) -> None:
         assert clusters.tasks_in("web", "running") == []
         reader.run(block("docs/how-to/migrate-from-swarm.md", "shoal migrate stop db").text)
         write(tmp_path / "stopped", KEY, journals=[journal([changes(STORE)], KEY)])
-        folder = block("docs/how-to/migrate-from-swarm.md", "sudo shoal migrate read --from-folder")
+        folder = block("docs/how-to/migrate-from-swarm.md", "sudo shoal/bin/shoal migrate read --from-folder")
         text = folder.text.replace("/var/lib/docker/swarm", str(tmp_path / "stopped"))
-        assert "11 services" in reader.run(text.replace("-o swarm", "-o other"))
+        assert "11 services" in reader.run(text.replace("-o swarm", "-o other").replace("shoal/bin/", ""))
+        reader.run(block("docs/how-to/migrate-from-swarm.md", "sudo docker save").text)
+        clusters.create("built", image="127.0.0.1:1/built:1")
+        reader.run("shoal migrate read --force -o swarm; rm values/*")
+        plan = reader.run(block("docs/how-to/migrate-from-swarm.md", "sudo docker load").text)
+        assert "image 127.0.0.1:1/built:1 of built: this node lacks it" in plan
+        reader.run("docker tag busybox 127.0.0.1:1/built:1")
+        assert "lacks it" not in reader.run("shoal migrate write --plan swarm")
     finally:
         reader.close()
     assert [clusters.tasks_in(name, "running") for name in ("db", "shop")] == [[], []]
