@@ -270,6 +270,7 @@ class Engine:
         query: Mapping[str, object] | None = None,
         body: object = None,
         headers: Mapping[str, str] | None = None,
+        timeout: float | None = None,
     ) -> Any:
         """Send one request and return the decoded JSON answer; None when it has no body.
 
@@ -277,6 +278,7 @@ class Engine:
             query: values may be strings, numbers, booleans or, for filters, mappings and lists (sent as
                 JSON).
             body: what to send as JSON; bytes and files are sent as they are.
+            timeout: seconds to wait for this answer, if not the usual ones.
 
         Raises:
             Unreachable: no engine answers.
@@ -284,7 +286,9 @@ class Engine:
         """
         if method != "GET" and (on_write := self.on_write):
             headers = {**(headers or {}), **on_write(path)}
-        answer = self._exchange(method, self._prefixed(path, query), body, headers or {}, self._timeout)
+        answer = self._exchange(
+            method, self._prefixed(path, query), body, headers or {}, timeout or self._timeout
+        )
         if not answer.body:
             return None
         if "json" not in answer.headers.get("content-type", ""):

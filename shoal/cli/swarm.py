@@ -16,6 +16,9 @@ from shoal.cli.session import Session, pass_session
 from shoal.cli.swarm_ca import ca
 from shoal.cli.swarm_settings import settings_flags, with_settings
 
+_START_SECONDS = 720.0
+"""shoald waits up to eleven minutes for a manager that starts slowly."""
+
 
 @click.group()
 def swarm() -> None:
@@ -82,7 +85,7 @@ def init(
     }
     if pools:
         body["DefaultAddrPool"] = list(pools)
-    node = session.engine.post("/swarm/init", body)
+    node = session.engine.request("POST", "/swarm/init", body=body, timeout=_START_SECONDS)
     print_line(f"Swarm initialized: current node ({node}) is now a manager.")
     _print_join(session, "worker")
     say("`shoal swarm join-token manager` shows how a manager joins.")
@@ -214,7 +217,7 @@ def join(
         "JoinToken": token,
         "Availability": availability,
     }
-    session.engine.post("/swarm/join", body)
+    session.engine.request("POST", "/swarm/join", body=body, timeout=_START_SECONDS)
     info = session.engine.get("/info")["Swarm"]
     role = "manager" if info.get("ControlAvailable") else "worker"
     print_line(f"This node joined a swarm as a {role}.")

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import ParamSpec, TypeVar
 
 from cluster.cancellation import whole
-from cluster.errors import Conflict, NotFound, ShoalError
+from cluster.errors import Conflict, NotFound, ShoalError, Unavailable
 from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SYNC, Named, OlderManagers, Storage
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.contents import Contents
@@ -130,25 +130,31 @@ class LocalVolumes:
         self.store.create(name, driver=DRIVER, labels=labels, options=options)
         return await self.open(name)
 
-    async def images_allowed(self, name: str) -> bool:
+    async def images_allowed(self, name: str, *, patient: bool = False) -> bool:
         """Tell whether the cluster is past going back to a release without disk images. Raises ShoalError."""
         if self._managers is None or not self._managers.present:
             return True
         try:
-            return (await self._managers.ask("/storage", Named(name), Storage, patient=False)).images
+            return (await self._managers.ask("/storage", Named(name), Storage, patient=patient)).images
         except OlderManagers:
             return False
 
-    async def try_image(self, name: str) -> None:
-        """Move a volume that no container runs on into a disk image, if this node can have one."""
+    async def try_image(self, name: str, *, patient: bool = False) -> None:
+        """Move a volume that no container runs on into a disk image, if this node can have one.
+
+        `patient`: the volume is about to get its data, and would stay in a folder for good. So the managers'
+        answer is waited for, and Unavailable is raised without one.
+        """
         contents = self.contents(name)
         if self.is_sync(name):
             return
         if contents.storage == FOLDER and not disk.lacking() and not self.running(name):
             try:
-                if await self.images_allowed(name) and not self.running(name):
+                if await self.images_allowed(name, patient=patient) and not self.running(name):
                     await blocking(contents.pack)
             except (ShoalError, OSError) as error:
+                if patient and isinstance(error, Unavailable):
+                    raise
                 log.warning("volume %s stays in a plain folder: %s", name, error)
 
     async def remove(self, name: str) -> None:

@@ -231,7 +231,7 @@ class Ownership:
             contents = await self._local.create(name, asked.labels, asked.options)
             await self.own(name, said.generation, empty=said.empty, has_copies=said.has_copies)
             if not said.plain and contents.is_empty():
-                await self._local.try_image(name)
+                await self._local.try_image(name, patient=True)
         return said.refusal
 
 

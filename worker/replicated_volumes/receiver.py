@@ -86,7 +86,7 @@ class CopyReceiver:
         contents = await self._local.create(name, dict(wanted.labels))
         state = State("copy", source.generation, await self.make_way(name, source.generation))
         if not wanted.plain:
-            await self._local.try_image(name)
+            await self._local.try_image(name, patient=True)
         try:
             for still in (purpose == "last", True):
                 begun = self._clock.monotonic()

@@ -123,7 +123,7 @@ class ReplicatedVolumes:
                     if contents.state == State() or contents.state.role == "blank":
                         await blocking(contents.note, State("blank", for_image=True))
                     if not wanted.plain:
-                        await self._local.try_image(name)
+                        await self._local.try_image(name, patient=True)
 
     async def take_over(self, task: Task) -> None:
         """Get the present data, once nobody else uses it. Raises ShoalError when it can't be had."""

@@ -22,7 +22,10 @@ from shoal.daemon.manager.lock_pipe import Locks, serve_locks
 log = logging.getLogger("shoal.daemon.manager")
 
 READY_TIMEOUT_SECONDS = 50.0
-"""This is less than the minute that `shoal` waits for an answer, so that users read what failed."""
+"""A manager that is idle for this long without answering has failed to start."""
+BUSY_TIMEOUT_SECONDS = 600.0
+"""`swarm init` and `join` wait this long for a manager that is at work, as on a starved machine. `shoal`
+waits longer, so that users read what failed."""
 READY_POLL_SECONDS = 0.02
 STOP_TIMEOUT_SECONDS = 10.0
 RESTART_DELAY = SECOND // 5
@@ -33,6 +36,7 @@ REMEMBERED = 3600 * SECOND
 """`docker info` shows a manager's failure for this long after the restart: a disk may be dying."""
 STEADY = 30 * SECOND  # after this long a manager counts as having started well
 _PR_SET_PDEATHSIG = 1
+_PING_TIMEOUT = aiohttp.ClientTimeout(total=10)
 
 
 class ManagerFailed(ShoalError):
@@ -91,7 +95,7 @@ class ManagerProcess:
         Raises ManagerFailed with the reason.
         """
         self._stopping = False
-        await self._start(extra, told)
+        await self._start(extra, told, BUSY_TIMEOUT_SECONDS)
         reason = self.error
         if reason:
             await self.stop()
@@ -147,12 +151,12 @@ class ManagerProcess:
             process.kill()
             await process.wait()
 
-    async def _start(self, extra: Sequence[str] = (), told: bytes = b"") -> None:
+    async def _start(self, extra: Sequence[str] = (), told: bytes = b"", busy: float = 0.0) -> None:
         exit_reason_file(self._socket).unlink(missing_ok=True)
         self._process = None
         try:
             await self._spawn(extra, told)
-            await self._ready()
+            await self._ready(busy)
         except (ManagerFailed, OSError) as error:
             self.error = str(error)
         else:
@@ -190,21 +194,27 @@ class ManagerProcess:
         self._dns.add_done_callback(lambda _: our_dns.close())
         log.info("manager started", extra={"pid": self._process.pid})
 
-    async def _ready(self) -> None:
+    async def _ready(self, busy: float) -> None:
+        """Wait for the manager's first answer; up to `busy` seconds in which it works don't count."""
         process = self._process
         assert process is not None, "_spawn came first"
+        loop = asyncio.get_running_loop()
+        begun = now = loop.time()
         async with aiohttp.ClientSession(connector=aiohttp.UnixConnector(path=str(self._socket))) as http:
             try:
-                async with asyncio.timeout(READY_TIMEOUT_SECONDS):
+                async with asyncio.timeout(READY_TIMEOUT_SECONDS) as limit:
                     while process.returncode is None:
+                        before, now = now, loop.time()
+                        if now - begun < busy and _at_work(process.pid):
+                            limit.reschedule((limit.when() or now) + now - before)
                         try:
-                            async with http.get("http://manager/_ping"):
+                            async with http.get("http://manager/_ping", timeout=_PING_TIMEOUT):
                                 return
                         except (aiohttp.ClientError, OSError):
-                            await asyncio.sleep(READY_POLL_SECONDS)
+                            await asyncio.sleep(max(READY_POLL_SECONDS, (now - begun) / 100))
             except TimeoutError:
                 raise ManagerFailed(
-                    f"the manager did not answer within {READY_TIMEOUT_SECONDS:.0f} s; see shoald's log"
+                    f"the manager did not answer within {loop.time() - begun:.0f} s; see shoald's log"
                 ) from None
         raise ManagerFailed(self._reason(process.returncode))
 
@@ -235,6 +245,14 @@ class ManagerProcess:
             )
             await self._clock.sleep(delay)
             await self._start()
+
+
+def _at_work(pid: int) -> bool:
+    """Return whether a process runs, or waits for a processor or a disk (proc_pid_stat(5))."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] in "RD"
+    except OSError:
+        return False
 
 
 def _die_with_parent() -> None:

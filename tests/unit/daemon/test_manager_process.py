@@ -65,6 +65,24 @@ async def test_a_first_start_that_fails_gives_the_reason(tmp_path: Path) -> None
     assert process.pid is None
 
 
+@pytest.mark.parametrize(
+    ("program", "reason"),
+    [
+        ("while time.process_time() < 3: pass\nraise SystemExit(9)", "ended with status 9"),
+        ("time.sleep(600)", "did not answer within"),
+    ],
+)
+async def test_a_manager_is_waited_for_as_long_as_it_is_at_work(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str, reason: str
+) -> None:
+    monkeypatch.setattr(manager_process, "READY_TIMEOUT_SECONDS", 2.0)
+    monkeypatch.setattr(
+        manager_process, "python", lambda *_: [sys.executable, "-c", f"import time\n{program}"]
+    )
+    with pytest.raises(ManagerFailed, match=reason):
+        await hopeless(tmp_path, ManualClock()).start()
+
+
 async def test_a_manager_reads_what_no_other_user_may_see(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -39,3 +39,6 @@ async def test_the_managers_decide(
     monkeypatch.setattr(await local.create("data", {}), "pack", lambda: moved.append("data"))
     await local.try_image("data")
     assert bool(moved) is moves
+    if isinstance(said, Unavailable):  # a volume that is about to get its data does not settle for a folder
+        with pytest.raises(Unavailable):
+            await local.try_image("data", patient=True)
