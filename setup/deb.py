@@ -2,6 +2,9 @@
 
 The package has Shoal in an environment of its own, /usr/lib/shoal, and hands it to `shoal install`, which can
 also upgrade, and go back.
+
+Its dependency keeps the Python that it was built for, but a newer one satisfies it, too. Otherwise an upgrade
+of the distribution would have to remove the package, which refuses in a cluster, and break off there.
 """
 
 import os
@@ -22,13 +25,21 @@ Package: shoal
 Version: {version}
 Architecture: {architecture}
 Maintainer: Shoal's maintainers
-Depends: python3 (>= {python}~), python3 (<< {next_python}~), {needs}
+Depends: python{python} | python3 (>= {next_python}~), {needs}, nftables, tini-static | tini
 Recommends: btrfs-progs, haproxy, rsync, docker-cli | docker-ce-cli
 Section: admin
 Priority: optional
 Description: Swarm-style cluster orchestrator that serves the Docker Engine API
  Shoal runs containers on a handful to hundreds of Linux hosts as one cluster,
  as Docker Swarm does.
+"""
+BEFORE = """\
+#!/bin/sh
+# The dependencies would also let the package onto a system that has only a newer Python.
+[ "$1" = install ] || [ "$1" = upgrade ] || exit 0
+[ ! -x /usr/bin/python{python} ] || exit 0
+echo "This package needs python{python}: install that first, or build one for this system with make deb" >&2
+exit 1
 """
 AFTER = f"""\
 #!/bin/sh
@@ -46,7 +57,11 @@ BEFORE_REMOVAL = f"""\
 # Refuses while the node is in a cluster or runs containers, and says what to type.
 set -e
 [ "$1" = remove ] && [ -d /run/systemd/system ] && [ -d {release.PREFIX} ] || exit 0
-PYTHONDONTWRITEBYTECODE=1 {HOME}/bin/shoal uninstall
+export PYTHONDONTWRITEBYTECODE=1
+for home in {HOME} {release.PREFIX}/{release.CURRENT}; do
+  [ ! -x $home/bin/python ] || exec $home/bin/shoal uninstall
+done
+echo "Shoal's Python is gone, so its service stays: install Shoal again to run or remove it" >&2
 """
 
 
@@ -62,13 +77,19 @@ def build(folder: Path) -> Path:
         control = stage / "DEBIAN"
         control.mkdir()
         (control / "control").write_text(_control(architecture))
-        for script, text in {"postinst": AFTER, "prerm": BEFORE_REMOVAL}.items():
+        for script, text in scripts().items():
             (control / script).write_text(text)
             (control / script).chmod(0o755)
         folder.mkdir(exist_ok=True)
         package = folder / f"shoal_{own_version()}_{architecture}.deb"
         subprocess.run(["dpkg-deb", "--root-owner-group", "-Zxz", "-z2", "-b", stage, package], check=True)
         return package
+
+
+def scripts() -> dict[str, str]:
+    """Return the package's maintainer scripts, by name."""
+    python = f"{sys.version_info.major}.{sys.version_info.minor}"
+    return {"preinst": BEFORE.format(python=python), "postinst": AFTER, "prerm": BEFORE_REMOVAL}
 
 
 def _environment(stage: Path) -> None:

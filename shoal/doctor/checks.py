@@ -86,7 +86,7 @@ def tools(machine: Machine) -> Iterator[Finding]:
             _name(need),
             Level.MISSING if required else Level.NOTE,
             "not installed",
-            cost if need.level is not needs.Level.PLAYGROUND else f"{cost}: only playgrounds use it",
+            cost,
             f"`{command}`" if command else "your distribution has no package of it that is known here",
         )
     if machine.runtimes and "crun" not in machine.runtimes:

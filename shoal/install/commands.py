@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from pathlib import Path
 
 import click
@@ -21,6 +22,9 @@ from shoal.daemon.settings.values import GROUP
 from shoal.install import accounts, docker_service, release, remains, service, shell_files
 
 _COMMAND = Path("/usr/local/bin/shoal")
+_COMMAND_FOR_SUDO = Path("/usr/bin/shoal")
+"""This link is added where sudo's secure_path lacks /usr/local/bin, as on Rocky and Alma."""
+_SMALL_TOOLS = ("nft", "docker-init")
 
 
 @click.command()
@@ -40,17 +44,21 @@ def install(yes: bool) -> None:
 def _install(config: settings.DaemonConfig, *, yes: bool) -> None:
     service.check_docker(config)
     _install_packages(yes)
+    _bring_tools(yes)
     _bring_haproxy(yes)
     os.umask(0o022)  # the manager process, which is not root, reads what is written here
     say(f"Copying Shoal to {release.PREFIX}")
     copy = release.make()
+    _keep_python(release.interpreter())
     accounts.add()
     settings.DEFAULT_CONFIG_FILE.parent.mkdir(exist_ok=True)
     before = release.in_use()
     release.take_into_use(copy)
     _answer_as_docker(config, before)
     service.write_unit(release.PREFIX)
-    _put_on_path()
+    _put_on_path(_COMMAND)
+    if _sudo_lacks(_COMMAND.parent):
+        _put_on_path(_COMMAND_FOR_SUDO)
     shell_files.write()
     if service.running() and not service.outdated(config):
         say("The daemon runs, and is up to date")
@@ -87,6 +95,35 @@ def _install_packages(yes: bool) -> None:
         raise ShoalError(f"packages are missing that the daemon needs: {advice}")
 
 
+def _by_dpkg() -> bool:
+    """Return whether Shoal's Debian package is being installed, while dpkg holds apt's lock."""
+    return "DPKG_MAINTSCRIPT_PACKAGE" in os.environ
+
+
+def _bring_tools(yes: bool) -> None:
+    """Offer nft and an init at the first installation, and runc where crun is too old. Shoal runs without
+    them."""
+    first = release.in_use() is None
+    lacking = [each for each in needs.needs() if each.names[0] in _SMALL_TOOLS and not each.found()]
+    for need in (*needs.replaceable(needs.Level.REQUIRED), *lacking):
+        may = not _by_dpkg() and (first or need not in lacking)
+        if may and (yes or _wanted(f"Install a package for {need.use}?")):
+            _read_package_lists()  # they decide the package's name
+            if command := needs.install_command([need], needs.manager()):
+                _run_package_manager(command)
+        elif command := needs.install_command([need], needs.manager()):
+            say(f"For {need.use}, this node needs a package: {command}")
+
+
+def _keep_python(python: Path) -> None:
+    """Tell apt that the release needs its Python, or `apt autoremove` takes it once a newer one is the
+    default. The Debian package says so itself."""
+    if python.parent == Path("/usr/bin") and shutil.which("apt-mark") and not _by_dpkg():
+        done = subprocess.run(["apt-mark", "manual", python.name], capture_output=True, check=False)
+        if done.returncode != 0:
+            say(f"warning: apt may remove the Python that Shoal runs in: type apt-mark manual {python.name}")
+
+
 def _bring_haproxy(yes: bool) -> None:
     """Offer haproxy at the first installation, and switch the service of its package off: shoald runs the
     program itself. One that was there before is somebody's, and stays as it is."""
@@ -94,7 +131,7 @@ def _bring_haproxy(yes: bool) -> None:
     command = None if need.found() else needs.install_command([need], needs.manager())
     if command is None:
         return
-    may = release.in_use() is None and "DPKG_MAINTSCRIPT_PACKAGE" not in os.environ  # dpkg holds apt's lock
+    may = release.in_use() is None and not _by_dpkg()
     if may and (yes or _wanted(f"Install haproxy, which `shoal ingress` needs ({command})?")):
         _run_package_manager(command)
     if not need.found():
@@ -106,11 +143,15 @@ def _bring_haproxy(yes: bool) -> None:
         say(f"haproxy's own service, which Shoal does not need, could not be switched off: {error}")
 
 
-def _run_package_manager(command: str) -> None:
-    manager = needs.manager()
-    if manager == "apt":
+@cache
+def _read_package_lists() -> None:
+    if needs.manager() == "apt":
         subprocess.run(["apt-get", "update", "-qq"], check=False)
-    words = [*shlex.split(command), "--noconfirm" if manager == "pacman" else "-y"]
+
+
+def _run_package_manager(command: str) -> None:
+    _read_package_lists()
+    words = [*shlex.split(command), "--noconfirm" if needs.manager() == "pacman" else "-y"]
     subprocess.run(words, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"}, check=False)
 
 
@@ -135,15 +176,28 @@ def _recommend_docker_command() -> None:
         say("without Docker's daemon: the package docker-cli (Debian 13, Fedora), or Docker's docker-ce-cli")
 
 
-def _put_on_path() -> None:
+def _put_on_path(link: Path) -> None:
     target = release.PREFIX / release.CURRENT / "bin" / "shoal"
-    if _COMMAND.is_symlink() and _COMMAND.readlink() == target:
+    if link.is_symlink() and link.readlink() == target:
         return
-    if os.path.lexists(_COMMAND):
-        say(f"{_COMMAND} exists and is left as it is; the command is {target}")
+    if os.path.lexists(link):
+        say(f"{link} exists and is left as it is; the command is {target}")
         return
-    _COMMAND.parent.mkdir(parents=True, exist_ok=True)
-    _COMMAND.symlink_to(target)
+    link.parent.mkdir(parents=True, exist_ok=True)
+    link.symlink_to(target)
+
+
+def _sudo_lacks(folder: Path) -> bool:
+    """Return whether sudo takes a folder out of the PATH."""
+    environment = os.environ | {"PATH": f"{os.environ.get('PATH', os.defpath)}:{folder}"}
+    command = ["sudo", "-n", "printenv", "PATH"]
+    try:
+        path = subprocess.check_output(
+            command, env=environment, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, text=True
+        )
+    except (OSError, subprocess.CalledProcessError):  # there is no sudo, or it does not tell
+        return False
+    return str(folder) not in path.strip().split(":")
 
 
 def _start(copy: Path, before: Path | None) -> None:
@@ -203,8 +257,9 @@ def _uninstall(config: settings.DaemonConfig, *, force: bool, purge: bool) -> No
     say("Stopping the daemon")
     service.remove()
     remains.remove(config)
-    if _COMMAND.is_symlink() and _COMMAND.readlink().is_relative_to(release.PREFIX):
-        _COMMAND.unlink()
+    for link in (_COMMAND, _COMMAND_FOR_SUDO):
+        if link.is_symlink() and link.readlink().is_relative_to(release.PREFIX):
+            link.unlink()
     shell_files.remove()
     shutil.rmtree(release.PREFIX)
     data, folder = Path(config.data_root), settings.DEFAULT_CONFIG_FILE.parent

@@ -34,7 +34,7 @@ def make(prefix: Path = PREFIX) -> Path:
     Raises:
         InvalidArgument: this Python can't run a service.
     """
-    python = Path(getattr(sys, "_base_executable", sys.executable)).resolve()
+    python = interpreter()
     check_interpreter(python)
     system_packages, files = contents()
     release = prefix / f"{_digest(files)}-python{sys.version_info.major}.{sys.version_info.minor}"
@@ -42,6 +42,9 @@ def make(prefix: Path = PREFIX) -> Path:
         return release
     shutil.rmtree(release, ignore_errors=True)
     venv.EnvBuilder(system_site_packages=system_packages, symlinks=True).create(release)
+    for link in (release / "bin").glob("python*"):
+        link.unlink()
+        link.symlink_to(python)  # not /usr/bin/python3, which becomes another version
     version = f"python{sys.version_info.major}.{sys.version_info.minor}"
     packages = release / "lib" / version / "site-packages"
     for name, source in files.items():
@@ -56,6 +59,11 @@ def make(prefix: Path = PREFIX) -> Path:
         path.write_text(f"#!{release}/bin/python\nfrom shoal.start import {program}\n\n{program}()\n")
         path.chmod(0o755)
     return release
+
+
+def interpreter() -> Path:
+    """Return the Python that releases are made for, by the name that has its version."""
+    return Path(getattr(sys, "_base_executable", sys.executable)).resolve()
 
 
 def in_use(prefix: Path = PREFIX) -> Path | None:

@@ -5,10 +5,12 @@ Each step is decided from what is found, so an interrupted command goes on when 
 
 import ipaddress
 import os
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
+from cluster.values.version import VERSION
 from shoal.cli.client import Engine, Unreachable
 from shoal.cli.endpoint import Source, choose, docker_folder, on_a_node
 from shoal.cli.known_clusters import KnownClusters
@@ -20,6 +22,7 @@ from shoal.provision.decide import Survey
 from shoal.provision.machine import Machine
 
 _AT_ONCE = 8
+_REJOIN_ATTEMPTS, _PAUSE_SECONDS = 30, 2.0
 _OR_NEW = "name a manager with --host, or create another cluster with --new-cluster"
 
 
@@ -34,6 +37,7 @@ def add(session: Session, hosts: tuple[str, ...], manager: bool | None, advertis
         for machine in machines:
             stack.enter_context(closing(machine)).log_in()
         surveys = {machine: machine.survey() for machine in machines}
+        surveys |= _repair(surveys)
         if engine is None and surveys[first].manages:
             engine = stack.enter_context(closing(_take_up(session, first, known)))
         if engine is None and manager is False and not surveys[first].joined:
@@ -41,8 +45,9 @@ def add(session: Session, hosts: tuple[str, ...], manager: bool | None, advertis
                 f"there is no cluster for a worker to join: add {first.name} without --worker"
             )
         code = wheel.code()
-        _check(surveys, engine, wheel.digest(code))
-        _install(surveys, code)
+        digest = wheel.digest(code)
+        _check(surveys, engine, digest)
+        _install([each for each in machines if decide.needs_installation(surveys[each], digest)], code)
         for machine in machines:
             survey = machine.survey(brief=True)  # two names may mean one machine
             if survey.swarm is None:
@@ -94,9 +99,29 @@ def _check(surveys: dict[Machine, Survey], engine: Engine | None, digest: str) -
         raise Conflict("\n".join(refused))
 
 
-def _install(surveys: dict[Machine, Survey], code: dict[str, bytes]) -> None:
-    digest = wheel.digest(code)
-    wanted = [machine for machine, survey in surveys.items() if decide.needs_installation(survey, digest)]
+def _repair(surveys: dict[Machine, Survey]) -> dict[Machine, Survey]:
+    """Install Shoal again on members where it can't start, and return their new surveys. The cluster is not
+    asked: it may have no quorum without them."""
+    broken = {machine: survey for machine, survey in surveys.items() if decide.needs_repair(survey)}
+    for machine, survey in broken.items():
+        if why := decide.repair_obstacle(survey, VERSION):
+            raise Conflict(f"{machine.name} can't be repaired: {why}")
+        say(f"{machine.name}: its Shoal can't start, and is installed again; its containers and data stay")
+    if broken:
+        _install(list(broken), wheel.code())
+    return {machine: _rejoined(machine) for machine in broken}
+
+
+def _rejoined(machine: Machine) -> Survey:
+    """Return a restarted member's survey, once it has found its cluster or has had time to."""
+    for _ in range(_REJOIN_ATTEMPTS):
+        if (machine.survey(brief=True).swarm or {}).get("LocalNodeState") != "pending":
+            break
+        time.sleep(_PAUSE_SECONDS)
+    return machine.survey()
+
+
+def _install(wanted: list[Machine], code: dict[str, bytes]) -> None:
     if not wanted:
         return
     say(f"Installing Shoal on {', '.join(machine.name for machine in wanted)}; this may take minutes")

@@ -1,5 +1,6 @@
 """This module decides what `shoal node add` does with a machine, from what it and the cluster say."""
 
+import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
@@ -25,6 +26,8 @@ class Survey:
     member_on_disk: bool = False
     lacks: tuple[str, ...] = ()
     """These recommended programs are missing."""
+    broken: str | None = None
+    """This is the version of an installed Shoal that can't start, as without its Python; "" for 0.1.0."""
 
     @property
     def joined(self) -> bool:
@@ -54,6 +57,21 @@ def login_socket(engine: str) -> str | None:
 def needs_installation(survey: Survey, digest: str) -> bool:
     """Return whether to install the code with that digest. Members are left to `shoal upgrade`."""
     return not survey.joined and (survey.swarm is None or survey.digest != digest)
+
+
+def needs_repair(survey: Survey) -> bool:
+    """Return whether it is a member of some cluster whose Shoal can't start: `shoal upgrade` can't help."""
+    return survey.broken is not None and survey.member_on_disk and survey.systemd and not survey.docker
+
+
+def repair_obstacle(survey: Survey, version: str) -> str:
+    """Return why Shoal of this version must not repair the machine, or ""."""
+    there, here = (
+        [int(part) for part in re.findall(r"\d+", each)] for each in (survey.broken or "", version)
+    )
+    if there <= here:
+        return ""
+    return f"its Shoal {survey.broken} can't start, and this one is older ({version}): upgrade this client"
 
 
 def obstacle(survey: Survey, members: Collection[str], digest: str) -> str:

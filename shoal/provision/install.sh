@@ -13,7 +13,7 @@ exec </dev/null 9>/run/shoal-node-add.lock
 flock 9 # an interrupted run may still be at work
 
 find_python() {
-  for python in /usr/bin/python3 /usr/bin/python3.13 /usr/bin/python3.12 /usr/bin/python3.11; do
+  for python in /usr/bin/python3 /usr/bin/python3.14 /usr/bin/python3.13 /usr/bin/python3.12 /usr/bin/python3.11; do
     ! $python -c 'import sys, ensurepip, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || return 0
   done
   return 1

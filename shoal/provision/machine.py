@@ -35,7 +35,9 @@ _INSTALLERS = {
     "pacman": "pacman -S --needed --noconfirm",
 }
 _RECOMMENDED = ("rsync", "btrfs")
-"""`shoal install` brings haproxy itself, and switches its service off."""
+"""`shoal install` itself brings nft, an init, and haproxy, whose service it switches off."""
+_PADDING = b"#" * 65536 + b"\n"
+"""This line follows sudo's password, and is skipped: sudo-rs 0.2.5 reads ahead, and drops what it got."""
 
 
 def installation() -> str:
@@ -138,6 +140,7 @@ class Machine:
             swarm=_object(found.get("info", "")).get("Swarm"),
             member_on_disk="member" in found,
             lacks=tuple(value for name, value in fields if name == "lacks"),
+            broken=found.get("broken"),
         )
 
     def install(self, packed: bytes) -> None:
@@ -159,6 +162,8 @@ class Machine:
         self._login.close()
 
     def _as_root(self, script: str, *words: str, told: bytes = b"") -> str:
+        if self._password and told:
+            script, told = f"read -r _\n{script}", _PADDING + told
         return self._run(self._sudo, script, *words, told=self._password + told)
 
     def _run(self, before: list[str], script: str, *words: str, told: bytes = b"") -> str:

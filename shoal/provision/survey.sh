@@ -2,6 +2,10 @@
 # If $2 is `brief`, it leaves out which engine and which code that is.
 [ ! -d /run/systemd/system ] || echo systemd=yes
 [ ! -e /var/lib/shoal/swarm/state.json ] || echo member=yes
+release=/opt/shoal/current
+if [ "$2" != brief ] && [ -d $release ] && ! $release/bin/python -I -B -c 'import shoal.daemon.daemon' 2>/dev/null; then
+  echo "broken=$(sed -n 's/^VERSION = "\(.*\)"$/\1/p' $release/lib/*/site-packages/cluster/values/version.py 2>/dev/null)"
+fi
 for program in haproxy rsync btrfs; do
   command -v $program >/dev/null || echo "lacks=$program"
 done

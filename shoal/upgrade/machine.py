@@ -22,9 +22,10 @@ cat >"$folder/$1"
 _PACKAGE = """\
 $as_root env DEBIAN_FRONTEND=noninteractive apt-get install --yes --reinstall --allow-downgrades "$folder/$1"
 """
-# A new environment, since pip leaves a package alone that has the version of the installed one.
+# A new environment, since pip leaves a package alone that has the version of the installed one. An upgrade of
+# the distribution takes the module venv from the release's Python.
 _ENVIRONMENT = """\
-/opt/shoal/current/bin/python -m venv "$folder/new"
+/opt/shoal/current/bin/python -m venv "$folder/new" || /usr/bin/python3 -m venv --clear "$folder/new"
 "$folder/new/bin/pip" install --quiet --disable-pip-version-check "$folder/$1"
 """
 _INSTALL = """\

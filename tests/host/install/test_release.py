@@ -39,6 +39,10 @@ def test_the_copy_has_what_shoal_needs_and_no_tools_of_its_developers(copy: Path
     assert not there & {"pytest", "mypy", "ansible", "pip"}
 
 
+def test_the_copy_keeps_to_its_version_of_python(copy: Path) -> None:
+    assert (copy / "bin/python").readlink().name == f"python3.{sys.version_info.minor}"
+
+
 def test_an_interrupted_copy_is_made_anew(copy: Path) -> None:
     (copy / "bin/shoald").unlink()
     (copy / "half").touch()

@@ -8,6 +8,7 @@ import tomllib
 from contextlib import closing
 from pathlib import Path
 
+import click
 import pytest
 
 from cluster.errors import ShoalError
@@ -102,6 +103,67 @@ def test_the_socket_is_the_one_that_later_commands_reach(
         else:
             there.log_in()
             assert there.shoal("info") == f"unix://{expected}"
+
+
+SUDO = """\
+import os, sys
+words = sys.argv[1:]
+if "-n" in words:
+    sys.exit(1)
+read = b""
+while not b"\\n" in read:
+    read += os.read(0, {at_once})
+if not read.startswith(b"secret\\n"):
+    sys.exit(1)
+os.execvp("sh", words[words.index("sh"):])
+"""
+
+
+@pytest.mark.parametrize("at_once", [1, 8192], ids=["sudo", "sudo-rs 0.2.5"])
+def test_what_follows_sudos_password_arrives_whole(
+    at_once: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    programs = {
+        "ssh": '#!/bin/sh\nfor last; do :; done\ncase $last in *"sh -c "*) exec sh -c "$last";; esac',
+        "id": "#!/bin/sh\necho 1000",
+        "shoal": "#!/bin/sh\ncat",
+        "sudo": f"#!{sys.executable}\n{SUDO.format(at_once=at_once)}",
+    }
+    for name, script in programs.items():
+        (tmp_path / name).write_text(f"{script}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
+    for name in ("SHOAL_HOST", "DOCKER_HOST"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+    monkeypatch.setattr(click, "prompt", lambda *_, **__: "secret")
+    with closing(machine.Machine(Destination("one"))) as there:
+        there.log_in()
+        assert there.shoal("swarm", "join", told="a token\nand more") == "a token\nand more"
+
+
+@pytest.mark.parametrize(
+    ("python", "broken"), [("/bin/true", []), ("/bin/false", ["broken=0.2.0"]), ("/gone", ["broken=0.2.0"])]
+)
+def test_a_release_that_cannot_start_is_found(python: str, broken: list[str], tmp_path: Path) -> None:
+    version = tmp_path / "lib/python3.13/site-packages/cluster/values/version.py"
+    version.parent.mkdir(parents=True)
+    version.write_text('VERSION = "0.2.0"\n')
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/python").symlink_to(python)
+    script = (
+        (wheel.HOME / "shoal/provision/survey.sh").read_text().replace("/opt/shoal/current", str(tmp_path))
+    )
+    said = subprocess.check_output(["sh", "-c", script, "sh", str(tmp_path / "e.sock"), ""], text=True)
+    assert [line for line in said.splitlines() if line.startswith("broken")] == broken
+
+
+def test_a_member_that_cannot_start_is_repaired_but_by_no_older_release() -> None:
+    assert decide.needs_repair(Survey(member_on_disk=True, broken=""))
+    assert not decide.needs_repair(Survey(member_on_disk=True)), "its daemon is only stopped"
+    assert not decide.needs_repair(Survey(broken="0.2.0")), "it gets an ordinary installation"
+    assert [decide.repair_obstacle(Survey(broken=each), "0.9.0") for each in ("", "0.9.0")] == ["", ""]
+    assert "upgrade this client" in decide.repair_obstacle(Survey(broken="0.10.0"), "0.9.0")
 
 
 def test_the_installation_is_a_script_of_any_shell() -> None:

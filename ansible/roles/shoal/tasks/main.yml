@@ -29,6 +29,21 @@
   # Fresh package lists alone are no change.
   changed_when: shoal_apt.stdout is defined and shoal_apt.stdout != ""
 
+- name: Look whether the distribution has tini's static program in a package of its own
+  ansible.builtin.shell:
+    cmd: "! command -v tini-static && apt-cache show tini-static | grep -q '^Package:'"
+  register: shoal_tini_static
+  changed_when: false
+  failed_when: false
+  check_mode: false
+  when: "'tini' in shoal_packages"
+
+- name: Install the init of containers
+  ansible.builtin.apt:
+    name: tini-static
+    install_recommends: false
+  when: shoal_tini_static.rc | default(1) == 0
+
 - name: Look whether the host lacks a docker command that its distribution has without a daemon
   ansible.builtin.shell:
     cmd: "! command -v docker && apt-cache show docker-cli | grep -q '^Package:'"

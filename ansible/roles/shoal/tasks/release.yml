@@ -16,6 +16,26 @@
       and set shoal_python to it.
     quiet: true
 
+# /usr/bin/python3 becomes another version with the distribution, which has none of the release's packages.
+- name: Find the interpreter's own name
+  ansible.builtin.command:
+    argv:
+      - "{{ shoal_python }}"
+      - -c
+      - import os, sys; print(os.path.realpath(sys.executable))
+  register: shoal_python_path
+  changed_when: false
+  check_mode: false
+
+- name: Keep apt from removing the interpreter when a newer one comes
+  ansible.builtin.command:
+    argv: [apt-mark, manual, "{{ shoal_python_path.stdout | basename }}"]
+  environment:
+    LC_ALL: C
+  register: shoal_python_kept
+  changed_when: "'already' not in shoal_python_kept.stdout"
+  when: shoal_python_path.stdout is match("/usr/bin/python3[.][0-9]+$")
+
 - name: Bring the source to the host and install it
   block:
     - name: Make a place for the archive on the controller
@@ -59,7 +79,7 @@
 
     - name: Make the virtual environment
       ansible.builtin.command:
-        argv: [sh, -c, 'umask 022 && exec "$@"', sh, "{{ shoal_python }}", -m, venv, "{{ shoal_release }}"]
+        argv: [sh, -c, 'umask 022 && exec "$@"', sh, "{{ shoal_python_path.stdout }}", -m, venv, "{{ shoal_release }}"]
         creates: "{{ shoal_release }}/bin/pip"
 
     - name: Install Shoal and the packages that it needs
