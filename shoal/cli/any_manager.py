@@ -84,9 +84,12 @@ class AnyManager(Engine):
         query: Mapping[str, object] | None = None,
         body: object = None,
         headers: Mapping[str, str] | None = None,
+        timeout: float | None = None,
     ) -> Any:
         """Send one request as `Engine` does; a read that gets no answer is put to another manager."""
-        send = partial(super().request, method, path, query=query, body=body, headers=headers)
+        send = partial(
+            super().request, method, path, query=query, body=body, headers=headers, timeout=timeout
+        )
         try:
             return self._at_a_manager(send, body)
         except Unreachable as error:
