@@ -23,7 +23,9 @@ from netplane.balancing.host_ports import HostPorts
 from netplane.balancing.mesh_ports import MeshPorts
 from netplane.encryption.tunnels import Encryption
 from netplane.firewalls.inspection import Firewalls
+from netplane.kernel import sysctl
 from netplane.kernel.fast_path import FastPath
+from netplane.kernel.host_sysctls import HostSysctls
 from netplane.kernel.opened import Opened
 from netplane.kernel.shortcuts import Shortcuts
 from netplane.kernel.storage import Storage
@@ -48,6 +50,7 @@ from netplane.networks.records import ClusterRecords
 from netplane.node.attaching import Attacher
 from netplane.node.cluster_networks import ClusterNetworks, Known
 from netplane.node.encrypted_networks import EncryptedNetworks
+from netplane.node.forwarding import follow_host
 from netplane.node.host_subnets import HostSubnets
 from netplane.node.http_ingress import HttpIngress
 from netplane.node.lifecycle import Lifecycle
@@ -96,6 +99,7 @@ class NetPlane:
         http_port: int | None = None,
         https_port: int | None = None,
         image_port: int = 0,
+        forward_no_drop: bool | None = None,
     ) -> None:
         """Args:
         bridge: the operator's spec of the default bridge network.
@@ -110,6 +114,7 @@ class NetPlane:
         http_port, https_port: where this node takes HTTP requests for services, without and with TLS; 0:
         nowhere; None: where the cluster says.
         image_port: where other nodes get layers of images from this one; 0: nowhere.
+        forward_no_drop: the setting `ip-forward-no-drop`, if it is given (`netplane.kernel.forwarding`).
         """
         self.node_hostname = node_hostname
         self.description_changed = asyncio.Event()
@@ -130,6 +135,7 @@ class NetPlane:
         self._own_http_ports = http_port, https_port
         self._state_dir = state_dir
         self._firewalls = Firewalls(may_open=open_firewalls)
+        self._forward_no_drop = forward_no_drop
         self._may_shorten = shortcuts
         self._wants_fast_path = fast_path
 
@@ -156,6 +162,7 @@ class NetPlane:
         self._http.start()
         await self._repairer.start(self._kernel.routes)
         work.later(self._look_around())
+        work.later(follow_host(shared, self._sysctls))
 
     async def stop(self) -> None:
         """Stop the plane. The kernel's state stays, so containers keep their traffic, but DNS stops."""
@@ -173,7 +180,10 @@ class NetPlane:
     def _open(self) -> None:
         """What touches the kernel, in the thread for that."""
         kernel = self._kernel = Opened.open()
+        ran_before = self._storage.namespaces.exists() or bool(sysctl.read("ipv4/conf/shoal0/forwarding"))
         self._storage.open()
+        self._sysctls = HostSysctls(self._run_dir, no_drop=self._forward_no_drop, ran_before=ran_before)
+        self._sysctls.prepare()
         self._records = ClusterRecords()
         self._withdrawn: set[str] = set()
         self._fresh: set[str] = set()
@@ -195,6 +205,7 @@ class NetPlane:
             self._cgroup,
         )
         self._balancers.host.metrics_ports = self._metrics_ports
+        self._balancers.host.sysctls = self._sysctls
         self._local.open()
 
     def _compose(self) -> None:
@@ -221,7 +232,9 @@ class NetPlane:
         namespaces = Namespaces(
             kernel.host, self._shortcuts, self._fast_path, networks.segments, self._work.later
         )
-        devices = Devices(kernel.host, local, overlays, sandboxes, shared.sandboxes.changing)
+        devices = Devices(
+            kernel.host, local, overlays, sandboxes, shared.sandboxes.changing, self._sysctls.prepare
+        )
         self._own = OwnNetworks(shared)
         self._encrypted = EncryptedNetworks(shared, self._encryption, changed)
         self._relays = Relays(shared, self._run_dir, self._look_around)
@@ -480,6 +493,11 @@ class NetPlane:
     def encryption(self) -> NodeEncryption:
         """Return this node's encryption status; see `description_changed`."""
         return self._encrypted.report
+
+    @property
+    def warnings(self) -> list[str]:
+        """Return what the node's owner should decide about its network."""
+        return [self._sysctls.warning] if self._sysctls.warning else []
 
     @property
     def taken_ports(self) -> tuple[TakenPort, ...]:

@@ -3,7 +3,7 @@
 import socket
 from dataclasses import dataclass
 
-from netplane.kernel import netns, sysctl
+from netplane.kernel import netns
 from netplane.kernel.libnftables import LibNftables
 from netplane.kernel.netlink.route_events import RouteWatch
 from netplane.kernel.netlink.wire import NETFILTER, ROUTE, NetlinkSocket
@@ -21,10 +21,9 @@ class Opened:
 
     @classmethod
     def open(cls) -> "Opened":
-        """Claim the host's network namespace, set its sysctls and open the sockets. Raises NamespaceTaken."""
+        """Claim the host's network namespace and open the sockets. Raises NamespaceTaken."""
         claim = netns.claim()
         routes = RouteWatch()  # first, to miss nothing that others do to what is made now
-        sysctl.prepare_host()
         return cls(claim, routes, NetlinkSocket(ROUTE), NetlinkSocket(NETFILTER), LibNftables())
 
     def close(self) -> None:

@@ -1,7 +1,8 @@
 """This module reads and sets the sysctls of the calling thread's network namespace."""
 
 import logging
-from collections.abc import Mapping
+import os
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from netplane.errors import NetworkError
@@ -30,6 +31,14 @@ def write(name: str, value: str, *, optional: bool = False) -> None:
             raise NetworkError(f"setting net/{name} to {value}: {error.strerror}") from error
 
 
+def matching(pattern: str) -> dict[str, str]:
+    """Return the sysctls that match a pattern such as `ipv4/conf/*/rp_filter`, except containers' ports'."""
+    before, _, after = pattern.partition("/*/")
+    links = os.listdir(_ROOT / before) if (_ROOT / before).exists() else ()
+    names = (f"{before}/{link}/{after}" for link in sorted(links) if not link.startswith("shv"))
+    return {name: value for name in names if (value := read(name))}
+
+
 def has_ipv6() -> bool:
     """Return whether the kernel has IPv6, and it is not disabled as a whole."""
     return read("ipv6/conf/default/disable_ipv6") != ""
@@ -46,7 +55,7 @@ def bridged() -> list[str]:
 
 
 def flaws(bridges: Mapping[str, bool]) -> list[str]:
-    """Describe the sysctls that differ from what `prepare_host` and `prepare_bridge` set.
+    """Describe the sysctls that differ from what containers need.
 
     Args: bridges: by name, and whether they have IPv6.
     """
@@ -61,22 +70,21 @@ def flaws(bridges: Mapping[str, bool]) -> list[str]:
     ]
 
 
-def prepare_host() -> None:
-    """Forward packets; let replies take another way than requests; keep bridged frames out of iptables.
+def prepare_host(change: Callable[[str, str], None] = write) -> None:
+    """Let replies take another way than requests; keep bridged frames out of iptables.
 
     The kernel takes the stricter of `all` and the link's own reverse-path filter, so that `all` must go. What
-    it meant for the links that exist is kept by writing it to each of them.
+    it meant for the links that exist is kept by writing it to each of them. Args: change: writes a sysctl.
     """
-    write("ipv4/ip_forward", "1")
     strict = read("ipv4/conf/all/rp_filter")
     if strict not in ("", "0"):
-        for link in (_ROOT / "ipv4/conf").iterdir():
-            if link.name != "all" and int(read(f"ipv4/conf/{link.name}/rp_filter") or 0) < int(strict):
-                write(f"ipv4/conf/{link.name}/rp_filter", strict, optional=True)
-        write("ipv4/conf/all/rp_filter", "0")
+        for name, value in matching("ipv4/conf/*/rp_filter").items():
+            if int(value) < int(strict):
+                change(name, strict)
+        change("ipv4/conf/all/rp_filter", "0")
     for name in bridged():
         log.info("net.bridge.%s set to 0: frames inside a network are not the firewall's", name)
-        write(f"bridge/{name}", "0", optional=True)
+        change(f"bridge/{name}", "0")
 
 
 def prepare_bridge(name: str, *, ipv6: bool = False) -> None:
@@ -86,21 +94,9 @@ def prepare_bridge(name: str, *, ipv6: bool = False) -> None:
     write(f"ipv6/conf/{name}/disable_ipv6", "0" if ipv6 else "1", optional=not ipv6)
     if ipv6:
         write(f"ipv6/conf/{name}/accept_ra", "0")
-        _forward_ipv6()
 
 
 def route_within_bridge(name: str) -> None:
     """Answer ARP requests for the addresses on a bridge at once, so that its isolated ports use the host."""
     write(f"ipv4/neigh/{name}/proxy_delay", "0")
     write(f"ipv4/conf/{name}/proxy_arp_pvlan", "1")
-
-
-def _forward_ipv6() -> None:
-    """Forward IPv6 packets. A kernel that forwards heeds router advertisements no longer, unless a link is
-    told to: those that did go on to."""
-    if read("ipv6/conf/all/forwarding") == "1":
-        return
-    for link in (_ROOT / "ipv6/conf").iterdir():
-        if link.name != "all" and read(f"ipv6/conf/{link.name}/accept_ra") == "1":
-            write(f"ipv6/conf/{link.name}/accept_ra", "2", optional=True)
-    write("ipv6/conf/all/forwarding", "1")

@@ -6,7 +6,7 @@ tunnels of encrypted networks, or the host's sysctls below /proc/sys/net.
 
 import errno
 import struct
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from netplane.kernel import interfaces, links, sysctl
 from netplane.kernel.links import Link
@@ -47,8 +47,12 @@ class Devices:
         overlays: Overlays,
         sandboxes: Mapping[str, SandboxRecord],
         changing: Collection[str],
+        prepare_host: Callable[[], None] = sysctl.prepare_host,
     ) -> None:
-        """Args: changing: the sandboxes that are being created, changed or removed."""
+        """Args: changing: the sandboxes that are being created, changed or removed. prepare_host: sets the
+        host's sysctls; forwarding follows with the host's rules."""
+        self._prepare_host = prepare_host
+        self._past_udev: set[int] = set()
         self._host = host
         self._local = local
         self._overlays = overlays
@@ -71,6 +75,8 @@ class Devices:
         ports = {index for index in changes.links if index & PORTS}
         if ports or changes.unknown:
             found |= self._ports(None if changes.unknown else ports)
+        if changes.switches and not changes.unknown:
+            self._undo_udev()
         if changes.switches or changes.unknown:
             _add(found, SYSCTLS, self._sysctls())
         later = {index for index in ports if self._changing and self.read(index) is not None}
@@ -82,7 +88,7 @@ class Devices:
     def mend(self, part: str, tunnel: Tunnel | None, records: ClusterRecords) -> None:
         """Repair a network's devices, a sandbox's bridge ports or the sysctls."""
         if part == SYSCTLS:
-            sysctl.prepare_host()
+            self._prepare_host()
             for segment in self._segments():
                 if segment.child is None:
                     sysctl.prepare_bridge(segment.bridge, ipv6=bool(segment.gateway6))
@@ -169,6 +175,16 @@ class Devices:
         begun to take it away meanwhile."""
         record = None if sandbox_id in self._changing else self._sandboxes.get(sandbox_id)
         return record is not None and interface in record.interfaces
+
+    def _undo_udev(self) -> None:
+        """udev gives each new link the distribution's `rp_filter`, a moment after Shoal has set its own. That
+        is expected once for each bridge, and is no flaw."""
+        bridges = {each.index: each.bridge for each in self._segments() if each.child is None}
+        self._past_udev &= bridges.keys()
+        for index in bridges.keys() - self._past_udev:
+            if sysctl.read(name := f"ipv4/conf/{bridges[index]}/rp_filter") not in ("", "0"):
+                sysctl.write(name, "0", optional=True)
+                self._past_udev.add(index)
 
     def _sysctls(self) -> str:
         bridges = {each.bridge: bool(each.gateway6) for each in self._segments() if each.child is None}

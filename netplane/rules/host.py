@@ -19,6 +19,7 @@ from netplane.model import Interface, Segment
 from netplane.networks import gateway_modes
 from netplane.relays.datagrams import REDIRECT_SUBNET
 from netplane.relays.proxy_protocol import MARK, VERSIONS
+from netplane.rules import transit
 
 TABLE = "shoal"
 LAYOUT = "layout_14"
@@ -155,6 +156,7 @@ def _frame(family: str) -> str:
   map to_host {{ type ifname : counter; }}
   {gateway_modes.sets(family)}
   {own}
+  {transit.chains(family)}
   {_MARKERS}
   chain proxy_v1 {{
   }}
@@ -212,6 +214,7 @@ def _frame(family: str) -> str:
     {gateway_modes.rules(family)}
     {link if family == "ip" else ""}
     counter name oifname map @isolated drop
+    {transit.FORWARD}
   }}
 }}
 """

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from cluster.objects import TakenPort
 from cluster.values.ports import Protocol
 from netplane.errors import NetworkError
+from netplane.kernel.host_sysctls import HostSysctls
 from netplane.kernel.libnftables import Rules
 from netplane.kernel.netlink import conntrack, nft
 from netplane.kernel.netlink.wire import NetlinkSocket
@@ -33,7 +34,7 @@ from netplane.networks.overlay import device_names
 from netplane.relays.datagrams import redirect_address
 from netplane.rules import host as host_rules
 from netplane.rules import ports as port_rules
-from netplane.rules import renewal, udp_ports
+from netplane.rules import renewal, transit, udp_ports
 from netplane.rules import routes as route_rules
 from netplane.rules.host import ADVERTISED, FAMILIES, NOTHING, TABLE, Contents
 
@@ -77,6 +78,9 @@ class HostTable:
         self._teams = NOTHING
         self.metrics_ports: Collection[int] = ()
         """Teams' tasks are refused at these ports of the nodes."""
+        self.sysctls: HostSysctls | None = None
+        """Forwarding is turned on through these, each family's once the rules guard it."""
+        self._transit: Mapping[str, Collection[str] | None] = {}
         self._shoal_ports: frozenset[tuple[str, int]] = frozenset()
         self._linked: Collection[tuple[str, str, int, int]] | None = None  # the kernel may have earlier ones
         self._proxies: dict[str, int] = {}
@@ -103,7 +107,22 @@ class HostTable:
             except NetworkError as error:
                 self._advertised = False
                 log.warning("containers' IPv6 neighbour advertisements are not checked: %s", error)
+        if self.sysctls is not None:
+            self._transit = self.sysctls.decide(self._forwarded())
         self._write_whole(starting=True)
+        self.forward()
+
+    def forward(self) -> None:
+        """Turn on the forwarding that the networks need, and drop transit unless the host is a router."""
+        if self.sysctls is None:
+            return
+        needed = self._forwarded()
+        before, self._transit = self._transit, self.sysctls.decide(needed)
+        if not self._framed:
+            self._write_whole()
+        elif before != self._transit:
+            self._run(transit.dropping(TABLE, self._transit))
+        self.sysctls.forward(needed)
 
     def started(self) -> None:
         """Clear what an earlier run left, now that all is known. In a cluster, the first records do that."""
@@ -121,6 +140,15 @@ class HostTable:
         Args: changed: the routing mesh's changed ports, before and after. None: they are unchanged, or not
         known yet, and then those of an earlier run stay. routed: the changed HTTP routes, before and after.
         """
+        self._apply(segments, changed, routed)
+        self.forward()
+
+    def _apply(
+        self,
+        segments: Collection[Segment],
+        changed: tuple[Ports, Ports] | None,
+        routed: tuple[Routes, Routes],
+    ) -> None:
         if changed is not None and not self._ports_known:
             self._ports_known, self._framed = True, False
         networks = self._networks
@@ -303,6 +331,10 @@ class HostTable:
             return found
         return Contents({place: held for place, held in found.elements.items() if place != ADVERTISED})
 
+    def _forwarded(self) -> Sequence[str]:
+        """Return the families that the networks need forwarded."""
+        return FAMILIES if any(each.gateway6 and each.child is None for each in self._segments) else ("ip",)
+
     def _udp(self) -> set[int]:
         """All UDP ports that are published here."""
         own = (port for record in self._sandboxes.values() for port in record.sandbox.ports)
@@ -379,6 +411,7 @@ class HostTable:
     def _contents(self) -> str:
         """Return the commands that add all that is known to the frame. They leave alone what is not."""
         commands = [
+            transit.dropping(TABLE, self._transit),
             host_rules.proxies(self._proxies),
             "" if self._relay is None else port_rules.relay(self._relay),
             host_rules.shoal_ports(self._shoal_ports) if self._shoal_ports else "",

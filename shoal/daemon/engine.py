@@ -62,6 +62,7 @@ async def open_engine(
         metrics_ports=[metrics_place(config.metrics_addr)[1]] if config.metrics_addr else [],
         cgroup=config.container_cgroup,
         open_firewalls=config.iptables,
+        forward_no_drop=config.ip_forward_no_drop,
         shortcuts=config.network_shortcuts,
         fast_path=config.network_fast_path,
         http_port=config.http_port,

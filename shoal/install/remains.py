@@ -12,12 +12,13 @@ from cluster.networks import encryption
 from cluster.volumes import tunnels
 from netplane.errors import NetworkError
 from netplane.firewalls.inspection import close_up
-from netplane.kernel import links, tunnel_links
+from netplane.kernel import host_sysctls, links, tunnel_links
 from netplane.kernel.libnftables import LibNftables
 from netplane.kernel.storage import Storage
 from netplane.networks.drivers import bridge
 from netplane.relays.datagrams import REDIRECT_SUBNET
 from netplane.relays.supervisor import end_all
+from shoal.cli.output import say
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.playground import cgroups
 from worker import syscalls
@@ -42,7 +43,10 @@ def _processes(config: DaemonConfig) -> Iterator[int]:
 
 
 def remove(config: DaemonConfig) -> None:
-    """End what still runs in containers; remove mounts, devices, packet rules, cgroups, the run directory."""
+    """End what still runs in containers; remove mounts, devices, packet rules, cgroups, the run directory.
+
+    The host's sysctls are put back before the rules go, which guard its forwarding.
+    """
     for process in _processes(config):
         with contextlib.suppress(ProcessLookupError):
             os.kill(process, signal.SIGKILL)
@@ -66,6 +70,8 @@ def remove(config: DaemonConfig) -> None:
     for subnet in (encryption.TUNNELS, tunnels.TUNNELS):
         with contextlib.suppress(NetworkError):  # the kernel has no IPv6
             tunnel_links.refuse_rest(refuse=False, subnet=subnet)
+    for note in host_sysctls.put_back(run / "network"):
+        say(note)
     rules = LibNftables()
     try:
         for table in _TABLES.findall(rules.list("tables")):

@@ -73,6 +73,7 @@ def info_json(
     warnings = [
         *(swarm.get("Warnings") or ()),
         *host_support.warnings(support, machine.cgroup_version),
+        *(f"WARNING: {text}" for text in engine.network.warnings),
         *(f"CDI: Error associated with spec file {path}: {why}" for path, why in devices.faults.items()),
     ]
     found = [{"Source": "cdi", "ID": name} for name in devices.devices]

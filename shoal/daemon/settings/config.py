@@ -92,6 +92,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     https_proxy: str = ""
     no_proxy: str = ""
     iptables: bool = True
+    ip_forward_no_drop: bool | None = None
     network_shortcuts: bool = True
     network_fast_path: bool = False
     dns: tuple[str, ...] = ()

@@ -260,6 +260,11 @@ _CONTAINERS = (
 
 _NETWORKS = (
     Option("iptables", Switch(), "Let containers' traffic through this host's firewall"),
+    Option(
+        "ip-forward-no-drop",
+        Switch(),
+        "Route between this host's other links, too; false: not even if an earlier release turned that on",
+    ),
     Option("network-shortcuts", Switch(), "Take packets of overlay networks past the bridges, by eBPF"),
     Option(
         "network-fast-path",
@@ -392,7 +397,6 @@ IDLE = (
         idle="it is for a storage driver that Shoal does not have",
     ),
     Option("max-concurrent-uploads", Number(1), said=_never, idle="layers are pushed one after another"),
-    Option("ip-forward-no-drop", Switch(), idle="Shoal never changes the policy of the chain FORWARD"),
     Option("containerd", Text(), idle=_NO_CONTAINERD),
     Option("containerd-namespace", Text(), idle=_NO_CONTAINERD),
     Option("containerd-plugins-namespace", Text(), idle=_NO_CONTAINERD),

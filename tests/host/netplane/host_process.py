@@ -143,8 +143,11 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
             taken_ports.LOOK_SECONDS, plane._mesh_ports.free_seconds = 0.05, arguments[0]
             plane._relays.ipv6.linger_seconds = 0
             return None
-        case "encryption":
-            return plane.encryption
+        case "look_at_host":
+            await plane._work.run(plane._sysctls.look_again)
+            return await plane._work.run(plane._balancers.host.forward)
+        case "encryption" | "warnings":
+            return getattr(plane, verb)
         case "sandboxes" | "networks":
             return getattr(plane, verb)()
         case "attach":
@@ -162,6 +165,7 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
 
 async def main() -> None:
     """Serve until stdin ends."""
+    setting = Path(sys.argv[1]).with_name("no-drop")
     plane = NetPlane(
         state_dir=Path(sys.argv[1]),
         run_dir=Path(sys.argv[2]),
@@ -171,6 +175,7 @@ async def main() -> None:
         metrics_ports=[9323],
         cgroup=sys.argv[4],
         fast_path=bool(sys.argv[5]),
+        forward_no_drop=json.loads(setting.read_text()) if setting.exists() else None,
     )
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(limit=1 << 24)
