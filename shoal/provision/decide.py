@@ -67,7 +67,7 @@ def needs_repair(survey: Survey) -> bool:
 def repair_obstacle(survey: Survey, version: str) -> str:
     """Return why Shoal of this version must not repair the machine, or ""."""
     there, here = (
-        [int(part) for part in re.findall(r"\d+", each)] for each in (survey.broken or "", version)
+        [int(part) for part in re.findall(r"\d+", each)[:3]] for each in (survey.broken or "", version)
     )
     if there <= here:
         return ""

@@ -168,6 +168,27 @@ def test_a_machine_that_stops_stops_its_tasks_in_order_and_they_come_back(cluste
         assert status["ContainerStatus"]["ExitCode"] == code
 
 
+def test_a_stopping_node_is_up_until_its_writers_have_stopped_and_no_longer(cluster: Cluster) -> None:
+    """The hook outlasts the time after which a node without a session is down."""
+    slow = ("--label", "shoal.container.pre-stop=sleep 13", "--stop-grace-period", "1m")
+    (task,) = cluster.run("db", *VOLUME, *ON_WORKERS, *slow, "--stop-signal", "SIGUSR1", "--", *closing("db"))
+    host = cluster.host_of(task)
+    endless = ("--name", "deaf", "--stop-timeout", "-1", "busybox", "sleep", "1d")
+    cluster.docker("run", "--detach", "--pull", "never", *endless, host=host)
+    try:
+        cluster.playground.run(host, ["sh", "-c", "kill -s PWR $(cat /run/shoald.pid)"])
+        eventually("it is down", lambda: cluster.nodes()[host]["Status"]["State"] == "down", 90)
+        assert cluster.docker("ps", "--format", "{{.Names}}", host=host) == "deaf"
+        assert "shutting down" in cluster.refused(
+            "run", "--rm", "--pull", "never", "busybox", "true", host=host
+        )
+        assert [each["ID"] for each in cluster.tasks("db")] == [task["ID"]], "its failover delay begins now"
+    finally:
+        boot(cluster, host)
+        cluster.docker("rm", "deaf", host=host)
+    assert cluster.host_of(cluster.replaced("db", task)) == host
+
+
 def last_run(cluster: Cluster, host: str) -> str:
     return cluster.playground.host(host).log.read_text().rpartition("shoald stops")[2]
 

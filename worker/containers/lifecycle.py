@@ -141,9 +141,9 @@ class Lifecycle:
             config, state = self._runtime.get(id)
             if state.running:
                 return
-            self._check_not_halting()
             record = replace(standalone(config), stopped_by_user=False, stopped_with_machine=False)
             try:
+                self._check_not_halting()
                 before = made_of(checkpoint).addresses if checkpoint else {}
                 opened = await self._connected(config, record, number, before)
                 await self._runtime.note(with_record(opened, record))

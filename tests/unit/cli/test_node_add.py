@@ -162,7 +162,7 @@ def test_a_member_that_cannot_start_is_repaired_but_by_no_older_release() -> Non
     assert decide.needs_repair(Survey(member_on_disk=True, broken=""))
     assert not decide.needs_repair(Survey(member_on_disk=True)), "its daemon is only stopped"
     assert not decide.needs_repair(Survey(broken="0.2.0")), "it gets an ordinary installation"
-    assert [decide.repair_obstacle(Survey(broken=each), "0.9.0") for each in ("", "0.9.0")] == ["", ""]
+    assert [decide.repair_obstacle(Survey(broken=each), "0.9.0") for each in ("", "0.9.0.dev0")] == ["", ""]
     assert "upgrade this client" in decide.repair_obstacle(Survey(broken="0.10.0"), "0.9.0")
 
 
