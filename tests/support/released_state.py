@@ -3,13 +3,15 @@
 import hashlib
 import json
 import tarfile
+import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.extensions.registry import OPTIONS
 from shoal.cli.client import Engine
 from tests.support.cluster import Cluster, eventually
-from tests.support.releases import FIRST, MixedCluster
+from tests.support.htpasswd import HASHES
+from tests.support.releases import FIRST, THIRD, MixedCluster
 
 PORT, PAGE, SECRET, PASSPHRASE = 8080, "a page", "a secret", "a long passphrase"
 SITE = "web.example.org"
@@ -29,6 +31,7 @@ WORKING = {
     "shoal.scale.min": "1",
 }
 """A task runs with these labels, whether its release knows them or not."""
+PASSWORDS = f"ann:{HASHES['bcrypt']}\n"
 _ANY_TEXT = ("shoal.ready.cmd", "shoal.container.post-start", "shoal.container.pre-stop", "shoal.depends-on")
 NONSENSE = {
     **{label: "non sense?" for label in OPTIONS if label not in _ANY_TEXT},
@@ -98,11 +101,34 @@ def fill(old: MixedCluster) -> str:
     else:
         token = old.old_shoal("user", "create", "--role", "viewer", "ann").split()[-1]
         old.create("replicated", "--mount", "type=volume,source=copied,target=/data,volume-driver=shoal")
+    if old.release == THIRD:
+        _guards(old)
+        _built(old)
     for name, count in (("web", 2), ("working", 1), ("nonsense", 1)):
         old.running(name, count, seconds=60)
     for name in _with_data(old):
         old.enter(old.running(name, 1, seconds=60)[0], f"echo {name} >/data/file")
     return token
+
+
+def _guards(old: MixedCluster) -> None:
+    """Store what 0.2.0 brought: a password, a token that has expired, a quota and a channel."""
+    old.docker("secret", "create", "staff", "-", stdin=PASSWORDS)
+    route = ("host=private.test", "port=80", "password=staff")
+    old.create("private", "--replicas", "0", *(f"--label=shoal.http.{each}" for each in route))
+    old.old_shoal("user", "create", "--role", "admin", "--expires", "1s", "bob")
+    old.old_shoal("quota", "set", "--tasks", "5", "shop")
+    old.old_shoal("notify", "add", "chat", "http://127.0.0.1:9/")
+
+
+def _built(old: MixedCluster) -> None:
+    """Deploy the service `shop_built`, whose image is the cluster's."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "Dockerfile").write_text('FROM busybox\nCOPY Dockerfile /\nCMD ["sleep", "infinity"]\n')
+        (file := Path(folder, "compose.yml")).write_text(
+            "services: {built: {build: ., stop_grace_period: 1s}}"
+        )
+        old.old_shoal("deploy", "--yes", "--resolve-image", "never", "-p", "shop", "-f", str(file))
 
 
 def _with_data(old: MixedCluster) -> tuple[str, ...]:
@@ -126,6 +152,10 @@ def check_data(cluster: MixedCluster, token: str, folder: Path) -> None:
         )
         found = cluster.enter(cluster.replaced(name, task), "cat /data/file /run/secrets/key /page")
         assert found == f"{name}\n{SECRET}{PAGE}"
+    if cluster.release == THIRD:
+        (task,) = cluster.running("shop_built", 1)
+        cluster.update("shop_built", "--constraint-add", f"node.id!={task['NodeID']}")
+        assert cluster.enter(cluster.replaced("shop_built", task), "head -n 1 /Dockerfile") == "FROM busybox"
     cluster.docker("save", "--output", str(saved := folder / "saved.tar"), "busybox")
     with tarfile.open(saved) as archive:
         content = {each.name: archive.extractfile(each).read() for each in archive if each.isfile()}

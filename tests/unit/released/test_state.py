@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.objects import Config, Secret, Service
+from cluster.objects import ClusterImage, Config, ReplicatedVolume, Secret, Service
 from cluster.objects.formats import Format
 from cluster.seams import SECOND, SystemClock
 from manager.backup.file import read_backup
@@ -17,8 +17,9 @@ from manager.raft import Raft, TlsMaterial
 from manager.raft.disk import SystemDisk
 from manager.store import Store, View
 from manager.store.format import cluster_format
-from tests.support.released_state import PAGE, PASSPHRASE, SECRET, WORKING
-from tests.support.releases import RELEASES
+from shoal.deploy.identity import RECORD
+from tests.support.released_state import PAGE, PASSPHRASE, PASSWORDS, SECRET, WORKING
+from tests.support.releases import RELEASES, THIRD
 from tests.unit.released.record_state import STATE
 
 PLACE = ManagerAddresses("192.0.2.11:2377", "192.0.2.11")
@@ -47,7 +48,7 @@ async def opened(folder: Path, node_id: str, cluster_id: str, tls: TlsMaterial) 
         await raft.stop()
 
 
-@pytest.mark.parametrize(("release", "format"), list(zip(RELEASES[:2], Format, strict=False)))
+@pytest.mark.parametrize(("release", "format"), list(zip(RELEASES, Format, strict=True)))
 async def test_state_and_backup_of_a_release_open_whole(release: str, format: Format, tmp_path: Path) -> None:
     with (STATE / release / "backup").open("rb") as file:
         backup = read_backup(file.read, PASSPHRASE)
@@ -58,10 +59,28 @@ async def test_state_and_backup_of_a_release_open_whole(release: str, format: Fo
     shutil.copytree(STATE / release / "raft", tmp_path / "raft")
     specs = {service.spec.name: service.spec for service in backup.view.all(Service)}
     assert specs["working"].labels == WORKING
-    assert specs["nonsense"].labels["shoal.failover.after"] == "non sense?"
+    assert ("shoal.failover.after" in specs["nonsense"].labels) == (release != THIRD), "that one refused it"
+    assert specs["nonsense"].labels.get("shoal.failover.after", "non sense?") == "non sense?"
+    secrets = {SECRET, PASSWORDS} if release == THIRD else {SECRET}
     for folder, node_id in (("raft", backup.head.node_id), ("restored", made.node_id)):
         view = await opened(tmp_path / folder, node_id, backup.cluster.id, tls)
         assert {service.spec.name: service.spec for service in view.all(Service)} == specs
-        assert [b64decode(secret.spec.data) for secret in view.all(Secret)] == [SECRET.encode()]
-        assert [b64decode(config.spec.data) for config in view.all(Config)] == [PAGE.encode()]
+        assert {b64decode(secret.spec.data).decode() for secret in view.all(Secret)} == secrets
+        configs = [config for config in view.all(Config) if config.spec.name != f"shop_{RECORD}"]
+        assert [b64decode(config.spec.data) for config in configs] == [PAGE.encode()]
         assert cluster_format(view) == format
+        if release == THIRD:
+            check_what_the_third_brought(view)
+
+
+def check_what_the_third_brought(view: View) -> None:
+    cluster = view.cluster()
+    assert cluster is not None
+    users = {user.name: (user.role, len(user.token), user.lifetime) for user in cluster.users}
+    assert users == {"ann": ("viewer", 64, 0), "bob": ("admin", 64, SECOND)}
+    assert [(quota.stack, quota.tasks) for quota in cluster.quotas] == [("shop", 5)]
+    assert [(each.url, each.include_output) for each in cluster.channels] == [("http://127.0.0.1:9/", False)]
+    assert [(image.stack, len(image.holders)) for image in view.all(ClusterImage)] == [("shop", 1)]
+    assert [(volume.id, volume.service_name) for volume in view.all(ReplicatedVolume)] == [
+        ("copied", "replicated")
+    ]
