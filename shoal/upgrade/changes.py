@@ -3,21 +3,17 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from cluster.extensions import failover, registry
+from cluster.extensions import depends_on, failover, registry
 from cluster.extensions.container import privilege_labels
+from cluster.extensions.options import Modes
 from cluster.objects.formats import Format
 from cluster.rbac import SHARED
 from cluster.spec import ServiceSpec
 from cluster.validation.combinations import stored_faults
 from cluster.volumes.replicated import DRIVER, follows
+from shoal.cli.older_managers import introduced
 
-_OF_FIRST = ("publish",)
-_OF_SECOND = (
-    *("container", "depends-on", "http", "min-running", "move", "priority"),
-    *("ready", "rebalance", "release", "scale", "schedule"),
-)
-_KNOWN = {Format.FIRST: _OF_FIRST, Format.SECOND: (*_OF_FIRST, *_OF_SECOND)}
-"""A release acted on the labels that have one of these words behind `shoal.`."""
+_FIRST_DEPENDS_ON = "shoal.stack.depends-on"
 _ELSEWHERE = {
     Format.FIRST: (
         "stack files and some command lines are read differently: run `shoal plan stack` on each file before "
@@ -36,7 +32,7 @@ class Stored(NamedTuple):
 
 def changes(stored: Stored, oldest: int) -> list[str]:
     """Return a sentence for each change. `oldest` is the format of the oldest release that a node runs."""
-    if oldest not in _KNOWN:
+    if oldest not in (Format.FIRST, Format.SECOND):
         return []
     release = Format(oldest)
     found = [
@@ -44,11 +40,11 @@ def changes(stored: Stored, oldest: int) -> list[str]:
         for spec in sorted(stored.services, key=lambda spec: spec.name)
         for sentence in (*_of_labels(spec, release), *_of_volumes(spec, release))
     ]
-    if any(label.endswith(".depends-on") for spec in stored.services for label in spec.labels or ()):
-        found.append(
-            "a migration that others wait for (service_completed_successfully), and that is no job yet, runs "
-            "once more at its stack's next deployment, even if the file is unchanged"
-        )
+    found += [
+        f"service {name}: others wait for it to complete, so it becomes a job, and runs once more at its "
+        "stack's next deployment, even if the file is unchanged"
+        for name in _migrations(stored.services)
+    ]
     if release is Format.FIRST:
         found += [
             f"{name}: label {SHARED} did nothing, and will let the users of every stack use it"
@@ -56,6 +52,18 @@ def changes(stored: Stored, oldest: int) -> list[str]:
             if SHARED in labels
         ]
     return [*found, *(sentence for since, sentence in _ELSEWHERE.items() if since >= release)]
+
+
+def _migrations(services: Sequence[ServiceSpec]) -> list[str]:
+    """Return the names of the services that others wait for to complete, and that are no jobs."""
+    awaited = {
+        depends_on.whole_name(spec, each.name)
+        for spec in services
+        for label in (depends_on.LABEL, _FIRST_DEPENDS_ON)
+        for each in depends_on.depends_on({depends_on.LABEL: (spec.labels or {}).get(label, "")})
+        if each.condition == depends_on.COMPLETED
+    }
+    return sorted(spec.name for spec in services if spec.name in awaited and not Modes.JOBS.include(spec))
 
 
 def _of_labels(spec: ServiceSpec, release: Format) -> Iterator[str]:
@@ -70,12 +78,7 @@ def _of_labels(spec: ServiceSpec, release: Format) -> Iterator[str]:
             without_effect.update(extension.labels)
     for label, value in sorted((spec.labels or {}).items()):
         extension, option = registry.extension_of(label), registry.option_of(label)
-        if (
-            extension
-            and option
-            and label not in without_effect
-            and label.split(".")[1] not in _KNOWN[release]
-        ):
+        if extension and option and label not in without_effect and introduced(label) > release:
             when = " in new tasks" if extension.replaces_tasks else ""
             if label in privilege_labels(spec.labels):
                 when += ", at the latest when you finalize"

@@ -1,23 +1,36 @@
 """This module has the command `shoal upgrade` and its loop over the machines."""
 
+import secrets
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 
 import click
 
 from cluster.errors import ShoalError
+from cluster.objects import AnyObject, StoreObject
 from cluster.objects.formats import Format
 from cluster.spec import ServiceSpec
+from cluster.values.version import shoal_version_in
 from shoal.cli.client import Engine, Json, OlderEngine
 from shoal.cli.output import print_line, say, table
 from shoal.cli.session import Session, pass_session
 from shoal.cli.typed import typed
 from shoal.upgrade import machine
 from shoal.upgrade.changes import Stored, changes
-from shoal.upgrade.order import Machine, Wait, hasty_successor, machines, next_step, of_managers
+from shoal.upgrade.order import (
+    PATIENT_HEARTBEAT,
+    Machine,
+    Wait,
+    hasty_successor,
+    machines,
+    next_step,
+    of_managers,
+)
+from shoal.upgrade.releases import Release, gone_back_to
+from shoal.upgrade.unprotected import unprotected
 
 TIMEOUT_SECONDS = 120.0
 """A machine may take this long to be healthy again after its upgrade."""
@@ -28,8 +41,10 @@ _WAY_BACK = (
     "never does. Run it when all managers are upgraded and all is well: some new features wait for it."
 )
 _GOING_BACK = (
-    'This goes back to Shoal {}: "Go back" in docs/concepts/versions.md says what has no effect there.'
+    "This goes back to Shoal {}, without the fixes and guards that docs/reference/release-notes.md lists for "
+    "later releases."
 )
+_UNPROTECTED = "--allow-unprotected"
 
 
 @click.command()
@@ -37,8 +52,16 @@ _GOING_BACK = (
 @click.argument("nodes", metavar="[NODE]...", nargs=-1)
 @click.option("-l", "--login", default="", help="Log in by ssh as this user: root, or one with sudo.")
 @click.option("--dry-run", is_flag=True, help="Only show the order, obstacles, and what will differ.")
+@click.option(_UNPROTECTED, is_flag=True, help="Go back although passwords, expiries or policies end there.")
 @pass_session
-def upgrade(session: Session, file: Path, nodes: tuple[str, ...], login: str, dry_run: bool) -> None:
+def upgrade(
+    session: Session,
+    file: Path,
+    nodes: tuple[str, ...],
+    login: str,
+    dry_run: bool,
+    allow_unprotected: bool = False,
+) -> None:
     """Perform a rolling upgrade of the cluster to the release in FILE, one machine at a time.
 
     FILE is a wheel, a source archive or a Debian package. Each machine gets it by ssh, at the address that
@@ -46,7 +69,8 @@ def upgrade(session: Session, file: Path, nodes: tuple[str, ...], login: str, dr
     back and all managers take part. At the first unhealthy one, the upgrade stops. Before the first is
     changed, the release checks the daemon's settings on all of them.
 
-    There is a way back until you run `shoal cluster finalize`.
+    There is a way back until you run `shoal cluster finalize`. Going back stops if the cluster has
+    settings that the earlier release does not know, and names them.
     """
     machine.installation(file)
     engine, ids = session.engine, {session.node_id(name) for name in nodes}
@@ -59,9 +83,20 @@ def upgrade(session: Session, file: Path, nodes: tuple[str, ...], login: str, dr
     obstacles = _refusal(target, status) or [
         f"{name}: {line}" for name, each in checks.items() for line in each.obstacle.splitlines()
     ]
-    back = any(0 < target < node["Format"] for node in status.get("Nodes", ()))
-    notes = ["", _GOING_BACK.format(Format(target).release)] if back else _notes(engine)
-    if warning := hasty_successor(plan.machines, _older_managers(engine, plan, target, status)):
+    earlier = _earlier_release(engine, checks.values())
+    back = earlier is not None or any(0 < target < node["Format"] for node in status.get("Nodes", ()))
+    name = earlier.version if earlier and target >= Format.THIRD else Format(target).release if back else ""
+    notes = ["", _GOING_BACK.format(name)] if back else _notes(engine)
+    if earlier and not obstacles and (lost := unprotected(_stored(engine), earlier)):
+        if allow_unprotected:
+            notes += _section("No longer in force", lost)
+        else:
+            obstacles = [
+                f"Shoal {name} does not know these settings: remove them, or add {_UNPROTECTED}",
+                *lost,
+            ]
+    older = _older_managers(engine, plan, target, status)
+    if (warning := hasty_successor(plan.machines, older)) and _heartbeat(engine) < PATIENT_HEARTBEAT:
         notes = [warning, *notes]
     way_back = [] if back or status.get("Finalized") else [_WAY_BACK]
     if dry_run:
@@ -88,7 +123,7 @@ def upgrade(session: Session, file: Path, nodes: tuple[str, ...], login: str, dr
                 machine.unlock(key, each.address, login)
 
     run(lambda: _look(session.engine, ids), install)
-    done = f"back at {Format(target).release}" if back else "upgraded"
+    done = f"back at {name}" if back else "upgraded"
     say(f"{done}: {', '.join(each.name for each in plan.machines)}")
     for line in way_back:
         say(line)
@@ -106,6 +141,30 @@ def _look(engine: Engine, ids: Collection[str]) -> Cluster:
     found = machines(engine.get("/nodes"), _optional(engine, "/shoal/overview"))
     wanted = [each for each in found if not ids or each.id in ids]
     return Cluster(wanted, of_managers(engine.get("/shoal/cluster/health")))
+
+
+def _earlier_release(engine: Engine, checks: Iterable[machine.Checked]) -> Release | None:
+    """Return the release that was checked, if a node runs a later one."""
+    versions = {each.version or ("0.1.0" if each.format == Format.SECOND else "") for each in checks}
+    engines = (node["Description"].get("Engine") or {} for node in engine.get("/nodes"))
+    running = {shoal_version_in(each.get("EngineVersion", "")) for each in engines}
+    return gone_back_to(max(versions, default=""), running)
+
+
+def _stored(engine: Engine) -> list[StoreObject]:
+    """Return all of the cluster's objects. A backup has each field, whichever release the manager runs; this
+    one stays in memory."""
+    from manager.backup.file import read_backup  # decrypting takes modules that other commands don't wait for
+
+    passphrase = secrets.token_hex()
+    with engine.stream("POST", "/shoal/cluster/backup", body={"Passphrase": passphrase}) as response:
+        view = read_backup(response.read, passphrase).view
+    return [each for kind in get_args(AnyObject) for each in view.all(kind)]
+
+
+def _heartbeat(engine: Engine) -> int:
+    """Return the heartbeat period, in ns."""
+    return int((engine.get("/swarm")["Spec"].get("Dispatcher") or {}).get("HeartbeatPeriod", 0))
 
 
 def _older_managers(engine: Engine, plan: Cluster, target: int, status: Json) -> list[str]:

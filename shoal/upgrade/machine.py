@@ -46,6 +46,8 @@ except ImportError:
     print(2 if find_spec("shoal.upgrade") else 1)
 ')
 echo "shoal-format=$format"
+[ "$format" -lt 3 ] ||
+  "$python" -I -B -c 'from cluster.values.version import VERSION; print("shoal-version=" + VERSION)'
 [ "$format" != 1 ] || exit 0 # that release has no --validate
 pid=$(systemctl show --property MainPID --value shoald 2>/dev/null) || pid=0
 [ "${pid:-0}" != 0 ] || pid=$($as_root cat /run/shoald.pid 2>/dev/null) || pid=0
@@ -59,13 +61,16 @@ $as_root shoal swarm unlock
 """
 _OPTIONS = ("-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15")
 _FORMAT_LINE = re.compile(r"^shoal-format=(\d+)$\n?", re.MULTILINE)
+_VERSION_LINE = re.compile(r"^shoal-version=(\S+)$\n?", re.MULTILINE)
 
 
 class Checked(NamedTuple):
-    """A release reads formats up to `format` (0: not known); `obstacle` says why it would not start."""
+    """A release reads formats up to `format` (0: not known); `obstacle` says why it would not start.
+    `version` is empty where the format tells it."""
 
     format: int = 0
     obstacle: str = ""
+    version: str = ""
 
 
 def installation(file: Path) -> str:
@@ -112,9 +117,10 @@ def check(file: Path, address: str, login: str) -> Checked:
         obstacle = ""
     except ShoalError as error:
         said = str(error)
-        obstacle = _FORMAT_LINE.sub("", said).strip() or "the release can't check the daemon's settings"
-    found = _FORMAT_LINE.search(said)
-    return Checked(int(found[1]) if found else 0, obstacle)
+        obstacle = _VERSION_LINE.sub("", _FORMAT_LINE.sub("", said)).strip()
+        obstacle = obstacle or "the release can't check the daemon's settings"
+    found, version = _FORMAT_LINE.search(said), _VERSION_LINE.search(said)
+    return Checked(int(found[1]) if found else 0, obstacle, version[1] if version else "")
 
 
 def unlock(key: str, address: str, login: str) -> None:

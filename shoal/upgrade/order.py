@@ -3,7 +3,11 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from cluster.seams import SECOND
+
 Json = Mapping[str, Any]
+PATIENT_HEARTBEAT = 20 * SECOND
+"""With this heartbeat period, no successor is hasty."""
 
 
 class Machine(NamedTuple):

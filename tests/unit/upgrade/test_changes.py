@@ -43,3 +43,20 @@ def test_the_failover_delay_of_volumes_is_named(driver: str, words: str) -> None
     mount = {"Type": "volume", "Source": "db", "VolumeOptions": {"DriverConfig": {"Name": driver}}}
     (sentence,) = said({}, Format.SECOND, TaskTemplate={"ContainerSpec": {"Mounts": [mount]}})
     assert words in sentence
+
+
+@pytest.mark.parametrize("label", ["shoal.depends-on", "shoal.stack.depends-on"])
+@pytest.mark.parametrize(
+    ("condition", "mode", "named"),
+    [
+        ("service_completed_successfully", "Replicated", True),
+        ("service_completed_successfully", "ReplicatedJob", False),
+        ("service_healthy", "Replicated", False),
+    ],
+)
+def test_only_a_migration_that_is_no_job_runs_once_more(label: str, condition: str, mode: str, named: bool):
+    stack = {"com.docker.stack.namespace": "shop"}
+    web = ServiceSpec(name="shop_web", labels=stack | {label: f"migrate:{condition}"})
+    migrate = typed({"Name": "shop_migrate", "Labels": stack, "Mode": {mode: {}}}, ServiceSpec)
+    again = [each for each in changes(Stored([web, migrate], {}), Format.SECOND) if "once more" in each]
+    assert [each.partition(":")[0] for each in again] == (["service shop_migrate"] if named else [])

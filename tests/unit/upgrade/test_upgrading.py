@@ -9,6 +9,7 @@ import pytest
 
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.objects.formats import NEWEST_FORMAT
+from cluster.values.version import VERSION
 from shoal.upgrade import machine
 from shoal.upgrade.commands import TIMEOUT_SECONDS, Cluster, run
 from shoal.upgrade.order import Machine
@@ -116,7 +117,7 @@ def test_the_release_judges_the_flags_and_the_file_of_the_daemon_that_runs(tmp_p
         environment = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
         done = subprocess.run(command, input="", env=environment, capture_output=True, text=True, check=False)
     assert done.returncode != 0
-    assert done.stdout.startswith(f"shoal-format={NEWEST_FORMAT.value}\n")
+    assert done.stdout.startswith(f"shoal-format={NEWEST_FORMAT.value}\nshoal-version={VERSION}\n")
     assert "tcp://192.0.2.11:2376 without asking clients for a certificate" in done.stderr
 
 
