@@ -16,25 +16,23 @@ from cluster.rbac import STACK
 from cluster.spec import ConfigSpec, SecretSpec, ServiceMode, ServiceSpec
 from cluster.spec.stored_form import with_defaults
 
-MAX_KEY = 1 << 10
-MAX_LABEL = 64 << 10
-"""A label's value may have so many bytes, unless `MAX_OF_LABEL` names its key."""
 MAX_OF_LABEL = {PATH: 1 << 10, DEPENDS_ON: 16 << 10, STACK: 255}
+"""The values of these labels may have so many bytes."""
 MAX_SPEC = 256 << 10
 """A specification may have so many bytes as JSON, with its defaults and without a secret's or config's
 data."""
+MAX_KEY = MAX_LABEL = MAX_SPEC
+"""Other labels have no bound but that of their specification."""
 _STEP = 4 << 10
 """Beyond `MAX_SPEC` an update may add so much, as for an image with a longer name."""
 _CEILING = 288 << 10
 """Such steps end here. One write holds a service's ports five times: in the specification, the previous one,
 the history, and twice in the endpoint."""
-_NAMED = 80
 
 
 def check_service_size(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     """Refuse a service's spec that is too large, in place of `stored`. Raises InvalidArgument."""
-    _check_labels("label", spec.labels, stored.labels if stored else None, MAX_OF_LABEL)
-    _check_labels("container label", _of_container(spec), _of_container(stored) if stored else None, {})
+    _check_labels(spec.labels, stored.labels if stored else None)
     _check_whole("service", _unscaled(spec), _unscaled(stored) if stored else None)
 
 
@@ -44,13 +42,8 @@ def check_size(old: StoreObject | None, new: StoreObject | None) -> None:
     if not isinstance(new, Network | Secret | Config | Volume | Node | Cluster):
         return
     stored = old.spec if isinstance(old, Network | Secret | Config | Volume | Node | Cluster) else None
-    _check_labels("label", new.spec.labels, stored.labels if stored else None, MAX_OF_LABEL)
+    _check_labels(new.spec.labels, stored.labels if stored else None)
     _check_whole(new.kind, _without_data(new.spec), _without_data(stored) if stored else None)
-
-
-def _of_container(spec: ServiceSpec) -> Mapping[str, str] | None:
-    container = spec.task_template.container_spec
-    return container.labels if container else None
 
 
 def _unscaled(spec: ServiceSpec) -> ServiceSpec:
@@ -63,16 +56,11 @@ def _without_data(spec: msgspec.Struct) -> msgspec.Struct:
     return replace(spec, data="") if isinstance(spec, SecretSpec | ConfigSpec) else spec
 
 
-def _check_labels(
-    what: str, labels: Mapping[str, str] | None, stored: Mapping[str, str] | None, limits: Mapping[str, int]
-) -> None:
-    before = stored or {}
-    for key, value in (labels or {}).items():
-        if key not in before and (size := _bytes(key)) > MAX_KEY:
-            raise InvalidArgument(f"{what} {key[:_NAMED]}…: its key has {size} bytes; the limit is {MAX_KEY}")
-        limit = limits.get(key, MAX_LABEL)
-        if before.get(key) != value and (size := _bytes(value)) > limit:
-            raise InvalidArgument(f"{what} {key[:_NAMED]}: its value has {size} bytes; the limit is {limit}")
+def _check_labels(labels: Mapping[str, str] | None, stored: Mapping[str, str] | None) -> None:
+    for key, limit in MAX_OF_LABEL.items():
+        value = (labels or {}).get(key, "")
+        if (stored or {}).get(key) != value and (size := _bytes(value)) > limit:
+            raise InvalidArgument(f"label {key}: its value has {size} bytes; the limit is {limit}")
 
 
 def _check_whole(kind: str, spec: msgspec.Struct, stored: msgspec.Struct | None) -> None:

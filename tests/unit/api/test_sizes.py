@@ -50,14 +50,14 @@ async def stored_earlier(api: Api, labels: dict[str, str]) -> None:
 @pytest.mark.parametrize(
     ("fields", "place", "limit"),
     [
-        ({"Labels": {"big": "x" * 100_000}}, "label big", 65536),
-        ({"Labels": {"big": "é" * 40_000}}, "label big", 65536),
-        ({"Labels": {"k" * 2000: ""}}, "its key", 1024),
+        ({"Labels": {"big": "x" * 300_000}}, "in Labels", MAX_SPEC),
+        ({"Labels": {"big": "é" * 150_000}}, "in Labels", MAX_SPEC),
+        ({"Labels": {"k" * 300_000: ""}}, "in Labels", MAX_SPEC),
         ({"Labels": {STACK: "s" * 256}}, STACK, 255),
         ({"Labels": {**ROUTED, PATH: "/" + "p" * 1024}}, PATH, 1024),
         ({"Labels": {"shoal.depends-on": ",".join(f"s{n}" for n in range(8000))}}, "shoal.depends-on", 16384),
         ({"Labels": MANY}, "in Labels", MAX_SPEC),
-        (container(Labels={"big": "x" * 100_000}), "container label big", 65536),
+        (container(Labels={"big": "x" * 300_000}), "ContainerSpec.Labels", MAX_SPEC),
         (container(Env=[f"A{n}=b" for n in range(40_000)]), "TaskTemplate.ContainerSpec.Env", MAX_SPEC),
     ],
 )
@@ -73,12 +73,22 @@ async def test_a_refusal_names_place_and_limit(
 
 
 @pytest.mark.parametrize("kind", ["networks", "secrets", "configs"])
-@pytest.mark.parametrize(("labels", "limit"), [({"big": "x" * 100_000}, MAX_LABEL), (MANY, MAX_SPEC)])
+@pytest.mark.parametrize(("labels", "limit"), [({"big": "x" * 300_000}, MAX_LABEL), (MANY, MAX_SPEC)])
 async def test_other_objects_are_bounded(api: Api, kind: str, labels: dict[str, str], limit: int) -> None:
     body = {"Name": "a", "Labels": labels} | ({} if kind == "networks" else {"Data": "YQ=="})
     status, answer = await api("POST", f"/{kind}/create", body)
     assert status == 400
     assert f"the limit is {limit}" in answer["message"]
+
+
+@pytest.mark.parametrize("labels", [{"big": "x" * 200_000}, {"k" * 100_000: "v"}])
+async def test_a_large_label_that_4b1d2732_took_is_taken(api: Api, labels: dict[str, str]) -> None:
+    await knowing(api)
+    await api.service("web", Labels=labels)
+    await api.service("inner", **container(Labels=labels))
+    await api.ok("POST", "/configs/create", {"Name": "a", "Data": "YQ==", "Labels": labels})
+    assert (await change(api, replicas=3))[0] == 200
+    assert (await api.ok("GET", "/services/web"))["Spec"]["Labels"] == labels
 
 
 async def test_the_data_of_a_config_does_not_count(api: Api) -> None:
@@ -127,12 +137,12 @@ async def test_a_node_with_a_large_label_can_be_drained(api: Api) -> None:
     def write(tx: Transaction) -> None:
         old = tx.get(Node, "founder")
         assert old is not None
-        tx.update(replace(old, spec=replace(old.spec, labels={"big": "x" * 100_000})))
+        tx.update(replace(old, spec=replace(old.spec, labels={"big": "x" * 300_000})))
 
     await api.manager.store.update(write)
     found = await api.ok("GET", "/nodes/founder")
     path = f"/nodes/founder/update?version={found['Version']['Index']}"
-    assert (await api("POST", path, found["Spec"] | {"Labels": {"big": "y" * 100_000}}))[0] == 400
+    assert (await api("POST", path, found["Spec"] | {"Labels": {"big": "y" * 310_000}}))[0] == 400
     assert (await api("POST", path, found["Spec"] | {"Availability": "drain"}))[0] == 200
 
 
