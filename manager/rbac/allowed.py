@@ -1,15 +1,15 @@
 """This allow list has the fields and `shoal.*` labels that a user below admin may put into a spec.
 
-A field that does not stand here takes the role admin, as does one that only a newer release knows.
+A field that does not stand here takes the role admin, as does one that only a newer release knows. A label
+that is no option has no effect, and is the user's own.
 """
 
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from cluster import spec
-from cluster.extensions.options import NAMESPACE, Who
-from cluster.extensions.publish import PUBLISH
-from cluster.extensions.registry import BOOKKEEPING, extension_of
+from cluster.extensions.options import Who
+from cluster.extensions.registry import extension_of
 from cluster.rbac import UserRole
 from cluster.spec.base import Spec
 from manager.rbac import needs
@@ -35,11 +35,10 @@ def _service_labels(context: Context, service: spec.ServiceSpec) -> Needs:
     yield from needs.of_sharing(labels)
     for key, value in labels.items():
         extension = extension_of(key)
-        if extension is not None and (option := extension.find(key)) is not None:
-            if (role := _ROLES.get(option.who or extension.who)) is not None:
-                yield Need(f"the label {key}", role, power=False, value=value)
-        elif key.startswith(NAMESPACE) and key not in BOOKKEEPING and extension is not PUBLISH:
-            yield Need(f"the label {key}, which Shoal does not know", power=False, value=value)
+        if extension is None or (option := extension.find(key)) is None:
+            continue
+        if (role := _ROLES.get(option.who or extension.who)) is not None:
+            yield Need(f"the label {key}", role, power=False, value=value)
 
 
 def _labels(_: Context, owner: Any) -> Needs:

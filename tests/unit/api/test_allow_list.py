@@ -149,7 +149,6 @@ REFUSED = {
         {"task": log("loki", loki_url="http://192.0.2.50/", loki_proxy_url="http://127.0.0.1")},
         ADMINS,
     ),
-    "an unknown label": ({"labels": {"shoal.future": "on"}}, ADMINS),
     "real time": ({"Ulimits": ulimit("rtprio", 99)}, OPERATORS),
     "locked memory": ({"Ulimits": ulimit("memlock", -1)}, OPERATORS),
     "shared memory": ({"labels": {"shoal.container.shm-size": "100g"}}, OPERATORS),
@@ -192,6 +191,12 @@ async def test_a_team_s_network_stays_inside_the_cluster(api: Api, asked: dict, 
     )
     assert said.partition("that takes ")[2] == role, said
     assert bool(said) == bool(role)
+
+
+async def test_a_team_may_set_an_unknown_label_unless_it_is_a_container_option(api: Api) -> None:
+    await two_teams(api)
+    assert await create(api, service("a_x", labels={"shoal.note": "ask ann"}), ANN) == ""
+    assert "is unknown" in await create(api, service("a_y", labels={"shoal.container.future": "on"}), ANN)
 
 
 async def test_a_setting_of_an_administrator_s_may_stay_and_not_change(api: Api) -> None:

@@ -58,6 +58,11 @@ DIFFERENCES: dict[tuple[str, ...], tuple[str, int, Difference]] = {
         97,
         lambda case, old, new: new == sorted([*(old or ()), "shoal.allow"]),
     ),
+    ("labels", "needs"): (
+        "a label that Shoal does not know takes no admin",
+        290,
+        lambda case, old, new: (new or []) == [each for each in old if "Shoal does not know" not in each],
+    ),
     ("flags", "verdict"): (
         "a flag takes a value that has one meaning, and stores it as every release reads it",
         27,
