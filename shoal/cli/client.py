@@ -93,6 +93,8 @@ class Engine:
         self._timeout = timeout
         self._files = tls
         self._version: str | None = None
+        self.newest_version = MAX_API_VERSION
+        """No later version of the API is spoken."""
         self._transport = Transport(host, tls)
         self.host = host
 
@@ -246,7 +248,7 @@ class Engine:
             target = quote(path, safe="/:@") + (f"?{urlencode(wanted)}" if wanted else "")
         except UnicodeEncodeError:
             raise InvalidArgument(_NOT_UTF8) from None
-        return f"/v{self._version}{target}"
+        return f"/v{written(min(self.newest_version, parsed(self._version)))}{target}"
 
     def _stranger(self) -> Unreachable:
         return Unreachable(

@@ -16,6 +16,8 @@ from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.version import own_version
 
 _COMMAND_WIDTH = 20
+_WITH_ALL_FIELDS = (1, 51)
+"""Later versions of the API drop fields of /info that the first release printed."""
 
 
 def _with_own_version(answer: Json, field: str) -> Json:
@@ -28,6 +30,7 @@ def _with_own_version(answer: Json, field: str) -> Json:
 @pass_session
 def info(session: Session, form: str) -> None:
     """Show the engine's settings and its role in the cluster."""
+    session.engine.newest_version = _WITH_ALL_FIELDS
     found = _with_own_version(session.engine.get("/info"), "ServerVersion")
     if form == "json":
         print_json(found)

@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from cluster.api.versions import MAX_API_VERSION, dropped, written
 from shoal.cli.logs import split_details
 from tests.fakes.engine_api import Call, FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.sample_objects import NODE, service, task
+from worker.api import old_fields
 
 
 @pytest.fixture
@@ -396,6 +398,13 @@ def test_info_lists_warnings_apart(swarm: FakeEngine, run: Run) -> None:
     done = run("info")
     assert "Name:             host1" in done.out
     assert done.err == "WARNING: no swap limit\n"
+
+
+def test_info_asks_for_the_fields_that_the_first_release_printed(engine: FakeEngine, run: Run) -> None:
+    engine.version = written(MAX_API_VERSION)
+    engine.on("GET", "/info", {"KernelMemoryTCP": True})
+    assert json.loads(run("info", "--format", "json").out) == {"KernelMemoryTCP": True}
+    assert not dropped(engine.versions[-1].removeprefix("v"), old_fields.SINCE)
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
