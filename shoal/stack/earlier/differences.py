@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
+from cluster.extensions import container
 from shoal.stack import container_options, networks, services
 from shoal.stack.compose_file import ComposeFiles, Source
 from shoal.stack.earlier.refused import PARTS, Key
@@ -14,7 +15,9 @@ from shoal.stack.reading import Config
 from shoal.stack.service_section import IGNORED
 
 EARLIER = "an earlier release"
+IGNORED_BY_FIRST = f"{EARLIER} (d44a6e9) ignored this key"
 ONCE_IGNORED = ("privileged", "pid", "ipc", "devices", "cgroupns_mode", "shm_size")
+_FIRST_SHM_SIZE = 64 << 20
 _IN_ORDER = ("command", "entrypoint", "test")
 """In other lists, neither the order nor a repeated item means anything."""
 _HIDDEN = f"{EARLIER} read another value (not shown, as it may be secret)"
@@ -24,9 +27,8 @@ def warn_of_differences(files: ComposeFiles, earlier: ComposeFiles, remarks: Rem
     """Add a warning for every value that differs between the two readings."""
     for name, service in files.config["services"].items():
         for key in applied(service):
-            remarks.warn(
-                files.at("services", name, key), f"{EARLIER} ignored this key, and this one applies it"
-            )
+            if key != "shm_size" or _less_shared_memory(service):  # more of it harms nobody
+                remarks.warn(files.at("services", name, key), f"{IGNORED_BY_FIRST}, and later ones apply it")
         for option in _ignored_options(files.at("services", name, "volumes")) if "volumes" in service else ():
             remarks.warn(
                 option, f"{EARLIER} created the folder, and this one ignores the key, as docker does"
@@ -54,6 +56,12 @@ def warn_of_contents(files: ComposeFiles, source: Source, remarks: Remarks) -> N
 def applied(service: Config) -> list[str]:
     """Return the keys of a service that the first release ignored, and that have an effect now."""
     return [key for key in ONCE_IGNORED if key in service and key not in container_options.ignored(service)]
+
+
+def _less_shared_memory(service: Config) -> bool:
+    """Return whether a service asks for a smaller /dev/shm than the first release gave it."""
+    labels = container_options.labels({"shm_size": service["shm_size"]})
+    return 0 < container.container_options(labels).shm_size < _FIRST_SHM_SIZE
 
 
 def _ignored_options(mounts: Node) -> Iterator[Node]:

@@ -11,7 +11,7 @@ from cluster.networks.encryption import OPTION as ENCRYPTED
 from shoal.cli.client import Json
 from shoal.stack import container_options, mounts, networks
 from shoal.stack.compose_file import ComposeFiles
-from shoal.stack.earlier.differences import EARLIER, applied
+from shoal.stack.earlier.differences import IGNORED_BY_FIRST, applied
 from shoal.stack.namespace import Namespace
 from shoal.stack.reading import Config
 
@@ -53,7 +53,7 @@ class Readings:
             there = (spec.get("Labels") or {}).get(option)
             if not harmless and (there is None or (key != "devices" and there != value)):
                 place = self.now.at("services", name, key).place
-                yield f"{place}service {spec['Name']} {_PRIVILEGES[key]}; {EARLIER} ignored this key"
+                yield f"{place}service {spec['Name']} {_PRIVILEGES[key]}; {IGNORED_BY_FIRST}"
 
     def _volumes(self, name: str, spec: Json) -> Iterator[str]:
         now, earlier = self._mounts(self.now.config, name), self._mounts(self.earlier, name)
