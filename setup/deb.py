@@ -113,8 +113,8 @@ def _control(architecture: str) -> str:
     major, minor = sys.version_info[:2]
     wanted = [each.packages["apt"][0] for each in needs.needs() if each.level is needs.Level.REQUIRED]
     return CONTROL.format(
-        # apt leaves a package alone that has the version of the installed one.
-        version=f"{own_version()}+{time.strftime('%Y%m%d%H%M%S', time.gmtime())}",
+        # apt leaves a package alone that has the version of the installed one; ~ sorts before a release.
+        version=f"{own_version().replace('.dev', '~dev')}+{time.strftime('%Y%m%d%H%M%S', time.gmtime())}",
         architecture=architecture,
         python=f"{major}.{minor}",
         next_python=f"{major}.{minor + 1}",
