@@ -53,6 +53,21 @@ def test_a_volume_of_the_last_release_moves_between_old_and_new_nodes_whole(arch
         task = move(task)  # from new to old, under a new one
         cluster.upgrade(first)
         assert cluster.running("counter", 1)[0]["ID"] == task["ID"]
+
+        def orders(host):
+            return cluster.playground.run(host, ["sh", "-c", "ls /run/shoal/watchdog/kill-*"]).stdout
+
+        task = move(task)  # both folders get a record, which the older release will not keep
+        eventually("the task is fenced", lambda: orders(second))
+        for host in (first, second, "host1"):
+            cluster.downgrade(host)
+        eventually("the watchdog's orders are withdrawn", lambda: not orders(second))
+        assert cluster.running("counter", 1)[0]["ID"] == task["ID"]
+        task = move(move(task))
+        for host in (first, second, "host1"):
+            cluster.upgrade(host)
+        eventually("the task is fenced again", lambda: orders(second))
+        assert cluster.running("counter", 1)[0]["ID"] == task["ID"]
         assert cluster.curl("host1", "POST", "/shoal/cluster/finalize")[0] == 200
         move(task)  # from a plain folder to an image
 
