@@ -193,9 +193,7 @@ class TaskExecutor:
             except ShoalError as error:
                 await self._network.remove_sandbox(identifier)
                 raise TaskFailed(str(error), self._container_status(identifier)) from error
-        for point in self._runtime.get(identifier)[0].mounts:
-            if point.volume_name and not point.read_only:
-                self._volumes.note_use(point.volume_name, task.created_at)
+        self._note_use(task)
         try:
             await self._moves.arrived(identifier)
         except ShoalError as error:
@@ -271,6 +269,7 @@ class TaskExecutor:
         if state is None:
             return ContainerPresence.NOTHING
         if state.running:
+            self._note_use(task)  # a release that keeps no such record may have started it
             return ContainerPresence.RUNNING
         return ContainerPresence.CREATED if state.status is RuntimeStatus.CREATED else ContainerPresence.ENDED
 
@@ -279,6 +278,11 @@ class TaskExecutor:
         return [task_id for config, _ in self._runtime.list() if (task_id := task_id_of(config))]
 
     # --- parts --------------------------------------------------------------------------------------------
+
+    def _note_use(self, task: Task) -> None:
+        for point in self._runtime.get(container_id(task.id))[0].mounts:
+            if point.volume_name and not point.read_only:
+                self._volumes.note_use(point.volume_name, task.created_at)
 
     async def _sandbox(self, task: Task, spec: ContainerSpec, template: Template) -> NetworkFiles:
         networks = self._networks()
