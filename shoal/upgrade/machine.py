@@ -31,6 +31,12 @@ _ENVIRONMENT = """\
 _INSTALL = """\
 $as_root "$folder/new/bin/shoal" install --yes
 """
+# The watchdog of 0.2.0 does not see that 0.1.0 has the node, and would kill containers when their leases end.
+_WITHDRAW = """\
+case $(shoal --version 2>/dev/null) in *" 0.1.0")
+  $as_root sh -c 'rm -f /run/shoal/watchdog/*.order /run/shoal/watchdog/*.note' ;;
+esac
+"""
 _UNPACK = """\
 dpkg-deb --extract "$folder/$1" "$folder/new"
 """
@@ -79,7 +85,7 @@ def installation(file: Path) -> str:
     Raises:
         InvalidArgument: the file is of no kind that can be installed.
     """
-    return _RECEIVE + (_PACKAGE if _is_package(file) else _ENVIRONMENT + _INSTALL)
+    return _RECEIVE + (_PACKAGE if _is_package(file) else _ENVIRONMENT + _INSTALL) + _WITHDRAW
 
 
 def validation(file: Path) -> str:

@@ -45,7 +45,7 @@ _NAMES = ("name", "stack", "address")
 def unprotected(objects: Iterable[StoreObject], release: Release) -> list[str]:
     """Return a sentence for each setting of these objects that the release would pass over. No sentence has a
     field's value, which may be a secret."""
-    sentences = []
+    sentences: list[str] = []
     for each in objects:
         sentences += _of_struct(each, _subject(each), release)
         if isinstance(each, Service):
