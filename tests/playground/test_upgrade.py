@@ -1,6 +1,7 @@
 """A cluster that an earlier release made and filled is upgraded host by host, under traffic."""
 
 import json
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ from tests.support import released_state
 from tests.support.cluster import Cluster, Json, eventually
 from tests.support.haproxy import path_with_haproxy
 from tests.support.released_state import PAGE, PORT, SITE
-from tests.support.releases import FIRST, RELEASES, MixedCluster, released_playground
+from tests.support.releases import FIRST, RELEASES, SECOND, THIRD, VERSIONS, MixedCluster, released_playground
 from tests.support.shoal_command import shoal
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(900)]
@@ -42,7 +43,7 @@ print(json.dumps([answered, failed]))
 """
 
 
-@pytest.fixture(params=RELEASES[:2])
+@pytest.fixture(params=RELEASES)
 def old(request: pytest.FixtureRequest, archive: Path) -> Iterator[MixedCluster]:
     ingress = () if request.param == FIRST else ("--http-port=80",)
     with (
@@ -156,7 +157,7 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     usual = ["service explain web", f"plan stack {stack} app", "cluster health", "service ps web", "node ls"]
     for line in (*lacking, *later, *usual):
         status, said = typed(old, capfd, *line.split())
-        if line in lacking or (line in later and old.release == FIRST):
+        if (line in lacking and old.release != THIRD) or (line in later and old.release == FIRST):
             assert (status, "is an older Shoal" in said, "shoal upgrade" in said) == (1, True, True), said
         else:
             assert status == 0, f"{line}: {said}"
@@ -165,10 +166,27 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     with mock.patch("shoal.upgrade.machine.check", return_value=Checked()):  # these hosts have no sshd
         status, said = typed(old, capfd, "upgrade", "--dry-run", str(wheel))
     assert status == 0, said
+    if old.release == THIRD:
+        assert ("Different afterwards" in said, "finalize" in said) == (False, False), said
+        return
     assert "service working: label shoal.allow=80=web did nothing" in said
     assert ("shoal.container.privileged=true did nothing" in said) == (old.release == FIRST)
     assert "service nonsense: label shoal.failover.after" in said
     assert "shoal cluster finalize" in said.splitlines()[-1]
+
+
+def check_way_back(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder: Path) -> None:
+    """Check that `shoal upgrade` names all that the release would pass over, and nothing else."""
+    checked = Checked(2) if old.release == SECOND else Checked(3, version=VERSIONS[old.release])
+    with mock.patch("shoal.upgrade.machine.check", return_value=checked):
+        status, said = typed(old, capfd, "upgrade", "--dry-run", str(folder / "shoal.whl"))
+    assert (status, "--allow-unprotected" in said) == (1, True), said
+    named = {each[1] for each in re.finditer(r"^  ([\w ]+): ", said, re.MULTILINE)}
+    if old.release == SECOND:
+        services = {f"service {name}" for name in ("examples", "nonsense", "working")}
+        assert named - {"replicated volume copied"} == services, said  # it has a lease, or soon will
+    else:
+        assert named == {"channel chat"}, said
 
 
 def test_an_upgrade_from_a_release(
@@ -178,7 +196,7 @@ def test_an_upgrade_from_a_release(
     released_state.back_up(old, backup := tmp_path / "backup")
     stored, had_images, had_tasks, running = state(old), images(old), tasks(old), containers(old)
     versions = {node["Description"]["Engine"]["EngineVersion"] for node in old.nodes().values()}
-    assert versions == {"0.1.0"}
+    assert versions == {VERSIONS[old.release]}
     check_commands(old, capfd, tmp_path)
 
     def restart(change, host: str) -> None:
@@ -194,6 +212,8 @@ def test_an_upgrade_from_a_release(
         for service in ("nonsense", "examples"):  # labels that an update leaves alone are not judged
             old.update(service, "--label-add", "note=new")
             old.update(service, "--label-rm", "note")
+        if old.release != FIRST:
+            check_way_back(old, capfd, tmp_path)
         follower = next(each for each in MANAGERS if each != leader(old))
         restart(old.downgrade, follower)
         restart(old.upgrade, follower)
@@ -204,6 +224,10 @@ def test_an_upgrade_from_a_release(
     for host in MANAGERS:
         assert state(old, host) == stored
     assert images(old) == had_images
+    local = old.playground.host(old.host_of(old.running("local", 1)[0]))
+    assert (local.data / "volumes/files/used").exists(), (
+        "also if the release kept no record of a volume's use"
+    )
     released_state.check_data(old, token, tmp_path)
     for host in old.playground.hosts():
         log = host.log.read_text(errors="replace")
