@@ -6,8 +6,8 @@
 # sudo make test   installs what the tests need too, then runs every one
 # sudo make test-apps  PostgreSQL, Redis and SQLite under faults, held against what they acknowledged
 # sudo make test-long  the playground's tests that `make test` leaves out for their time
-# make test-roots  the README's first commands in minimal Debian systems
-# make test-machines   clusters of Debian machines with kernels of their own
+# make test-roots  the README's first commands in a minimal Debian 12 and 13
+# make test-machines   clusters of Debian 13 and 12 machines with kernels of their own; of one release: DEBIAN=13
 # make check       ruff, mypy, import rules, audit of code and dependencies
 # make docs        the manual as a site with search, in build/site
 # sudo make screenshots  the manual's screenshots, from a playground; needs chromium-driver
@@ -71,8 +71,10 @@ test-long: setup
 test-roots: tools
 	@$(OWNED) $(BIN)/python -m tests.roots
 
+test-machines: DEBIAN ?= 13 12
 test-machines: tools
-	@$(OWNED) $(BIN)/python -m pytest -v -m machines tests/machines
+	@$(OWNED) failed=0; for each in $(DEBIAN); do \
+	  SHOAL_MACHINES_DEBIAN=$$each $(BIN)/python -m pytest -v -m machines tests/machines || failed=1; done; exit $$failed
 
 check: tools
 	@$(BIN)/ruff format --check .

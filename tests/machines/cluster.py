@@ -66,6 +66,8 @@ class Task(NamedTuple):
 class Cluster(Group):
     """A manager and a worker with a web server on each, on a plain and on an encrypted overlay."""
 
+    wait_seconds = WAIT_SECONDS
+
     def __init__(self, manager: Machine, worker: Machine) -> None:
         super().__init__(manager, worker)
         self.manager, self.worker = manager, worker
@@ -98,13 +100,13 @@ class Cluster(Group):
     def tasks(self) -> list[Task]:
         """Wait until the service runs on both machines; its tasks there."""
         running = f"{WEB} 2>/dev/null || true"  # after a boot the daemon does not answer yet
-        eventually("both tasks run", lambda: all(self.run(running)), WAIT_SECONDS, 2)
+        eventually("both tasks run", lambda: all(self.run(running)), self.wait_seconds, 2)
         template = "{{json .}}"
         return [Task.read(text) for text in self.run(f"docker inspect --format '{template}' $({WEB})")]
 
     def check(self) -> None:
         """Wait until the service answers through each machine, and its tasks over each network."""
-        deadline = time.monotonic() + WAIT_SECONDS
+        deadline = time.monotonic() + self.wait_seconds
         while wrong := self._wrong():
             assert time.monotonic() < deadline, wrong
             time.sleep(1)

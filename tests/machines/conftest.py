@@ -1,6 +1,6 @@
 """A module's tests share a cluster of two machines, made anew after a failure, or each get one of three.
 
-A module can't use both kinds: each holds the cache for itself.
+A module can't use both kinds, or one of them and machines of its own: each holds the cache for itself.
 """
 
 import shutil
@@ -10,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from tests.machines.cluster import Cluster, two_machines
+from tests.machines.debian import CHOSEN
 from tests.machines.group import Group
 from tests.machines.machine import CommandFailed
 from tests.machines.trio import Trio, three_machines
 
-RECORDS = Path("build/machines")
+RECORDS = Path("build/machines", CHOSEN.suite)
 """What the machines printed: their consoles, and their logs after each failed test."""
 
 
@@ -82,8 +83,8 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Keep the machines' logs of a test that failed."""
     report = yield
-    group = item.funcargs.get("cluster") or item.funcargs.get("trio")
-    if report.failed and isinstance(group, Group):
+    group = next((each for each in item.funcargs.values() if isinstance(each, Group)), None)
+    if report.failed and group:
         report.sections.append(("the machines", _keep_logs(group, item.name)))
     return report
 

@@ -1,7 +1,8 @@
-"""The disk that test machines start from: a minimal Debian with all that installing Shoal takes.
+"""The disks that test machines start from.
 
-Everything slow happens here, at the host's own speed: in a chroot, and cached by what went into it. Machines
-write to disks of their own (machine.py), so this one stays as it was made.
+Everything slow happens here, at the host's own speed: in a chroot, and cached by what went into it. Only the
+last step, which is short, depends on Shoal's code. Machines write to disks of their own (machine.py), so
+these stay as they were made.
 """
 
 import json
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from shoal.needs import Level, needs
+from tests.machines.debian import CHOSEN, INSTALL, RELEASES, Debian, minimal
 from tests.machines.kernel import kernel
 from tests.machines.workshop import in_root, kept, output, run, scratch, workshop
 from tests.support.cluster import docker_cli
@@ -19,24 +21,23 @@ from tests.support.images import build_image
 
 SOURCE = Path(__file__).parents[2]
 PACK = SOURCE / "ansible/roles/shoal/files/pack.py"
-SUITE, PYTHON = "bookworm", "3.11"
+PROJECT = tomllib.loads((SOURCE / "pyproject.toml").read_text())
 SIZE = "8G"
 
-SYSTEM = ("systemd-sysv", "udev", "dbus", "iproute2", "procps", "kmod", "ca-certificates")
-"""What a provider's minimal image has. No netbase, so /etc/protocols and /etc/services are missing."""
-NEEDED = tuple(need.packages["apt"][0] for need in needs() if need.level is Level.REQUIRED)
-"""What `shoal install` would ask for: the machines have no way to the package servers."""
+NEEDED = tuple(need.packages["apt"][0] for need in needs() if need.level is not Level.OPTIONAL)
+"""What `shoal install` and `make demo` would ask for: the machines have no way to the package servers."""
+RECOMMENDED = ("haproxy", "rsync", "btrfs-progs")
 TOOLS = (
-    *("qemu-guest-agent", "nftables", "firewalld", "ufw", "make", "git", "sudo", "openssh-server"),
+    *("nftables", "firewalld", "ufw", "make", "git"),
     *("python3-apt", "tini", "rsync", "btrfs-progs", "drbd-utils", "e2fsprogs", "restic"),
 )
-"""What drives the machine, the firewalls that are turned on, and what readers and Ansible have."""
+"""The firewalls that are turned on, and what readers and Ansible have."""
 DOCKER = "/srv/docker"
 """Where the packages of Docker's daemon are, for a machine that has it before Shoal."""
-_DOWNLOAD = "apt-get install --yes --no-install-recommends --download-only"
+_DOWNLOAD = f"{INSTALL} --download-only"
 ARCHIVE = f"""
 mkdir -p /srv/archive/partial; cd /srv/archive; apt-get update
-{_DOWNLOAD} -o Dir::Cache::archives=/srv/archive haproxy
+{_DOWNLOAD} -o Dir::Cache::archives=/srv/archive {" ".join(sorted({*NEEDED, *RECOMMENDED}))}
 for each in *.deb; do
   dpkg-deb --field $each; echo "Filename: ./$each"; echo "Size: $(stat -c %s $each)"
   echo "SHA256: $(sha256sum <$each | cut -c -64)"; echo
@@ -44,9 +45,12 @@ done >Packages
 rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/*
 echo 'deb [trusted=yes] file:/srv/archive ./' >/etc/apt/sources.list
 """
-"""This script puts a folder in the package servers' place, with what an installation recommends."""
+"""This script puts a folder in the package servers' place, with what an installation may ask for."""
+PIP = "[global]\nno-index = true\nfind-links = /srv/wheels\n"
+"""And this setting puts one in the place of Python's package index."""
 NO_WHEEL = ("pysyncobj",)
 """Dependencies that are published as source only."""
+_BUILD = (sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--use-pep517", "--wheel-dir")
 
 
 WEB = {
@@ -54,15 +58,6 @@ WEB = {
     "srv/cgi-bin/count": "#!/bin/sh\necho; i=0; while echo $i; do i=$((i + 1)); sleep 1; done\n",
 }
 """What the service of the tests answers: its container's name, or a number each second without an end."""
-
-
-AGENT = """[Service]
-ExecStart=/usr/sbin/qemu-ga --method=isa-serial --path=/dev/ttyS1
-Restart=always
-[Install]
-WantedBy=multi-user.target
-"""
-"""The program by which the tests give commands; Debian's unit of it waits for a device of QEMU's."""
 
 
 DEMO = """
@@ -82,95 +77,115 @@ class Image(NamedTuple):
     disk: Path
 
 
-def image() -> Image:
-    """The disk with this tree's Shoal, made now unless it is there. Needs root, and the workshop."""
-    system = _system()
-    with scratch() as folder:
-        packed = json.loads(output(sys.executable, str(PACK), str(SOURCE), str(folder)))
-        parts = (_release, _clone, _wheels, WEB, AGENT, DEMO, ARCHIVE, system.name, packed["digest"])
-        release = kept("release", *parts)
-        if not release.exists():
-            _release(system, Path(packed["path"]), folder)
+def image(debian: Debian = CHOSEN) -> Image:
+    """A machine with all that the tests use, a wheel of the working tree, and a clone of its last commit.
+
+    It is made now unless it is there. Needs root, and the workshop.
+    """
+    system, wheel = equipped(debian), shoal_wheel()
+    commit = output("git", "-C", str(SOURCE), "rev-parse", "HEAD")
+    release = kept(f"release-{debian.suite}", image, _clone, system.name, wheel.parent.name, commit)
+    if not release.exists():
+        with scratch() as folder:
+            root = folder / "root"
+            run("cp", "--archive", "--link", str(system), str(root))  # so no file may be changed in place
+            shutil.copy(wheel, root / "srv/wheels")
+            (root / "root/clone").rename(folder / "earlier")
+            _clone(root)
+            (folder / "earlier/.venv").rename(root / "root/clone/.venv")
+            (root / "root/clone/.venv/.ready").touch()
+            shutil.rmtree(folder / "earlier")
+            to_disk(root)
             folder.rename(release)
-        return Image(kernel(system), release / "disk")
+    return Image(_kernel(), release / "disk")
 
 
-def _system() -> Path:
-    """The tree of a machine without Shoal."""
-    system = kept("system", _system, SUITE, SYSTEM, NEEDED, TOOLS, DOCKER, _DOWNLOAD)
-    if system.exists():
-        return system
-    print(f"installing Debian {SUITE} for the test machines", file=sys.stderr, flush=True)
-    with scratch() as root:
-        minimal = ("--variant=minbase", f"--include={','.join(SYSTEM)}")
-        run("debootstrap", *minimal, SUITE, str(root), *_mirror())
-        shutil.copy("/etc/resolv.conf", root / "etc/resolv.conf")
-        in_root(root, f"apt-get install --yes --no-install-recommends {' '.join((*NEEDED, *TOOLS))}")
-        in_root(root, f"mkdir -p {DOCKER}/partial; {_DOWNLOAD} -o Dir::Cache::archives={DOCKER} docker.io")
-        in_root(root, "apt-get clean; rm -r /var/lib/apt/lists; systemctl disable firewalld ufw")
-        in_root(root, "systemctl enable systemd-networkd systemd-network-generator")
-        in_root(root, "systemctl disable apt-daily.timer apt-daily-upgrade.timer e2scrub_reap")
-        (root / "etc/machine-id").write_text("")  # each machine draws its own
-        (root / "etc/hostname").unlink(missing_ok=True)  # from the kernel's command line
-        root.rename(system)
-    return system
+def bare_image(debian: Debian = CHOSEN) -> Image:
+    """A machine as it comes, without Python: it has only the folders that stand for the package servers."""
+    system, dependencies = minimal(debian), wheels(debian)
+    bare = kept(f"bare-{debian.suite}", bare_image, system.name, dependencies.name, ARCHIVE, PIP)
+    if not bare.exists():
+        with scratch() as folder:
+            root = folder / "root"
+            run("cp", "--archive", "--reflink=auto", str(system), str(root))
+            shutil.copytree(dependencies, root / "srv/wheels")
+            (root / "etc/pip.conf").write_text(PIP)
+            in_root(root, ARCHIVE)
+            to_disk(root)
+            folder.rename(bare)
+    return Image(_kernel(), bare / "disk")
 
 
-def _mirror() -> list[str]:
-    """Where this machine's apt takes the suite from; nothing, if it is another distribution's."""
-    wanted = ("Identifier: Packages", f"Codename: {SUITE}", "Component: main")
-    found = output("apt-get", "indextargets", "--format", "$(REPO_URI)", *wanted).split()
-    return found[:1]
+def _kernel() -> Path:
+    """One kernel serves all releases, as it takes long to build: Debian 12's."""
+    return kernel(minimal(RELEASES["12"]))
 
 
-def _release(system: Path, source: Path, directory: Path) -> None:
-    """The disk of a machine on which Shoal can be installed, from a clone or from a wheel."""
-    print("preparing Shoal for the test machines", file=sys.stderr, flush=True)
-    root = directory / "root"
-    run("cp", "--archive", "--reflink=auto", str(system), str(root))
-    _wheels(source, root / "srv/wheels")
-    (root / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /srv/wheels\n")
-    _clone(root)
-    in_root(root, ARCHIVE)
-    shutil.copy(docker_cli() or "", root / "usr/local/bin/docker")
-    (root / "etc/systemd/system/agent.service").write_text(AGENT)
-    in_root(root, "systemctl enable agent")
-    (root / "etc/hosts").write_text("127.0.0.1 localhost\n127.0.1.1 machine1 machine2 machine3\n")  # for sudo
-    (root / "srv/images").mkdir()
-    build_image(root / "srv/images", "web", WEB)
-    run("mke2fs", "-q", "-t", "ext4", "-d", str(root), str(directory / "disk"), SIZE)
+def to_disk(root: Path) -> None:
+    """Put a file `disk` in a tree's place."""
+    run("mke2fs", "-q", "-t", "ext4", "-d", str(root), str(root.with_name("disk")), SIZE)
     shutil.rmtree(root)
 
 
+def equipped(debian: Debian) -> Path:
+    """The tree of a machine with all that installing Shoal takes, from a clone or from a wheel."""
+    system, dependencies = minimal(debian), wheels(debian)
+    packages = " ".join(sorted({*NEEDED, *TOOLS}))
+    parts = (system.name, dependencies.name, packages, PROJECT["project"]["scripts"], WEB, DEMO, ARCHIVE, PIP)
+    tree = kept(f"equipped-{debian.suite}", equipped, *parts)
+    if tree.exists():
+        return tree
+    print(f"equipping Debian {debian.suite} for the tests", file=sys.stderr, flush=True)
+    with scratch() as folder:
+        root = folder / "root"
+        run("cp", "--archive", "--reflink=auto", str(system), str(root))
+        in_root(root, f"apt-get update; {INSTALL} {packages}; apt-get clean")
+        in_root(root, "systemctl disable firewalld ufw e2scrub_reap")
+        in_root(root, f"mkdir -p {DOCKER}/partial; {_DOWNLOAD} -o Dir::Cache::archives={DOCKER} docker.io")
+        shutil.copytree(dependencies, root / "srv/wheels")
+        (root / "etc/pip.conf").write_text(PIP)
+        _clone(root)
+        (root / "root/packages.py").write_text(DEMO)
+        in_root(root, "cd /root/clone; ./setup/python; .venv/bin/python -P ../packages.py")
+        in_root(root, ARCHIVE)
+        shutil.copy(docker_cli() or "", root / "usr/local/bin/docker")
+        (root / "srv/images").mkdir()
+        build_image(root / "srv/images", "web", WEB)
+        root.rename(tree)
+    return tree
+
+
 def _clone(root: Path) -> None:
-    """A clone in /root/clone, set up: the machines have no way to the package servers."""
     run("git", "clone", "--quiet", "--no-hardlinks", str(SOURCE), str(root / "root/clone"))
-    (root / "root/packages.py").write_text(DEMO)
-    in_root(
-        root,
-        "cd /root/clone; ./setup/system required playground; ./setup/python;"
-        ".venv/bin/python -P ../packages.py",
-    )
 
 
-def _wheels(source: Path, directory: Path) -> None:
-    """Shoal and its dependencies as packages for the machine's Python, whichever the host's is."""
-    pip = (sys.executable, "-m", "pip")
-    build = (*pip, "wheel", "--quiet", "--no-deps", "--use-pep517", "--wheel-dir", str(directory))
-    project = tomllib.loads((SOURCE / "pyproject.toml").read_text())
-    needs = project["project"]["dependencies"]
-    run(*build, str(source), *(need for need in needs if need.startswith(NO_WHEEL)))
-    (shoal,) = directory.glob("shoal-*.whl")
-    run(
-        *(*pip, "download", "--quiet", "--dest", str(directory), "--find-links", str(directory)),
-        *(
-            "--only-binary=:all:",
-            "--python-version",
-            PYTHON,
-            str(shoal),
-            *project["build-system"]["requires"],
-        ),
-    )
+def shoal_wheel() -> Path:
+    """The working tree as a wheel, made now unless it is there."""
+    with scratch() as folder:
+        packed = json.loads(output(sys.executable, str(PACK), str(SOURCE), str(folder)))
+        built = kept("shoal", packed["digest"])
+        if not built.exists():
+            run(*_BUILD, str(folder / "wheel"), packed["path"])
+            (folder / "wheel").rename(built)
+    (wheel,) = built.glob("*.whl")
+    return wheel
+
+
+def wheels(debian: Debian, *platforms: str) -> Path:
+    """A folder with Shoal's dependencies for a release's Python, on this platform or on others."""
+    dependencies = [*PROJECT["project"]["dependencies"], *PROJECT["build-system"]["requires"]]
+    downloaded = kept(f"wheels-{debian.suite}", wheels, dependencies, platforms)
+    if not downloaded.exists():
+        with scratch() as folder:
+            run(*_BUILD, str(folder), *(each for each in dependencies if each.startswith(NO_WHEEL)))
+            run(
+                *(sys.executable, "-m", "pip", "download", "--quiet", "--dest", str(folder)),
+                *("--find-links", str(folder), "--only-binary=:all:", "--python-version", debian.python),
+                *(f"--platform={platform}" for platform in platforms),
+                *dependencies,
+            )
+            folder.rename(downloaded)
+    return downloaded
 
 
 if __name__ == "__main__":

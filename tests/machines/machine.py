@@ -46,6 +46,7 @@ class Machine:
     ) -> None:
         self.name = f"machine{number}"
         self.address = f"192.0.2.{10 + number}"
+        self.gateway = GATEWAY
         self.console = records / f"{self.name}.console"
         self.core: int | None = None
         """From its next start it runs only on this core of the host, which makes its system calls cheaper."""
@@ -127,7 +128,7 @@ class Machine:
             *(f"ubd0={self._disk},{self._image.disk}", "root=/dev/ubda", "rw"),
             *("con=null", f"con0=null,fd:{console}", "ssl=null", f"ssl1=fd:{agent}"),
             f"vec0:transport=tap,ifname={self.name},depth=128,gro=1,{link}",
-            f"ip={self.address}::{GATEWAY}:255.255.255.0::vec0:none",
+            f"ip={self.address}::{self.gateway}:255.255.255.0::vec0:none",
             "lsm=apparmor",
             f"systemd.hostname={self.name}",
         ]

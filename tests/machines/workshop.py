@@ -12,6 +12,7 @@ from fcntl import LOCK_EX, flock
 from pathlib import Path
 
 CACHE = Path(os.environ.get("SHOAL_MACHINES", "/var/cache/shoal/machines"))
+OTHERS_KEPT = 3
 
 
 @contextmanager
@@ -37,12 +38,17 @@ def scratch() -> Iterator[Path]:
 
 
 def kept(kind: str, *parts: object) -> Path:
-    """Where what is made of these parts is kept; a function counts with its source. Others of its kind go."""
+    """Where what is made of these parts is kept; a function counts with its source.
+
+    Of the others of its kind, only those that were used last stay: they may be another working tree's.
+    """
     text = "\n".join(inspect.getsource(part) if callable(part) else repr(part) for part in parts)
     place = CACHE / f"{kind}-{hashlib.sha256(text.encode()).hexdigest()[:16]}"
-    for other in CACHE.glob(f"{kind}-*"):
-        if other != place:
-            shutil.rmtree(other)
+    if place.exists():
+        os.utime(place)
+    others = sorted(set(CACHE.glob(f"{kind}-*")) - {place}, key=os.path.getmtime)
+    for other in others[:-OTHERS_KEPT]:
+        shutil.rmtree(other)
     return place
 
 
