@@ -87,6 +87,16 @@ def test_only_what_is_missing_is_installed_and_then_nothing(system: System) -> N
     assert (again.returncode, again.stdout, len(system.calls)) == (0, "", 2)
 
 
+def test_a_package_that_this_release_lacks_gives_way_to_the_next(system: System) -> None:
+    system.give("apt-cache", '[ "$2" = c-old ] || echo "Package: $2"')
+    system.give_manager(
+        "apt-get", 'case "$*" in *c-old*) echo "E: Unable to locate package"; exit 100;; esac'
+    )
+    done = system.set_up()
+    assert done.returncode == 0, done.stderr
+    assert [line.split("=2 ")[-1] for line in system.calls] == ["a-tools c-new a-data"]
+
+
 @pytest.mark.parametrize(
     ("manager", "command"),
     [
