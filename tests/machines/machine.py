@@ -48,7 +48,8 @@ class Machine:
         self.address = f"192.0.2.{10 + number}"
         self.gateway = GATEWAY
         self.console = records / f"{self.name}.console"
-        self.core: int | None = None
+        cores = sorted(os.sched_getaffinity(0))
+        self.core: int | None = cores[(number - 1) % len(cores)]
         """From its next start it runs only on this core of the host, which makes its system calls cheaper."""
         self._directory, self._number, self._image = directory, number, image
         self._disk = directory / f"{self.name}.disk"

@@ -4,7 +4,6 @@ import os
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from itertools import cycle
 from pathlib import Path
 
 from shoal.demo.base_images import POSTGRES
@@ -106,6 +105,4 @@ def three_machines(records: Path) -> Iterator[Trio]:
             start = image()
             home, disks = start.disk.parent, stack.enter_context(scratch())
         machines = [Machine(number, start, disks, records, MEMORY_MIB) for number in (1, 2, 3)]
-        for machine, core in zip(machines, cycle(sorted(os.sched_getaffinity(0)))):
-            machine.core = core
         yield stack.enter_context(Trio(machines, home / "installed"))
