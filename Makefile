@@ -39,7 +39,7 @@ install:
 	@./setup/system required
 	@for each in $(RECOMMENDED); do ./setup/system $$each || echo "Going on without $$each, which is optional."; done
 	@./setup/python
-	@exec $(BIN)/shoal install
+	@exec $(BIN)/shoal install --yes
 
 deb:
 	@./setup/python
