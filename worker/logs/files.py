@@ -81,10 +81,11 @@ def plain_size(file: Path) -> int:
         return int.from_bytes(os.pread(compressed.fileno(), 4, max(0, size - 4)), "little")
 
 
-def lines_backwards(path: Path) -> Iterator[bytes]:
-    """Yield a file's complete lines, last first, without newlines."""
+def lines_backwards(path: Path, end: int | None = None) -> Iterator[bytes]:
+    """Yield a file's complete lines before the offset `end`, last first, without newlines."""
     with open(_open_plain(path), "rb", buffering=0) as file:
         position = file.seek(0, os.SEEK_END)
+        position = position if end is None else min(end, position)
         rest = b""
         first = True
         while position > 0:
@@ -102,15 +103,16 @@ def lines_backwards(path: Path) -> Iterator[bytes]:
             yield rest
 
 
-def last_lines(path: Path, count: int) -> list[Line]:
-    """Return the lines of the last `count` entries, in order, across all files of the log."""
+def last_lines(path: Path, count: int, end: int | None = None) -> list[Line]:
+    """Return the lines of the last `count` entries, in order, across all files of the log. The newest file
+    is read up to the offset `end`."""
     if count == 0:
         return []
     found: list[Line] = []
     entries, extra = 0, 0
     closed: set[int] = set()  # streams whose older lines belong to entries that are not wanted
-    for file in reversed(log_files(path)):
-        for raw in lines_backwards(file):
+    for age, file in enumerate(reversed(log_files(path))):
+        for raw in lines_backwards(file, None if age else end):
             line = parse_line(raw)
             if line is None:
                 continue

@@ -48,7 +48,8 @@ async def read_log(
     joiner = Joiner()
     if query.tail >= 0:
         tail = Tail(path, (log_files(path) or [path])[-1], at_end=True)
-        first = [entry for line in last_lines(path, query.tail) if (entry := joiner.add(line))]
+        lines = last_lines(path, query.tail, tail.position()[1])  # the container may write meanwhile
+        first = [entry for line in lines if (entry := joiner.add(line))]
         first = first[max(0, len(first) + joiner.keep(query.tail) - query.tail) :]
     else:
         tail = Tail(path)
@@ -80,8 +81,9 @@ async def _entries(
     ended: Callable[[], Awaitable[object]] | None,
 ) -> AsyncGenerator[LogEntry, None]:
     if not query.follow or inotify is None:
-        async for entry in _available(tail, joiner):
-            yield entry
+        if query.tail < 0:  # else what was written since would be more than the last lines
+            async for entry in _available(tail, joiner):
+                yield entry
         for entry in joiner.rest():
             yield entry
         return

@@ -65,6 +65,28 @@ def test_parts_are_joined_for_each_stream() -> None:
     assert joiner.rest() == []
 
 
+async def test_a_tail_has_no_more_lines_when_the_container_writes_meanwhile(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = write(tmp_path, [f"{stamp(i)} stdout F {i}\n" for i in range(5)], [])
+
+    def more() -> None:
+        number = len(path.read_text().splitlines())
+        with path.open("a") as file:
+            file.write(f"{stamp(number)} stdout F {number}\n")
+
+    def amid_writing(path: Path, count: int, end: int) -> object:
+        more()
+        return last_lines(path, count, end)
+
+    monkeypatch.setattr("worker.logs.reader.last_lines", amid_writing)
+    read = []
+    async for entry in read_log(path, LogQuery(tail=3)):
+        read.append(entry.data)
+        more()
+    assert read == [b"2\n", b"3\n", b"4\n"]
+
+
 line = st.tuples(st.sampled_from(["stdout", "stderr"]), st.sampled_from("FFFP"), st.text("ab ", max_size=6))
 
 
