@@ -23,6 +23,13 @@ Config = dict[str, Any]
 Reader = Callable[[Node], Any]
 
 X_SHOAL = "x-shoal"
+_OF_COMPOSE = frozenset({
+    "annotations", "attach", "blkio_config", "cpu_count", "cpu_percent", "cpu_period", "cpu_rt_period",
+    "cpu_rt_runtime", "develop", "device_cgroup_rules", "gw_priority", "include", "interface_name",
+    "label_file", "link_local_ips", "mac_address", "mem_swappiness", "models", "oom_kill_disable", "provider",
+    "pull_refresh_after", "recursive", "runtime", "storage_opt", "use_api_socket", "uts",
+})  # fmt: skip
+"""Stack files lack these keys of the Compose specification, which are no typos."""
 _DECIMAL = re.compile(r"[-+]?[0-9]{1,19}")
 _NO_CHARACTER = re.compile("[\0\ud800-\udfff]")
 
@@ -60,6 +67,8 @@ def section(node: Node, readers: Mapping[str, Reader], kept: Collection[str] = (
 def _unknown(key: str, item: Node, known: Collection[str]) -> ComposeError:
     close = difflib.get_close_matches(key, known, 1)
     hint = f"; did you mean {close[0]!r}?" if close else ""
+    if key in _OF_COMPOSE:
+        hint = "; this key of the Compose specification is not supported here"
     return ComposeError(item, f"Additional property {key} is not allowed{hint}")
 
 

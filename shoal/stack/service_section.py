@@ -48,6 +48,10 @@ def _refused(advice: str) -> reading.Reader:
     return read
 
 
+BEFORE_START = (
+    "make each step a service of its own, and wait for it in depends_on with the condition "
+    "service_completed_successfully"
+)
 _LIMITS = "write deploy.resources.limits"
 _REFUSED = {
     "extends": _refused("name several files with -c"),
@@ -62,6 +66,7 @@ _REFUSED = {
     "mem_reservation": _refused("write deploy.resources.reservations.memory"),
     "pids_limit": _refused(f"{_LIMITS}.pids"),
     "scale": _refused("write deploy.replicas"),
+    "pre_start": _refused(BEFORE_START),
 }
 
 

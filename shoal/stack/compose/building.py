@@ -52,6 +52,7 @@ _FIELDS: dict[str, reading.Reader] = {
     "args": reading.pairs,
     "context": _context,
     "labels": reading.labels,
+    "no_cache_filter": reading.one_or_more,
     "platforms": lambda node: tuple(reading.strings(node)),
     "secrets": payloads.read_references,
 }
@@ -113,6 +114,11 @@ def _build(work: Translation, name: str) -> Build:
     for key, words in _WITHOUT_EFFECT.items():
         if given.pop(key, None):
             work.note(name, node.items[key], words)
+    if given.pop("no_cache_filter", None):
+        given["no_cache"] = True
+        work.note(
+            name, node.items["no_cache_filter"], "all stages are built without the cache, not only these"
+        )
     if "dockerfile" in given and "dockerfile_inline" in given:
         raise ComposeError(node, "dockerfile and dockerfile_inline exclude each other: leave one out")
     args = variable_pairs(node.items["args"]) if given.get("args") else {}

@@ -12,7 +12,7 @@ from shoal.stack.compose.origin import origin, path
 from shoal.stack.compose.variables import read_env
 from shoal.stack.node import ComposeError, Node, Remarks
 from shoal.stack.reading import Config
-from shoal.stack.service_section import KEPT, SERVICE
+from shoal.stack.service_section import BEFORE_START, KEPT, SERVICE
 
 
 def refused(why: str, *harmless: object) -> reading.Reader:
@@ -41,6 +41,7 @@ REFUSED: dict[str, reading.Reader] = {
     "mac_address": refused(_BY_NAME),
     "models": refused("run the model's server as a service"),
     "oom_kill_disable": refused("write oom_score_adj", "false"),
+    "pre_start": refused(BEFORE_START),
     "provider": refused("write a service with an image"),
     "use_api_socket": refused("bind /var/run/docker.sock under volumes", "false"),
     "userns_mode": refused("userns-remap is a setting of the whole node"),
