@@ -208,3 +208,22 @@ async def test_a_tasks_container_is_its_services(node: Node) -> None:
     assert not node.state("web.1").running
     await settle()
     assert config.id not in node.containers._locks  # one for each task that ever ended here would stay
+
+
+async def test_the_daemon_may_stop_while_it_clears_up_after_a_container(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    id = await node.run("web", "sleep", "1000")
+    stopped, removed = asyncio.Event(), []
+
+    async def slowly(id: str) -> None:
+        await stopped.wait()
+        removed.append(id)
+
+    monkeypatch.setattr(node.network, "remove_sandbox", slowly)
+    clearing = asyncio.create_task(node.runtime.before_exit(node.runtime.get(id)[0]))
+    await settle()
+    await node.end()
+    stopped.set()
+    await clearing
+    assert removed == [id]
