@@ -118,6 +118,8 @@ class Operation(NamedTuple):
     query: Table
     body: Fields | None = None
     warnings: str = ""
+    honoured_before: Mapping[str, Version] = {}
+    """Clients of earlier API versions than these have the parameters carried out."""
 
     def check(self, query: Mapping[str, str], body: Any, version: Version | None) -> list[str]:
         """Return the warnings for a request with this decoded JSON body. Raises InvalidArgument.
@@ -130,7 +132,9 @@ class Operation(NamedTuple):
         found = self.query.check(
             name
             for name, text in query.items()
-            if text not in _ZERO_TEXTS and (name in known or name not in fields)
+            if text not in _ZERO_TEXTS
+            and (name in known or name not in fields)
+            and not (version and version < self.honoured_before.get(name, version))
         )
         if self.body is not None:
             own = {

@@ -5,9 +5,10 @@ from contextlib import aclosing
 
 from aiohttp import web
 
-from cluster.api.request import flag, integer
+from cluster.api.request import api_version, flag, integer
 from cluster.api.rules import ADMIN, OPERATOR
 from cluster.errors import Conflict, InvalidArgument
+from worker.api import old_clients
 from worker.api.http import add_route, frame
 from worker.api.interactive import Pair, carry, detach_keys
 from worker.api.shielded import while_client_waits
@@ -37,12 +38,12 @@ class _Handlers:
         keys = detach_keys(request.query.get("detachKeys", ""))
         streams = frozenset(n for n, name in ((1, "stdout"), (2, "stderr")) if flag(request, name))
         stdin, follow = flag(request, "stdin") and config.open_stdin, flag(request, "stream")
-        kind = "raw-stream" if config.tty else "multiplexed-stream"
+        kind = old_clients.stream_type(api_version(request), tty=config.tty)
         attachments = self._containers.attachments
         attached = attachments.attach(config.id, running=state.running) if follow else None
         self._engine.events.container("attach", config)
         try:
-            async with Hijacked(request, {"Content-Type": f"application/vnd.docker.{kind}"}) as client:
+            async with Hijacked(request, {"Content-Type": kind}) as client:
                 if flag(request, "logs"):
                     await self._replay(client, config, streams)
                 if attached is not None:

@@ -4,13 +4,16 @@ import asyncio
 
 from aiohttp import WSMsgType, web
 
-from cluster.api.request import flag
+from cluster.api.request import api_version, flag
 from cluster.api.rules import ADMIN
 from cluster.errors import Conflict
 from worker.api.http import add_route
 from worker.api.interactive import Pair, carry, detach_keys
 from worker.containers.containers import Containers
 from worker.model.container import ContainerStatus
+
+_STREAMS_CHOSEN = (1, 42)
+"""Before this version dockerd attaches stdin unasked."""
 
 
 def routes(app: web.Application, containers: Containers) -> None:
@@ -26,7 +29,7 @@ def routes(app: web.Application, containers: Containers) -> None:
         socket = web.WebSocketResponse()
         try:
             await socket.prepare(request)
-            stdin = flag(request, "stdin") and config.open_stdin
+            stdin = (flag(request, "stdin") or api_version(request) < _STREAMS_CHOSEN) and config.open_stdin
             pair = Pair(attached, raw=True, stdin=stdin, streams=wanted or frozenset((1, 2)))
             await carry(_Client(socket), pair, keys=keys if config.tty else None)
             await socket.close()

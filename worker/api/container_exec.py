@@ -7,9 +7,10 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from cluster.api.request import body
+from cluster.api.request import api_version, body
 from cluster.api.rules import ADMIN, NODE_VIEWER
 from cluster.errors import InvalidArgument, NotFound
+from worker.api import old_clients
 from worker.api.container_attach import size
 from worker.api.http import add_route, answer, frame
 from worker.api.interactive import Pair, carry, detach_keys
@@ -75,8 +76,7 @@ class _Handlers:
             raise InvalidArgument("ConsoleSize is a height and a width")
         stdin = asked.attach_stdin and not wanted.detach
         # As in dockerd, it is the start that says how the client reads.
-        kind = "raw-stream" if wanted.tty else "multiplexed-stream"
-        headers = {"Content-Type": f"application/vnd.docker.{kind}"}
+        headers = {"Content-Type": old_clients.stream_type(api_version(request), tty=wanted.tty)}
         await self._execs.turn(id)
         try:
             session = self._execs.start(id, stdin=stdin, size=(dimensions[0], dimensions[1]))

@@ -157,6 +157,7 @@ def _host_config(
         _port_map(sandbox, None),
         unified=engine.machine.cgroup_version == "2",
     )
+    found["IpcMode"] = config.namespaces.get("ipc", engine.runtime.defaults.ipc_mode)
     # For a task dockerd has a list of ulimits in any case, and leaves out these two unless they are set.
     found["Ulimits"] = found["Ulimits"] or []
     if config.init is None:

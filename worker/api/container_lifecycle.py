@@ -7,7 +7,7 @@ from cluster.api.request import api_version, body, flag, integer, without_old_fi
 from cluster.api.rules import ADMIN, NODE_VIEWER, OPERATOR
 from cluster.errors import InvalidArgument
 from cluster.seams import SECOND
-from worker.api import old_fields
+from worker.api import old_clients, old_fields
 from worker.api.http import add_route, answer
 from worker.api.pruning import pruned
 from worker.api.shielded import while_client_waits
@@ -61,6 +61,9 @@ class _Handlers:
             wanted = replace(wanted, mac_address="")  # each network has its own
         if wanted.host_config.network_mode in ("host", "none"):
             wanted = replace(wanted, networking_config=NetworkingConfig())
+        unified = self._engine.machine.cgroup_version == "2"
+        host = old_clients.host_config(wanted.host_config, api_version(request), unified_cgroups=unified)
+        wanted = replace(wanted, host_config=host)
         platform = request.query.get("platform", "")
         id, warnings = await self._containers.create(request.query.get("name", ""), wanted, platform)
         empty = [port for port, bindings in wanted.host_config.port_bindings.items() if not bindings]

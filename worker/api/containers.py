@@ -19,6 +19,7 @@ from worker.api import (
     container_files,
     container_lifecycle,
     container_stats,
+    old_clients,
     old_fields,
 )
 from worker.api.container_filters import KNOWN_FILTERS, ConfigAndState, matcher
@@ -94,7 +95,7 @@ class _Handlers:
         if without_old_fields(request, old_fields.SINCE):
             found = old_fields.container_without(found)
         sizes = await container_sizes(self._engine, config) if flag(request, "size") else {}
-        return answer(found | sizes)
+        return answer(old_clients.container(found, api_version(request)) | sizes)
 
     async def logs(self, request: web.Request) -> web.StreamResponse:
         config, _ = self._find(request)
@@ -111,8 +112,8 @@ class _Handlers:
             tail=-1 if tail is None else tail,  # as dockerd: anything else is all
         )
         entries = self._engine.logs.read(config.id, query)
-        kind = "raw-stream" if config.tty else "multiplexed-stream"
-        response = web.StreamResponse(headers={"Content-Type": f"application/vnd.docker.{kind}"})
+        kind = old_clients.stream_type(api_version(request), tty=config.tty)
+        response = web.StreamResponse(headers={"Content-Type": kind})
         await response.prepare(request)
         stamps = flag(request, "timestamps")
         details = b""

@@ -73,7 +73,7 @@ def host_config(
         "MaskedPaths": None if config.privileged else list(MASKED_PATHS),
         "Memory": limits.memory,
         "MemoryReservation": limits.memory_reservation,
-        "MemorySwap": limits.memory_swap,
+        "MemorySwap": limits.memory_swap or 2 * limits.memory,
         "MemorySwappiness": limits.memory_swappiness,
         "NanoCpus": limits.nano_cpus,
         "NetworkMode": network_mode,

@@ -13,7 +13,7 @@ from cluster.api.rules import ADMIN, DEPLOYER, NODE_VIEWER, OPERATOR, with_regis
 from cluster.errors import InvalidArgument
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import Reference, tagged
-from worker.api import image_archives, image_search, old_fields
+from worker.api import image_archives, image_search, old_clients, old_fields
 from worker.api.http import add_route, answer
 from worker.api.image_archives import import_image
 from worker.api.platforms import PLATFORMS, asked_platforms, check_provided
@@ -70,7 +70,9 @@ class _Handlers:
         self._images = engine.images
 
     async def index(self, request: web.Request) -> web.Response:
-        wanted = parse_filters(request, _FILTERS)
+        wanted = old_clients.image_filters(
+            parse_filters(request, _FILTERS), request.query, api_version(request)
+        )
         used = Counter(user.image_id for user in self._users())
         manifests = api_version(request) >= _MANIFESTS_LISTED and flag(request, "manifests")
         identities = api_version(request) >= _IDENTITIES and flag(request, "identity")
@@ -86,7 +88,7 @@ class _Handlers:
                 shown["Manifests"] = self._manifests(image)
             if identities and (known := identity(image)):
                 shown["Manifests"][0]["ImageData"]["Identity"] = known
-            found.append(shown)
+            found.append(old_clients.image_summary(shown, api_version(request)))
         return answer(found)
 
     def _manifests(self, image: Image) -> list[dict[str, Any]]:

@@ -28,7 +28,7 @@ def asked_host_config(record: Record, runtime: str) -> dict[str, Any]:
     if found["MemorySwappiness"] == -1:  # the docker command sends these for "not set"
         found["MemorySwappiness"] = None
     if (found["PidsLimit"] or 0) <= 0:
-        found["PidsLimit"] = None
+        found["PidsLimit"] = 0 if record.pids_updated else None
     found["Runtime"] = record.host.runtime or runtime
     found["PortBindings"] = _bindings(record)
     return found

@@ -252,7 +252,8 @@ class Containers(Checkpoints):
             check_cpus(request, self._engine.machine.cpu_numbers)
             warnings = limits.warnings(settings.limits(host), self._runtime.controllers)
             host = self._kept(host)
-            changed = with_record(config, replace(record, host=host))
+            pids_updated = record.pids_updated or request.pids_limit is not None
+            changed = with_record(config, replace(record, host=host, pids_updated=pids_updated))
             wanted = settings.limits(host)
             if wanted == config.resources:
                 await self._runtime.reconfigure(changed)

@@ -23,6 +23,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The IPC namespace that it joins must be shareable. Containers of earlier releases may join any."""
     stopped_with_machine: bool = False
     """It ran until its machine was shut down, so its exit code does not say that its work is done."""
+    pids_updated: bool = False
+    """An update has named its limit of processes. dockerd then shows 0 for none, and otherwise null."""
 
 
 def encode(record: Record) -> str:

@@ -13,6 +13,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
+from cluster.api.operations import OPERATIONS
 from tests.fakes.engine import EngineRuntime, fake_engine
 from tests.fakes.registry import FakeRegistry, FakeResponse
 from tests.host.images.archives import docker_archive
@@ -256,6 +257,24 @@ async def test_a_name_without_a_tag_saves_all_its_tags(node: Node) -> None:
     assert await saved_tags(node, hex_of(node.store.get("app:1").id)[:12]) == []
     async with node.client.get("/v1.55/images/get", params=[("names", "app"), ("names", "none")]) as answer:
         assert answer.status == 404
+
+
+async def test_old_clients_list_images_as_they_did(node: Node) -> None:
+    for content, name in ((b"replaced", "app:1"), (b"new", "app:1"), (b"other", "other:1")):
+        await node.load(docker_archive(make_image([make_tar(member("file", content))]), name))
+
+    async def tags(version: str, **query: str) -> list[list[str]]:
+        return sorted(image["RepoTags"] for image in await node(f"/v{version}/images/json", **query))
+
+    assert await tags("1.42") == [["<none>:<none>"], ["app:1"], ["other:1"]]
+    assert await tags("1.43") == await tags("1.43", filter="app") == [[], ["app:1"], ["other:1"]]
+    assert await tags("1.24", filter="app") == [["app:1"]]
+    listing = OPERATIONS["GET /images/json"]
+    assert [len(listing.check({"filter": "app"}, None, each)) for each in ((1, 40), (1, 41), None)] == [
+        0,
+        1,
+        1,
+    ]
 
 
 async def test_shared_sizes_are_told_on_request(node: Node) -> None:

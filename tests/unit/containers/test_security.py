@@ -113,7 +113,7 @@ async def test_an_update_with_zero_lifts_the_limit_of_processes(client: Client) 
     for version, body, left in (
         ("1.50", {}, 9),
         ("1.39", {"PidsLimit": 0}, 9),
-        ("1.50", {"PidsLimit": 0}, None),
+        ("1.50", {"PidsLimit": 0}, 0),
     ):
         await call(client, "POST", f"/v{version}/containers/box/update", body)
         assert (await call(client, "GET", "/containers/box/json"))[1]["HostConfig"]["PidsLimit"] == left
