@@ -44,8 +44,8 @@ async def speak(
         with its_input, its_output:
             process = await asyncio.create_subprocess_exec(
                 *command,
-                stdin=its_input,
-                stdout=its_output,
+                stdin=its_input.fileno(),
+                stdout=its_output.fileno(),
                 stderr=asyncio.subprocess.PIPE,
                 env={**ENVIRONMENT, **(environment or {})},
                 start_new_session=True,
