@@ -30,6 +30,8 @@ from worker.volumes.store import VolumeStore
 class NoNetwork:
     """A network plane in which nothing is."""
 
+    warnings: tuple[str, ...] = ()
+
     def sandboxes(self) -> dict[str, Any]:
         return {}
 
