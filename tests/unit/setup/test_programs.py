@@ -22,6 +22,7 @@ from shoal.daemon.main import main
 from shoal.doctor.checks import tools
 from shoal.doctor.findings import Level
 from shoal.doctor.machine import Machine
+from shoal.install import commands
 from worker import host_support, node
 from worker.programs import programs as reported
 from worker.runtime import spawn
@@ -137,6 +138,20 @@ def test_the_runtime_that_lacks_least_is_used_as_packages_come(install: Install)
     install("crun", CRUN)
     assert (defaults.program("").path, defaults.program("runc").path) == (crun, runc)
     assert reported().runtimes["crun"].version == "1.21"
+
+
+def test_the_installer_brings_runc_where_crun_is_too_old(
+    install: Install, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, answer in (("crun", OLD_CRUN), ("apt-get", ""), ("nft", ""), ("catatonit", "")):
+        install(name, answer)
+    typed: list[str] = []
+    monkeypatch.setattr(commands, "_read_package_lists", lambda: None)
+    monkeypatch.setattr(commands, "_run_package_manager", typed.append)
+    commands._bring_tools(yes=True)
+    install("runc", RUNC)
+    commands._bring_tools(yes=True)
+    assert typed == ["apt-get install --no-install-recommends runc"]
 
 
 async def test_an_old_restic_is_refused_with_advice_that_helps(install: Install) -> None:
