@@ -91,10 +91,13 @@ async def test_before_the_start(client: TestClient[web.Request, web.Application]
     writer.close()
 
 
-async def test_over_a_websocket(client: TestClient[web.Request, web.Application]) -> None:
+@pytest.mark.parametrize(("version", "streams"), [("", "&stdin=1&stdout=1"), ("/v1.41", "&stdout=1")])
+async def test_over_a_websocket(
+    client: TestClient[web.Request, web.Application], version: str, streams: str
+) -> None:
     async with client.post("/containers/web/start"):
         pass
-    async with client.ws_connect("/containers/web/attach/ws?stream=1&stdin=1&stdout=1") as talk:
+    async with client.ws_connect(f"{version}/containers/web/attach/ws?stream=1{streams}") as talk:
         assert await talk.receive_bytes() == b"out"
         await talk.send_str("word")
         assert await talk.receive_bytes() == b"WORD"
