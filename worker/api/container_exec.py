@@ -9,7 +9,7 @@ from aiohttp import web
 
 from cluster.api.request import api_version, body
 from cluster.api.rules import ADMIN, NODE_VIEWER
-from cluster.errors import InvalidArgument, NotFound
+from cluster.errors import InvalidArgument, NotFound, Unavailable
 from worker.api import old_clients
 from worker.api.container_attach import size
 from worker.api.http import add_route, answer, frame
@@ -80,7 +80,7 @@ class _Handlers:
         await self._execs.turn(id)
         try:
             session = self._execs.start(id, stdin=stdin, size=(dimensions[0], dimensions[1]))
-        except InvalidArgument as error:
+        except (InvalidArgument, Unavailable) as error:
             if wanted.detach:
                 raise
             async with Hijacked(request, headers) as client:  # the docker command reads it nowhere else

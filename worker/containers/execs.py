@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import Conflict, InvalidArgument, NotFound
+from cluster.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from cluster.ids import new_container_id
 from cluster.seams import SECOND, Clock, Random
 from worker.model.container import ContainerConfig, ContainerState, ContainerStatus
@@ -97,7 +97,8 @@ class Execs:
         await self._runtime.exec_turn(self.find(id).container_id)
 
     def start(self, id: str, *, stdin: bool, size: tuple[int, int] | None) -> Session:
-        """Start an exec. Raises Conflict if it ran or its container is down; InvalidArgument: bad user."""
+        """Start an exec. Raises Conflict if it ran or its container is down, InvalidArgument for a bad
+        user, and Unavailable if the OCI runtime is too old for it."""
         found = self.find(id)
         if found.session is not None:
             word = "already running" if found.running else "has already run"
@@ -116,7 +117,7 @@ class Execs:
                 stdin=stdin,
                 privileged=request.privileged,
             )
-        except InvalidArgument:
+        except (InvalidArgument, Unavailable):
             found.exit_code, found.ended_at = FAILED, self._clock.now()
             raise
         if size is not None and all(size):

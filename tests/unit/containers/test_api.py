@@ -7,6 +7,8 @@ from hypothesis import HealthCheck, given
 from hypothesis import settings as hypothesis_settings
 from hypothesis import strategies as st
 
+from cluster.errors import Unavailable
+from tests.fakes.engine import EngineRuntime
 from tests.unit.containers.api_client import Client, call, client
 
 __all__ = ["client"]  # a fixture
@@ -125,3 +127,18 @@ async def test_whatever_is_asked_for(client: Client, data: st.DataObject) -> Non
         assert (await call(client, "POST", f"/containers/{made['Id']}/start"))[0] in (204, 400, 404, 409, 500)
         assert (await call(client, "DELETE", f"/containers/{made['Id']}?force=1&v=1"))[0] == 204
     assert (await call(client, "GET", "/containers/json?all=1"))[1] == []
+
+
+async def test_an_exec_that_the_runtime_is_too_old_for_says_so_in_its_output(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise Unavailable("crun 0.17 is too old")
+
+    monkeypatch.setattr(EngineRuntime, "open_exec", refuse, raising=False)
+    await call(client, "POST", "/containers/create?name=box", {"Image": "busybox", "Cmd": ["sleep", "1000"]})
+    await call(client, "POST", "/containers/box/start")
+    id = (await call(client, "POST", "/containers/box/exec", {"Cmd": ["id"], "AttachStdout": True}))[1]["Id"]
+    async with client.post(f"/exec/{id}/start", json={}) as answer:
+        assert (answer.status, b"crun 0.17 is too old" in await answer.read()) == (200, True)
+    assert (await call(client, "GET", f"/exec/{id}/json"))[1]["ExitCode"] == 126
