@@ -16,18 +16,14 @@ pytestmark = pytest.mark.playground
 
 MARK = "a-payload-that-nobody-may-read"
 TAP = """
-import socket, sys, time
+import select, socket, sys
 tap = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
 tap.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 24)
 tap.bind(("eth0", 0))
-tap.settimeout(0.1)
 print("ready", flush=True)
-count, read, ports, end = 0, 0, set(), time.monotonic() + float(sys.argv[2])
-while time.monotonic() < end:
-    try:
-        frame = tap.recv(65535)
-    except TimeoutError:
-        continue
+count, read, ports = 0, 0, set()
+while tap in select.select([tap, sys.stdin], [], [])[0]:  # until it is told, and has read all
+    frame = tap.recv(65535)
     count += 1
     read += sys.argv[1].encode() in frame
     if frame[12:14] == b"\\x08\\x00" and frame[23] == 17:
@@ -37,16 +33,16 @@ print(count, read, *sorted(ports))
 
 
 class Tap:
-    """What passes a host's eth0 for some seconds: frames, those with MARK in them, and UDP ports."""
+    """What passes a host's eth0 until `seen`: frames, those with MARK in them, and UDP ports."""
 
-    def __init__(self, cluster: Cluster, host: str, seconds: float) -> None:
-        command = ["python3", "-c", TAP, MARK, str(seconds)]
-        self._process = cluster.playground.popen(host, command, stdout=subprocess.PIPE)
+    def __init__(self, cluster: Cluster, host: str) -> None:
+        command = ["python3", "-c", TAP, MARK]
+        self._process = cluster.playground.popen(host, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         assert self._process.stdout is not None
         assert self._process.stdout.readline() == "ready\n"
 
     def seen(self) -> tuple[int, int, list[int]]:
-        said, _ = self._process.communicate(timeout=60)
+        said, _ = self._process.communicate("enough\n", timeout=60)
         count, read, *ports = map(int, said.split())
         return count, read, ports
 
@@ -121,8 +117,9 @@ def test_the_life_of_an_encrypted_network(fragile: Cluster) -> None:
     assert {node["Method"] for node in said["Nodes"]} <= {"kernel", "userspace"}
     assert in_force(cluster, 1)
 
-    tap = Tap(cluster, "host1", 2)
-    assert cluster.enter(one, f"timeout 5 wget -q -O - http://{address(two, 'vault')}/") == MARK
+    tap = Tap(cluster, "host1")
+    for _ in range(3):
+        assert cluster.enter(one, f"timeout 5 wget -q -O - http://{address(two, 'vault')}/") == MARK
     count, read, ports = tap.seen()
     assert count > 10
     assert read == 0
@@ -194,7 +191,7 @@ def test_the_mesh_may_be_encrypted(fragile: Cluster) -> None:
             == MARK
         ),
     )
-    tap = Tap(cluster, cluster.host_of(task), 1.5)
+    tap = Tap(cluster, cluster.host_of(task))
     for _ in range(3):
         assert cluster.fetch(entry, 8080) == MARK
     count, read, _ = tap.seen()
