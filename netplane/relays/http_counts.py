@@ -1,6 +1,7 @@
 """This module parses HAProxy's statistics into HTTP request counts by service. It does no I/O."""
 
 import csv
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
@@ -9,6 +10,7 @@ from netplane.relays.http_backends import ONCE, TRIAL_SERVER
 COMMAND = "show stat -1 2 -1"
 """This command requests the statistics of all backends (management guide, 9.3)."""
 CODES = {f"hrsp_{number}xx": f"{number}xx" for number in range(1, 6)}
+_OUTCOMES = ("stot", "scur", "eresp", "econ", "wretr", "wredis", "cli_abrt", "srv_abrt")
 
 Counts = Counter[tuple[str, str]]
 """Requests are counted by the service's id and the status class: 2xx, 5xx and so on."""
@@ -39,17 +41,40 @@ def servers_commands(backend: str) -> list[str]:
     return [f"show stat {section} 4 -1" for section in (backend, backend + ONCE)]
 
 
-def trial_counts(text: str) -> Counter[str]:
-    """Parse HAProxy's answers to `servers_commands` into counts by the names of TrialUsage's fields."""
+def counts_twice(info: str) -> bool:
+    """Return whether the HAProxy that gave this answer to `show info` may count a broken-off request twice.
+
+    2.6 does not. 3.0.11 counts the connection's error (stream.c) and then the missing answer (http_ana.c).
+    """
+    version = re.search(r"^Version: (\d+)\.(\d+)", info, re.MULTILINE)
+    return version is not None and (int(version[1]), int(version[2])) > (2, 6)
+
+
+def trial_counts(text: str, *, twice: bool = False) -> Counter[str]:
+    """Parse HAProxy's answers to `servers_commands` into counts by the names of TrialUsage's fields.
+
+    Args: twice: see `counts_twice`.
+    """
     total: Counter[str] = Counter()
     for row in rows(text):
         if (row.get("svname") or "").startswith(TRIAL_SERVER):
-            found = {column: int(row[column] or 0) for column in (*CODES, "eresp", "econ", "wretr", "wredis")}
+            found = {column: int(row.get(column) or 0) for column in (*CODES, *_OUTCOMES)}
+            answered = sum(found[column] for column in CODES)
             # A request that is repeated elsewhere counts in wredis; also in wretr if it had a connection.
             broken = found["eresp"] + found["wretr"]
-            total.update(
-                requests=sum(found[column] for column in CODES) + broken,
-                failed=found["hrsp_5xx"] + broken,
-                refused=found["econ"] + max(0, found["wredis"] - found["wretr"]),
-            )
+            refused = found["econ"] + max(0, found["wredis"] - found["wretr"])
+            if twice:
+                # Both are lower bounds: half is exact for requests that were broken off, and the tries that
+                # ended without a whole answer are exact while no answer is under way.
+                ended = found["stot"] - found["scur"] - found["cli_abrt"]
+                broken = max((broken + 1) // 2, min(broken, ended - answered - refused + found["srv_abrt"]))
+            total.update(requests=answered + broken, failed=found["hrsp_5xx"] + broken, refused=refused)
     return total
+
+
+def never_falling(before: Counter[str], now: Counter[str]) -> Counter[str]:
+    """Return a trial's counts with no fewer failures than before, as each rise counts against the trial.
+    Fewer good answers mean that HAProxy counts anew."""
+    good, good_before = (each["requests"] - each["failed"] for each in (now, before))
+    missing = max(0, before["failed"] - now["failed"]) if good >= good_before else 0
+    return now + Counter(requests=missing, failed=missing) if missing else now

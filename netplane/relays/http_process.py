@@ -16,12 +16,21 @@ import msgspec
 from netplane.errors import NetworkError
 from netplane.relays.http_backends import ONCE, TRIAL_SERVER, Backend, server_address, server_arguments
 from netplane.relays.http_config import ACCOUNT, KNOWN, RETIRING, STEERED, Listed
-from netplane.relays.http_counts import COMMAND, Counts, counts, rows, servers_commands, trial_counts
+from netplane.relays.http_counts import (
+    COMMAND,
+    Counts,
+    counts,
+    counts_twice,
+    never_falling,
+    rows,
+    servers_commands,
+    trial_counts,
+)
 from netplane.relays.http_launch import PROGRAM
 from netplane.relays.http_layout import OWNERS, ROUTES, STATE, Layout, commands, map_commands, place
 from netplane.relays.http_refusals import Refusals
 from netplane.relays.http_stuck import end_stuck
-from netplane.relays.supervisor import ExitWatch
+from netplane.relays.supervisor import ExitWatch, Patience
 
 log = logging.getLogger("shoal.netplane")
 
@@ -66,6 +75,7 @@ class Process:
         """Since this time of the event loop, a newer process takes the connections."""
         self.counted: Counts = Counter()
         self.trials: dict[str, Counter[str]] = {}
+        self._counts_twice: bool | None = None
         self._refusals, self._errors = Refusals(), 0
         self._unused_since: dict[tuple[str, str], float] = {}
         self._undeletable: set[tuple[str, str]] = set()
@@ -78,15 +88,14 @@ class Process:
 
     async def answers(self) -> None:
         """Wait until the process answers. Raises NetworkError."""
-        try:
-            async with asyncio.timeout(_READY_SECONDS):
-                while not self.gone.is_set():
-                    with contextlib.suppress(OSError):
-                        if await self.asked("show info"):
-                            return
-                    await asyncio.sleep(_POLL_SECONDS)
-        except TimeoutError:
-            raise NetworkError(f"{PROGRAM} did not answer within {_READY_SECONDS:.0f} s") from None
+        patience = Patience(self.pid, _READY_SECONDS)
+        while not self.gone.is_set():
+            with contextlib.suppress(OSError):
+                if await self.asked("show info"):
+                    return
+            if patience.is_over():
+                raise NetworkError(f"{PROGRAM} did not answer within {_READY_SECONDS:.0f} s")
+            await asyncio.sleep(_POLL_SECONDS)
         raise NetworkError(f"{PROGRAM} ended at once")
 
     async def asked(self, command: str) -> str:
@@ -240,7 +249,10 @@ class Process:
             for id in services:
                 own = [name for name, owner in self.layout.owners.items() if owner == id]
                 if said := await self._asked_all(each for name in own for each in servers_commands(name)):
-                    self.trials[id] = trial_counts(said)
+                    if self._counts_twice is None and (info := await self.asked("show info")):
+                        self._counts_twice = counts_twice(info)
+                    now = trial_counts(said, twice=bool(self._counts_twice))
+                    self.trials[id] = never_falling(self.trials.get(id, Counter()), now)
 
     async def refused_ports(self) -> tuple[tuple[str, int], ...]:
         """Return the services and ports whose tasks take no connection. Backends are read only after a 5xx,

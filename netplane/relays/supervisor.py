@@ -18,7 +18,30 @@ from pathlib import Path
 from cluster.children import python
 from netplane.errors import NetworkError
 
-_TIMEOUT = 10.0  # seconds until it listens
+_IDLE_SECONDS = 10.0  # for which it may do nothing before it listens
+_POLL_SECONDS, _MAX_POLL_SECONDS = 0.01, 0.2
+
+
+class Patience:
+    """A process that starts is waited for as long as it works, or waits for a processor or the disk: on a
+    starved machine another would only begin the same work anew. Only the time that it sleeps is limited."""
+
+    def __init__(self, pid: int, idle_seconds: float, now: Callable[[], float] = time.monotonic) -> None:
+        self._stat = Path(f"/proc/{pid}/stat")
+        self._left = idle_seconds
+        self._now = now
+        self._asked = now()
+
+    def is_over(self) -> bool:
+        """Return whether the process has been idle for too long. Ask again and again."""
+        before, self._asked = self._asked, self._now()
+        try:
+            state = self._stat.read_bytes().rpartition(b")")[2].split()[0]
+        except (OSError, IndexError):
+            state = b""
+        if state not in (b"R", b"D"):
+            self._left -= self._asked - before
+        return self._left < 0
 
 
 class ExitWatch:
@@ -87,13 +110,14 @@ class RelaySupervisor:
         )
         assert self._child.stdin is not None
         with self._child.stdin:
-            deadline = time.monotonic() + _TIMEOUT
+            patience, pause = Patience(self._child.pid, _IDLE_SECONDS), _POLL_SECONDS
             while (adopted := self._adopt()) is None:
-                if self._child.poll() is not None or time.monotonic() > deadline:
+                if self._child.poll() is not None or patience.is_over():
                     self._child.kill()
                     self._child.wait()
                     raise NetworkError(f"the process {self._module} did not come up")
-                time.sleep(0.01)
+                time.sleep(pause)
+                pause = min(1.1 * pause, _MAX_POLL_SECONDS)
         threading.Thread(target=self._child.wait, name="reaper", daemon=True).start()
         return adopted[1]
 
