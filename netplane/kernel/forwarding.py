@@ -40,11 +40,15 @@ class Forwarding(msgspec.Struct, frozen=True):
         """Return whether forwarding is on for Shoal alone. Args: configured: the host's files ask for it."""
         return self.origin is Origin.SHOAL and (self.overruled or not configured)
 
+    def drops(self, *, configured: bool) -> bool:
+        """Return whether the rules are to drop transit. They stand ready while forwarding is off."""
+        return self.origin is Origin.OFF or self.is_shoals(configured=configured)
+
 
 def while_off(before: Forwarding, links: tuple[str, ...], *, needed: bool, configured: bool) -> Forwarding:
     """Return what holds for forwarding that is off, once Shoal has turned it on if it is `needed`."""
     if not needed:
-        return Forwarding()
+        return Forwarding(links=links)
     if configured and before.origin is not Origin.OFF and not before.overruled:
         return Forwarding(Origin.HOST)  # a router that somebody turned off for a moment
     return Forwarding(Origin.SHOAL, links or before.links, overruled=configured)

@@ -86,7 +86,7 @@ class HostSysctls:
             if _is_on(switch):
                 now = while_on(before, watched=self._watched, configured=configured, no_drop=self._no_drop)
             else:
-                links = _forwarding_links(family) if family in needed else ()
+                links = _forwarding_links(family) if family in needed or family not in known else before.links
                 now = while_off(before, links, needed=family in needed, configured=configured)
             if now != before or family not in known:
                 known[family] = now
@@ -99,7 +99,7 @@ class HostSysctls:
         self._warn()
         return {
             family: each.links
-            if each.is_shoals(configured=family in self._configured) and not self._no_drop
+            if each.drops(configured=family in self._configured) and not self._no_drop
             else None
             for family, each in known.items()
         }
@@ -169,7 +169,7 @@ def put_back(run_dir: Path) -> list[str]:
         name = f"net.{SWITCHES[family].replace('/', '.')}"
         if each.origin is Origin.UNKNOWN:
             notes.append(f"{name} stays on. Unless this host is a router: `sysctl -w {name}=0`")
-        elif each.origin is Origin.OFF or each.is_shoals(configured=family in configured):
+        elif each.drops(configured=family in configured):
             undone |= ledger.changes.get(family, {})
             if each.origin is Origin.SHOAL:
                 notes.append(

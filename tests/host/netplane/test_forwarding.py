@@ -180,6 +180,15 @@ def test_a_host_becomes_a_router_later(between: Between) -> None:
     assert host.run("sysctl -n net.ipv4.ip_forward") == "1\n"
 
 
+def test_forwarding_that_others_turn_on_is_theirs(between: Between) -> None:
+    between.host.start_plane()  # with no IPv6 network
+    between.host.run("sysctl -w net.ipv6.conf.all.forwarding=1")
+    eventually("it routes", lambda: between.routes(SIX))
+    between.start()
+    between.host.call("create_network", WITH_IPV6)
+    assert (between.routed(), between.host.call("warnings")) == ([SIX], [])
+
+
 def test_frames_on_the_hosts_own_bridge_pass(between: Between) -> None:
     """So do the bridge's own IGMP reports, which have an input link and no source."""
     host = between.host
