@@ -23,6 +23,11 @@ def serves_a_cluster(listing: str) -> bool:
     return _OF_A_CLUSTER.search(listing) is not None
 
 
+def places(listing: str) -> list[Place]:
+    """Return all sets and maps of the listed tables."""
+    return [(family, name) for family, text in _TABLE.findall(listing) for _, name in _SET.findall(text)]
+
+
 def clearing(listing: str, frame: str, known: Iterable[Place]) -> str:
     """Return the commands that prepare the listed tables for a frame's declarations.
 

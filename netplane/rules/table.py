@@ -43,6 +43,7 @@ Routes = Mapping[str, Routed]
 
 log = logging.getLogger("shoal.netplane")
 
+_HOST_PORTS = [(family, name) for family in FAMILIES for name in port_rules.HOST_PORTS]
 _COUNTER = re.compile(r"counter (?:(isolated|to_host|spoofed)_)?(\S+) \{\s*packets (\d+) bytes (\d+)")
 
 
@@ -126,7 +127,7 @@ class HostTable:
 
     def started(self) -> None:
         """Clear what an earlier run left, now that all is known. In a cluster, the first records do that."""
-        if self._alone_renewed:
+        if self._alone_renewed and not self._renew(listing := self._listing(), renewal.places(listing)):
             self._write_whole()
 
     def apply(
@@ -380,17 +381,16 @@ class HostTable:
         self._networks = host_rules.networks(self._segments, guard=self._guard)
         listing = "" if self._ports_known else self._listing()
         awaits_records = renewal.serves_a_cluster(listing)
-        renewed = bool(listing) and (starting or awaits_records) and self._renew(listing)
+        renewed = bool(listing) and (starting or awaits_records) and self._renew(listing, _HOST_PORTS)
         self._alone_renewed = renewed and not awaits_records
         if not renewed:
             self._rules.run(self._frame(replace=True) + self._contents())
         self._framed = True
         self._rebalance_udp(self._udp(), whole=self._ports_known)
 
-    def _renew(self, listing: str) -> bool:
-        """Write what is known into the listed tables. Return False if the kernel refuses that."""
+    def _renew(self, listing: str, known: Iterable[host_rules.Place]) -> bool:
+        """Write into the listed tables, whose `known` sets are emptied first. False: the kernel refuses."""
         frame = self._frame(replace=False)
-        known = [(family, name) for family in FAMILIES for name in port_rules.HOST_PORTS]
         try:
             self._rules.run(renewal.clearing(listing, frame, known) + frame + self._contents())
         except NetworkError as error:
