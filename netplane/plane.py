@@ -41,6 +41,7 @@ from netplane.model import (
     Segment,
 )
 from netplane.names.zones import Names
+from netplane.networks.claims import read_claims
 from netplane.networks.defaults import NodeDefaults
 from netplane.networks.devices import Devices
 from netplane.networks.local import DEFAULT_BRIDGE, LocalNetworks
@@ -51,6 +52,7 @@ from netplane.node.attaching import Attacher
 from netplane.node.cluster_networks import ClusterNetworks, Known
 from netplane.node.encrypted_networks import EncryptedNetworks
 from netplane.node.forwarding import follow_host
+from netplane.node.host_routes import HostRoutes
 from netplane.node.host_subnets import HostSubnets
 from netplane.node.http_ingress import HttpIngress
 from netplane.node.lifecycle import Lifecycle
@@ -126,7 +128,7 @@ class NetPlane:
         self._spare = spare
         self._storage = Storage(state_dir, run_dir)
         self._work = Work()
-        self._local = LocalNetworks(self._storage, clock, rng or system_random(), bridge)
+        self._local = LocalNetworks(self._storage, clock, rng or system_random(), bridge, read_claims)
         self._local.defaults = defaults or NodeDefaults()
         self._host_ports = HostPorts()
         own_ports = [*metrics_ports, *(port for port in (http_port, https_port, image_port) if port)]
@@ -155,6 +157,8 @@ class NetPlane:
         sandboxes = shared.sandboxes.records.values()
         await work.run(forget_neighbours, sandboxes, self._local.segments(), self._kernel.host)
         await work.run(shared.balancers.start, shared.networks.segments(), sandboxes)
+        await work.run(self._routes.apply)
+        work.later(self._routes.tend())
         await follow_links(shared)
         await self._relays.start()
         await self._shoal_ports.start(work, shared.balancers)
@@ -218,6 +222,14 @@ class NetPlane:
             records, sandboxes, networks.name, self._withdrawn, local.segments, host_servers.current
         )
         watching = RulesMonitor(self._restore_rules, self._look_around)
+        routes = self._routes = HostRoutes(
+            kernel.host,
+            self._work,
+            local,
+            networks.segments,
+            lambda: [peer.address for peer in records.peers.values()],
+            lambda: self._balancers.routes,
+        )
         shared = self._shared = Shared(
             work=self._work,
             records=records,
@@ -228,9 +240,10 @@ class NetPlane:
             sandboxes=Sandboxes(self._storage, names, watching, sandboxes),
             balancers=self._balancers,
             withdrawn=self._withdrawn,
+            routes=routes,
         )
         namespaces = Namespaces(
-            kernel.host, self._shortcuts, self._fast_path, networks.segments, self._work.later
+            kernel.host, self._shortcuts, self._fast_path, networks.segments, self._work.later, routes.follow
         )
         devices = Devices(
             kernel.host, local, overlays, sandboxes, shared.sandboxes.changing, self._sysctls.prepare

@@ -59,6 +59,10 @@ class NodeSubnet(Record, frozen=True):
 
     subnet: str
     link: str = ""
+    use: str = ""
+    """This is what the node has there, if no link or route says so (`cluster.objects.claims.Use`)."""
+    network: bool = False
+    """The link is the bridge of one of the node's local networks."""
 
 
 class NodeNAT(Record, frozen=True):

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Iterator
 from cluster.errors import Forbidden, InvalidArgument, NotImplementedHere
 from cluster.networks.drivers import IPVLAN, MACVLAN
 from cluster.objects import Network, Node
+from cluster.objects.claims import conflict, reported
 from cluster.spec import IPAM, IPAMConfig, NetworkSpec
 from cluster.states import NodeState
 
@@ -309,6 +310,19 @@ def nodes_without(spec: NetworkSpec, nodes: Iterable[Node]) -> str:
             "give another --subnet, or none to have one chosen"
         )
     return f"subnet {subnets} is taken on {where}: the network can't be there, and its tasks are refused"
+
+
+def hidden_machines(spec: NetworkSpec, nodes: Iterable[Node]) -> str:
+    """Return a warning if a node uses a part of the network's subnets beyond its links; or ""."""
+    wanted = _configured(spec)
+    for node in nodes if wanted else ():
+        beyond = (claim for each in node.subnets if not each.link and (claim := reported(each)))
+        if claim := conflict(wanted, beyond):
+            return (
+                f"subnet {', '.join(map(str, filter(claim.overlaps, wanted)))} overlaps the {claim} of node "
+                f"{node.description.hostname or node.id}: {claim.harm}"
+            )
+    return ""
 
 
 def _configured(spec: NetworkSpec) -> list[IPNetwork]:

@@ -12,6 +12,7 @@ from cluster.validation.ipam import (
     check_nodes_apart,
     check_subnets_free,
     check_subnets_given,
+    hidden_machines,
     nodes_without,
 )
 from cluster.validation.network_options import check_network_options, with_families, without_overruled
@@ -40,7 +41,7 @@ def add_network(tx: Transaction, spec: NetworkSpec, id: str, now: int) -> str:
     check_nodes_apart(spec, tx.all(Node))
     if cluster := tx.cluster():
         check_floating_apart(spec, (each.address for each in cluster.floating_addresses))
-    warnings.append(nodes_without(spec, tx.all(Node)))
+    warnings.append(nodes_without(spec, tx.all(Node)) or hidden_machines(spec, tx.all(Node)))
     network = Network(id=id, spec=spec, driver=spec.driver or OVERLAY)
     if network.encrypted:
         prepare_encryption(tx, now)

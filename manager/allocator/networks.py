@@ -10,6 +10,7 @@ from cluster.errors import InvalidArgument, Unavailable
 from cluster.ids import new_id
 from cluster.networks.drivers import OVERLAY, PREDEFINED
 from cluster.objects import Cluster, Network, Node, Subnet
+from cluster.objects.claims import Use, reported
 from cluster.seams import Random
 from cluster.spec import IPAMConfig, NetworkSpec
 from cluster.values.quantities import whole
@@ -77,15 +78,20 @@ def allocated(network: Network, cluster: Cluster, nodes: Iterable[Node], state: 
 
 def _chosen(cluster: Cluster, taken: list[str], nodes: list[Node], resting: list[str]) -> Subnet:
     """The next free subnet of the cluster's pool. Rather one that every node can have, then one that no node
-    has another way to, then one that no removed network had just now."""
+    has another way to, then one outside the nodes' cloud networks, then one that no removed network had just
+    now."""
     pools, size = cluster.default_address_pool, cluster.subnet_size
     taken = [*taken, *(address for node in nodes for address in node.addresses)]
     lived_in = [each for node in nodes for each in node.subnets]
     near = [each.subnet for each in lived_in if each.link]
-    far = [each.subnet for each in lived_in if not each.link]
+    claims = {claim for each in lived_in if not each.link and (claim := reported(each))}
+    single = [str(each.subnet) for each in claims if each.subnet.num_addresses == 1]
+    far = [*single, *(str(each.subnet) for each in claims if each.use is Use.ROUTE)]
+    sites = [str(each.subnet) for each in claims if each.use is not Use.ROUTE]
     cidr = None
-    for avoided in ([*near, *far, *resting], [*near, *far], [*near, *resting], near, resting, []):
-        cidr = cidr or addresses.lowest_free_subnet(pools, size, [*taken, *avoided])
+    for avoided in ([*near, *far, *sites], [*near, *sites], [*near, *far], [*near, *single], near, []):
+        for also in (resting, []):
+            cidr = cidr or addresses.lowest_free_subnet(pools, size, [*taken, *avoided, *also])
     if cidr is None:
         raise Unavailable(
             f"no subnet of size /{size} is left in the address pool "

@@ -30,6 +30,7 @@ from manager.overview.channels import channel_problems
 from manager.overview.failures import controller_problems
 from manager.overview.last_lines import LastLines, Logs
 from manager.overview.log_hint import log_hints
+from manager.overview.networks import network_problems
 from manager.overview.nodes import acting_role, node_problems, why_down
 from manager.overview.problem import Problem, capped, summary
 from manager.overview.reasons import Reasons, service_reasons, with_job_reasons
@@ -112,6 +113,7 @@ class Overviews:
         self.problems = (
             *controller_problems(board, seen, restricted=bool(who)),
             *_problems(view, seen, observed, now),
+            *network_problems(view, seen, restricted=bool(who)),
             *self._of_images,
             *_floating_problems(addresses),
             *service_problems(services, reasons, {e.service.id: e.severity for e in troubled}, starting),

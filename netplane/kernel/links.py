@@ -12,10 +12,11 @@ from pyroute2.netlink.exceptions import NetlinkError as RouteError
 
 from cluster.extensions.publish import is_interface
 from netplane.errors import NetworkError
-from netplane.kernel import sysctl
+from netplane.kernel import routing, sysctl
 from netplane.kernel.netlink.routes import open_routes
 
 _NO_DETECTION = 0x02  # IFA_F_NODAD
+_NO_ROUTE = 0x200  # IFA_F_NOPREFIXROUTE
 _UP = 0x01  # IFF_UP
 _SCOPE_LINK = 253
 _ETHERNET = 1  # ARPHRD_ETHER
@@ -151,13 +152,22 @@ def clear_addresses(name: str) -> None:
 
 
 def ensure_bridge(
-    name: str, *, mac: str, mtu: int, address: str, address6: str = "", more: Sequence[str] = ()
+    name: str,
+    *,
+    mac: str,
+    mtu: int,
+    address: str,
+    address6: str = "",
+    more: Sequence[str] = (),
+    routed: bool = True,
 ) -> int:
     """Create or update a bridge that is up, with a fixed MAC and these addresses ("a.b.c.d/prefix", or "" for
     none; `more` are additional).
 
-    Returns its index. An existing bridge keeps its ports.
+    Returns its index. An existing bridge keeps its ports. Unless `routed`, the routes to the subnets are
+    the caller's to make, and an address that it has narrowed to a /32 stays so.
     """
+    flags = 0 if routed else _NO_ROUTE
     with _route(f"making bridge {name}") as route:
         indexes = route.link_lookup(ifname=name)
         new = not indexes
@@ -183,27 +193,53 @@ def ensure_bridge(
             for each in route.get_addr(index=index, family=2)
         }
         wanted = [each for each in (address, *more) if each]
+        if not routed:
+            wanted = [single if (single := _single(each)) in has else each for each in wanted]
         for stale in has.difference(wanted):
             ip, _, prefix = stale.partition("/")
             route.addr("del", index=index, address=ip, prefixlen=int(prefix))
         for each in wanted:
             if each not in has:
                 ip, _, prefix = each.partition("/")
-                route.addr("add", index=index, address=ip, prefixlen=int(prefix), broadcast=_broadcast(each))
-        for stale6 in _global_addresses6(route, index) - {address6}:
+                route.addr(
+                    "add",
+                    index=index,
+                    address=ip,
+                    prefixlen=int(prefix),
+                    broadcast=_broadcast(each),
+                    flags=flags,
+                )
+        has6 = _global_addresses6(route, index)
+        for stale6 in has6 - {address6}:
             ip, _, prefix = stale6.partition("/")
             route.addr("del", index=index, family=10, address=ip, prefixlen=int(prefix))
-        if address6:
+        if address6 and address6 not in has6:
             ip, _, prefix = address6.partition("/")
             # Told to do without duplicate detection: nobody else is on this link, and no one should wait.
             route.addr(
-                "replace", index=index, family=10, address=ip, prefixlen=int(prefix), flags=_NO_DETECTION
+                "replace",
+                index=index,
+                family=10,
+                address=ip,
+                prefixlen=int(prefix),
+                flags=flags | _NO_DETECTION,
             )
         route.link("set", index=index, state="up")
-        if not new:
+        if routed and not new:
             for each in _unrouted(route, index, [*wanted, *([address6] if address6 else [])]):
                 _connect(route, index, each)
     return index
+
+
+def _single(address: str) -> str:
+    return f"{address.partition('/')[0]}/32"
+
+
+def held_addresses(index: int, wanted: Iterable[str]) -> set[str]:
+    """Return those of the `wanted` addresses that a link has, with that prefix or narrowed to a /32."""
+    with _route("listing addresses") as route:
+        held = {f"{each.get_attr('IFA_ADDRESS')}/{each['prefixlen']}" for each in route.get_addr(index=index)}
+    return {each for each in wanted if each in held or _single(each) in held}
 
 
 def _unrouted(route: Any, index: int, addresses: Iterable[str]) -> list[str]:
@@ -215,6 +251,17 @@ def _unrouted(route: Any, index: int, addresses: Iterable[str]) -> list[str]:
         for each in route.get_routes(family=family, table=254, oif=index)
     }
     return [each for each in addresses if str(ipaddress.ip_interface(each).network) not in reached]
+
+
+def _subnet_routes(route: Any, family: int) -> list[Any]:
+    """The main table without the routes to single containers, and the subnets of Shoal's bridges."""
+    return [
+        each
+        for each in route.get_routes(family=family)
+        if each.get_attr("RTA_TABLE") in (routing.MAIN, routing.NETWORKS)
+        and each["proto"] != routing.SHOAL
+        and each["type"] != routing.OWN_ADDRESS
+    ]
 
 
 def _connect(route: Any, index: int, address: str) -> None:
@@ -405,7 +452,7 @@ def routed_subnets(ignore: set[str]) -> list[ipaddress.IPv4Network]:
     """Return the subnets that the host has routes to, except through the links named in `ignore`."""
     found: list[ipaddress.IPv4Network] = []
     with _route("listing routes") as route:
-        for each in route.get_routes(family=2, table=254):
+        for each in _subnet_routes(route, socket.AF_INET):
             destination = each.get_attr("RTA_DST")
             if destination and name_of(each.get_attr("RTA_OIF")) not in ignore:
                 found.append(ipaddress.IPv4Network(f"{destination}/{each['dst_len']}", strict=False))
@@ -416,13 +463,13 @@ def connected_subnets(version: int) -> list[tuple[str, ipaddress.IPv4Network | i
     """Return the host's directly connected subnets of an IP version, with their links' names."""
     found: list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]] = []
     with _route("listing routes") as route:
-        for each in route.get_routes(family=2 if version == 4 else 10, table=254):
+        for each in _subnet_routes(route, socket.AF_INET if version == 4 else socket.AF_INET6):
             destination, link = each.get_attr("RTA_DST"), name_of(each.get_attr("RTA_OIF"))
             on_link = each["scope"] == _SCOPE_LINK if version == 4 else not each.get_attr("RTA_GATEWAY")
             if not destination or not on_link or destination.startswith("fe80:"):
                 continue
             found.append((link, ipaddress.ip_network(f"{destination}/{each['dst_len']}", strict=False)))
-    return found
+    return list(dict.fromkeys(found))
 
 
 def name_of(index: int | None) -> str:

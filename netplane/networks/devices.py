@@ -155,7 +155,9 @@ class Devices:
             under = self.read(found.under) if found is not None and found.under else None
             if under is not None and not under.up:
                 return ""  # a VLAN is down with its device, and comes up with it
-        held = links.connected_addresses(device.index) if addresses and found is not None else None
+        held = (
+            links.held_addresses(device.index, device.addresses) if addresses and found is not None else None
+        )
         return flaw(device, found, held)
 
     def _ports(self, touched: Collection[int] | None) -> dict[str, str]:

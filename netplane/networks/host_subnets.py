@@ -4,7 +4,9 @@ import ipaddress
 import socket
 
 from cluster.objects import NodeSubnet
+from cluster.objects.claims import Use
 from netplane.kernel import links
+from netplane.networks import claims
 from netplane.networks.overlay import is_overlay
 
 _MAX_ROUTES = 100
@@ -12,8 +14,9 @@ _MAX_ROUTES = 100
 
 
 def read_subnets() -> tuple[NodeSubnet, ...]:
-    """Return the host's connected subnets, except the overlays', and the widest of its other routes. This is
-    slow if there are many routes."""
+    """Return the host's connected subnets, except the overlays', the widest of its other routes, and its
+    other claims. This is slow if there are many routes."""
+    seen = claims.surroundings()
     connected = {
         (subnet, link)
         for version in (4, 6)
@@ -24,9 +27,17 @@ def read_subnets() -> tuple[NodeSubnet, ...]:
     own = {name for _, name in socket.if_nameindex() if is_overlay(name)}
     far = ipaddress.collapse_addresses(each for each in links.routed_subnets(own) if each not in near)
     return (
-        *(NodeSubnet(subnet=str(subnet), link=link) for subnet, link in sorted(connected, key=str)),
+        *(
+            NodeSubnet(subnet=str(subnet), link=link, network=link in seen.bridges.values())
+            for subnet, link in sorted(connected, key=str)
+        ),
         *(
             NodeSubnet(subnet=str(each))
             for each in sorted(far, key=lambda subnet: (subnet.prefixlen, subnet))[:_MAX_ROUTES]
+        ),
+        *(
+            NodeSubnet(subnet=str(each.subnet), use=each.use.value)
+            for each in dict.fromkeys((*seen.claims(), *claims.ssh_clients()))
+            if each.use not in (Use.LINK, Use.ROUTE)
         ),
     )

@@ -3,7 +3,7 @@ config-only networks, and the node's instances of swarm-scoped networks with nod
 
 import dataclasses
 import logging
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from cluster.errors import Forbidden, NotFound
 from cluster.ids import new_container_id
 from cluster.networks.drivers import PREDEFINED
+from cluster.objects.claims import Claim
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.seams import Clock, Random
 from cluster.spec import NetworkReference, NetworkSpec
@@ -26,7 +27,7 @@ from netplane.networks.drivers import DRIVERS, chosen
 from netplane.networks.drivers.addressing import check_floating, pools, takes_in, with_chosen_subnets
 from netplane.networks.drivers.children import max_sandboxes
 from netplane.networks.drivers.driver import Draft
-from netplane.networks.pool import AddressPool
+from netplane.networks.pool import Address, AddressPool
 
 log = logging.getLogger("shoal.netplane")
 
@@ -50,9 +51,17 @@ class LocalNetworks:
     """This class stores local networks and manages their devices. Run its blocking methods in a thread."""
 
     def __init__(
-        self, storage: Storage, clock: Clock, rng: Random, bridge: NetworkSpec = DEFAULT_BRIDGE
+        self,
+        storage: Storage,
+        clock: Clock,
+        rng: Random,
+        bridge: NetworkSpec = DEFAULT_BRIDGE,
+        claims: Callable[[], Collection[Claim]] = tuple,
     ) -> None:
-        """Args: bridge: the operator's spec of the default bridge network."""
+        """Args: bridge: the operator's spec of the default bridge network. claims: reads the host's."""
+        self._claims = claims
+        self.name_servers: Collection[Address] = ()
+        """Containers get these addresses only by request."""
         self.defaults = NodeDefaults()
         self._floating: Collection[str] = ()
         self._storage = storage
@@ -260,6 +269,7 @@ class LocalNetworks:
             predefined=predefined,
             pools=self.defaults.pools,
             floating=self._floating,
+            claims=self._claims(),
         )
         if not predefined and not spec.config_only:
             draft = dataclasses.replace(draft, spec=with_chosen_subnets(draft))

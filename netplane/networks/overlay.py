@@ -307,7 +307,9 @@ class Overlays:
                 address6 = address6_for(str(subnet6), address)
         mac = mac_for(address) if address else mac_for(str(subnet.network_address))
         others = [f"{gateway}/{other.prefixlen}" for other, gateway in more if gateway]
-        index = links.ensure_bridge(bridge, mac=mac, mtu=mtu, address=address, address6=address6, more=others)
+        index = links.ensure_bridge(
+            bridge, mac=mac, mtu=mtu, address=address, address6=address6, more=others, routed=False
+        )
         vxlan_index = links.ensure_vxlan(
             vxlan,
             bridge=index,

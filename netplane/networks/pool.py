@@ -1,7 +1,7 @@
 """This module allocates the addresses and subnets of local networks; the managers do so for the cluster's."""
 
 import ipaddress
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
@@ -79,8 +79,8 @@ class AddressPool:
         self._next = 0
         self._max_taken = len(self._taken) + most if most else 0
 
-    def allocate(self, wanted: str = "") -> str:
-        """Allocate an address: the `wanted` one if given (with or without prefix)."""
+    def allocate(self, wanted: str = "", avoided: Collection[Address] = ()) -> str:
+        """Allocate an address: the `wanted` one if given (with or without prefix), else none of `avoided`."""
         if self._max_taken and len(self._taken) >= self._max_taken:
             raise AddressUnavailable(
                 "the network takes no more containers: in passthru mode one has the whole device"
@@ -96,9 +96,10 @@ class AddressPool:
                 raise AddressUnavailable(f"Address already in use: {address}")
             self._taken.add(int(address))
             return str(address)
+        skipped = {int(each) for each in avoided if each in self.subnet}
         for step in range(self._count):
             offset = (self._next + step) % self._count
-            if self._first + offset not in self._taken:
+            if self._first + offset not in self._taken and self._first + offset not in skipped:
                 self._taken.add(self._first + offset)
                 self._next = (offset + 1) % self._count
                 return str(type(self.subnet.network_address)(self._first + offset))

@@ -332,6 +332,17 @@ class ClusterNetworks:
         """Connections to who serves. All in one visit to the worker thread: each may wait for a CPU twice."""
         self._balancers.apply(touched, self._shared.networks.segments())
         self._tell_where_nodes_are()
+        if (routes := self._shared.routes) is not None:  # after the rules, which mark packets for them
+            if touched.whole:
+                routes.apply()
+            else:
+                routes.update(
+                    [
+                        each.id
+                        for each in self._records.networks.values()
+                        if each.ingress and each.id in touched.networks
+                    ]
+                )
         lost = self._balancers.take_lost()
         if lost.addresses:
             self._balancers.forget_udp(lost)

@@ -68,6 +68,9 @@ class Repairer:
     async def _flaws(self, changes: Changes) -> Mapping[str, str]:
         async with self._work.lock:  # or it would see what is half done
             found = await self._work.run(self._devices.flaws, changes)
+            if self._shared.routes is not None and (changes.unknown or changes.stripped):
+                stripped = None if changes.unknown else changes.stripped
+                found = await self._work.run(self._shared.routes.flaws, stripped) | found
             if how := await self._encrypted.flaw(changes, self._devices.read):
                 found[TUNNELS] = how
             return found

@@ -7,6 +7,7 @@ from netplane.names.zones import Names
 from netplane.networks.local import LocalNetworks
 from netplane.networks.overlay import Overlays
 from netplane.networks.records import ClusterRecords
+from netplane.node.host_routes import HostRoutes
 from netplane.node.networks import Networks
 from netplane.node.sandboxes import Sandboxes
 from netplane.node.work import Work
@@ -26,10 +27,13 @@ class Shared:
     balancers: Balancers
     withdrawn: set[str]
     """These tasks, by id, get no new connections."""
+    routes: HostRoutes | None = None
 
     async def apply_host(self) -> None:
-        """Update the host's rules for the networks that this node has now."""
+        """Update the host's rules and routes for the networks that this node has now."""
         await self.work.run(self.balancers.apply_host, self.networks.segments())
+        if self.routes is not None:
+            await self.work.run(self.routes.apply)
 
     async def backends(self, network_id: str, address: str) -> tuple[str, ...] | None:
         """Return the backends of a virtual IP in the eBPF maps for connect()."""

@@ -19,7 +19,7 @@ from netplane.model import Interface, Segment
 from netplane.networks import gateway_modes
 from netplane.relays.datagrams import REDIRECT_SUBNET
 from netplane.relays.proxy_protocol import MARK, VERSIONS
-from netplane.rules import transit
+from netplane.rules import marks, transit
 
 TABLE = "shoal"
 LAYOUT = "layout_14"
@@ -130,16 +130,20 @@ def _frame(family: str) -> str:
         "ip": "udp dport @tunnel_ports goto from_peers",
         "ip6": f"ip6 daddr {REDIRECT_SUBNET} ct status & dnat == 0 drop",
     }
-    http = {"ip": "ip daddr vmap @http", "ip6": ""}[family]
+    http = {"ip": "oifname @bridges ip daddr vmap @http", "ip6": ""}[family]
     link = "iifname @bridges oifname @bridges ip saddr . ip daddr . meta l4proto . th dport @linked accept"
     control = f"{family} daddr @nodes tcp dport @control_ports"
     metrics = f"{family} saddr @teams tcp dport @metrics_ports"
+    # A bridge's address that the host has given up (netplane.networks.route_plan) is not local to `fib`.
+    own_gateway = f"iifname . {family} daddr"
+    other_gateway = f"fib daddr . iif type != local {own_gateway} != @own_gateways"
     protocols = f"{{ {', '.join(str(each.number) for each in Protocol)} }}"
     return f"""table {family} {TABLE} {{
   set bridges {{ type ifname; }}
   set subnets {{ type {address}; flags interval; }}
   set masqueraded {{ type {address}; flags interval; }}
   set gateways {{ type {address}; }}
+  set own_gateways {{ type ifname . {address}; }}
   set control_ports {{ type inet_service; }}
   set metrics_ports {{ type inet_service; }}
   set teams {{ type {address}; }}
@@ -158,6 +162,7 @@ def _frame(family: str) -> str:
   {own}
   {transit.chains(family)}
   {_MARKERS}
+  {marks.chains(family)}
   chain proxy_v1 {{
   }}
   chain proxy_v2 {{
@@ -176,6 +181,7 @@ def _frame(family: str) -> str:
   chain prerouting {{
     type nat hook prerouting priority -100
     fib daddr type local goto published
+    {own_gateway} @own_gateways goto published
   }}
   chain output {{
     type nat hook output priority -100
@@ -193,7 +199,7 @@ def _frame(family: str) -> str:
   }}
   chain from_networks {{
     {family} daddr {_LOOPBACK[family]} counter name iifname map @to_host drop
-    {family} daddr @gateways fib daddr . iif type != local counter name iifname map @to_host drop
+    {family} daddr @gateways {other_gateway} counter name iifname map @to_host drop
     tcp dport @control_ports counter name iifname map @to_host reject with tcp reset
     {metrics} counter name iifname map @to_host reject with tcp reset
   }}
@@ -323,6 +329,12 @@ def networks(segments: Iterable[Segment], *, guard: bool = True) -> Contents:
             (family, "subnets"): dict.fromkeys(_outermost(everything), ""),
             (family, "masqueraded"): dict.fromkeys(_outermost(outgoing), ""),
             (family, "gateways"): dict.fromkeys(gateways, ""),
+            (family, "own_gateways"): {
+                f"{_quoted(each.bridge)} . {gateway}": ""
+                for each in known
+                for _, gateway in subnets[each]
+                if gateway
+            },
             (family, "isolated"): _counted(known, "isolated"),
             (family, "internal"): _counted((each for each in known if each.internal), "isolated"),
             (family, "to_host"): _counted(known, "to_host"),

@@ -3,7 +3,7 @@
 import asyncio
 import functools
 import logging
-from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from pathlib import Path
 
 from netplane.errors import NetworkError
@@ -31,7 +31,10 @@ class Namespaces:
         fast_path: FastPath,
         segments: Callable[[], Sequence[Segment]],
         later: Later,
+        moved: Callable[[Sequence[Interface]], Awaitable[None]] | None = None,
     ) -> None:
+        """Args: moved: is told of interfaces that were attached or detached."""
+        self._moved = moved
         self._host = host
         self._shortcuts = shortcuts
         self._fast_path = fast_path
@@ -73,10 +76,15 @@ class Namespaces:
         await self.enter(interfaces)
 
     async def enter(self, interfaces: Sequence[Interface]) -> None:
-        """Add interfaces, new or adopted, to the eBPF programs' maps."""
+        """Add interfaces, new or adopted, to the eBPF programs' maps and the host's routes."""
         self._shortcuts.enter(interfaces)
+        await self._tell(interfaces)
         if self._fast_path.wanted:
             await netns.in_thread(functools.partial(self._fast_path.enter, interfaces))
+
+    async def _tell(self, interfaces: Sequence[Interface]) -> None:
+        if self._moved is not None:
+            await self._moved(interfaces)
 
     async def _leave(self, interfaces: Sequence[Interface]) -> None:
         if self._fast_path.wanted:
@@ -95,6 +103,7 @@ class Namespaces:
                 self._left |= {each.port for _, ports in doomed for each in ports if each.port}
         if self._left and (self._deleting is None or self._deleting.done()):
             self._deleting = self._later(self._delete())
+        await self._tell(interfaces)
 
     async def _delete(self) -> None:
         """Nobody waits for this: what has left its network is in nobody's way."""
@@ -146,3 +155,4 @@ class Namespaces:
             await netns.in_thread(
                 functools.partial(builder.unplug, path, interface, remaining, segments, self._host)
             )
+        await self._tell([interface])

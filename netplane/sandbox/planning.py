@@ -184,7 +184,7 @@ def _addresses(
                 )
             found.append("")
             continue
-        found.append(given := pool.allocate(wanted))
+        found.append(given := pool.allocate(wanted, local.name_servers))
         undo.callback(pool.release, given)
     return found[0], found[1]
 

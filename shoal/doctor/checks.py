@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from cluster.programs import Ability, works
 from shoal import needs
+from shoal.doctor.addresses import addresses
 from shoal.doctor.findings import Finding, Level
 from shoal.doctor.kernel import cgroups, kernel
 from shoal.doctor.machine import Machine
@@ -200,6 +201,17 @@ def examine(machine: Machine) -> list[Finding]:
     """Run all checks, and return the findings in reading order."""
     return [
         finding
-        for check in (privileges, manager, kernel, cgroups, tools, sync_volumes, others, ports, resources)
+        for check in (
+            privileges,
+            manager,
+            kernel,
+            cgroups,
+            tools,
+            sync_volumes,
+            others,
+            addresses,
+            ports,
+            resources,
+        )
         for finding in check(machine)
     ]

@@ -24,7 +24,7 @@ from shoal.daemon.api.socket_holder import holder
 from shoal.daemon.membership import Membership
 from shoal.daemon.settings.config import listeners
 from shoal.daemon.settings.loading import load
-from shoal.doctor import listening, trials
+from shoal.doctor import addresses, listening, trials
 from shoal.doctor.kernel import TRIALS
 from shoal.doctor.machine import CAPABILITIES, Machine, ManagerProcess, Obstacle, Place
 from worker import host_support
@@ -51,6 +51,7 @@ def look(place: Place | None = None) -> Machine:
     api = {path: who for path in place.api if (who := holder(path)) is not None}
     own = [path for path, who in api.items() if _is_shoald(who.pid)]
     serving = bool(own) or not alone
+    claims, subnets = addresses.read() if seen.may_try else ([], [])
     return Machine(
         place=place,
         shoald=own[0] if own else "",
@@ -79,6 +80,8 @@ def look(place: Place | None = None) -> Machine:
         name_servers=resolv.host_dns().servers,
         free=_free(place.data_root),
         clock=_clock_is_right(),
+        claims=claims,
+        subnets=subnets,
         shortfalls={name: lacks for need in needs.needs() for name, lacks in need.shortfalls().items()},
         python=host_support.unfit_python(),
     )

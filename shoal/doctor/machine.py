@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.defaults import CLUSTER_PORT, DATA_PATH_PORT
+from cluster.objects.claims import Claim, IPNetwork
 from cluster.programs import Shortfall
 from shoal.needs import Need
 
@@ -88,6 +89,10 @@ class Machine:
     """This has what each installed program lacks, by its name."""
     python: str = ""
     """This is why shoald refuses this Python."""
+    claims: Sequence[Claim] = ()
+    """The machine uses these addresses outside Shoal's networks."""
+    subnets: Sequence[tuple[str, IPNetwork]] = ()
+    """These are the subnets of Shoal's bridges, each with its link."""
 
     @property
     def may_try(self) -> bool:

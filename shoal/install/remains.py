@@ -12,7 +12,7 @@ from cluster.networks import encryption
 from cluster.volumes import tunnels
 from netplane.errors import NetworkError
 from netplane.firewalls.inspection import close_up
-from netplane.kernel import host_sysctls, links, tunnel_links
+from netplane.kernel import host_sysctls, links, routing, tunnel_links
 from netplane.kernel.libnftables import LibNftables
 from netplane.kernel.storage import Storage
 from netplane.networks.drivers import bridge
@@ -66,6 +66,7 @@ def remove(config: DaemonConfig) -> None:
             or link.alias.startswith(_ALIAS)
         ]
     )
+    routing.remove_all()
     links.set_local_route(str(REDIRECT_SUBNET), there=False)
     for subnet in (encryption.TUNNELS, tunnels.TUNNELS):
         with contextlib.suppress(NetworkError):  # the kernel has no IPv6

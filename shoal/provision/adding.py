@@ -17,7 +17,7 @@ from shoal.cli.known_clusters import KnownClusters
 from shoal.cli.output import print_line, say
 from shoal.cli.session import Session
 from shoal.cli.ssh import Destination
-from shoal.provision import decide, wheel
+from shoal.provision import decide, overlaps, wheel
 from shoal.provision.decide import Survey
 from shoal.provision.machine import Machine
 
@@ -47,6 +47,7 @@ def add(session: Session, hosts: tuple[str, ...], manager: bool | None, advertis
         code = wheel.code()
         digest = wheel.digest(code)
         _check(surveys, engine, digest)
+        _warn_of_overlaps(surveys, engine)
         _install([each for each in machines if decide.needs_installation(surveys[each], digest)], code)
         for machine in machines:
             survey = machine.survey(brief=True)  # two names may mean one machine
@@ -97,6 +98,19 @@ def _check(surveys: dict[Machine, Survey], engine: Engine | None, digest: str) -
     found = {machine.name: decide.obstacle(survey, members, digest) for machine, survey in surveys.items()}
     if refused := [f"{name} can't be added: {why}" for name, why in found.items() if why]:
         raise Conflict("\n".join(refused))
+
+
+def _warn_of_overlaps(surveys: dict[Machine, Survey], engine: Engine | None) -> None:
+    """A new cluster chooses its subnets beside what its first machine uses."""
+    new = {machine: survey for machine, survey in surveys.items() if not survey.joined}
+    networks = engine.get("/networks") if engine and new else []
+    lines = [
+        f"warning: {machine.name}: {text}"
+        for machine, survey in new.items()
+        for text in overlaps.warnings(survey.claims, networks)
+    ]
+    if lines:
+        say("\n".join([*lines, "Create such a network again with another subnet; `shoal top` has the steps"]))
 
 
 def _repair(surveys: dict[Machine, Survey]) -> dict[Machine, Survey]:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from cluster.objects.claims import Claim
 from shoal.cli.client import DEFAULT_HOST, Json
 
 USUAL_SOCKET = DEFAULT_HOST.removeprefix("unix://")
@@ -28,6 +29,8 @@ class Survey:
     """These recommended programs are missing."""
     broken: str | None = None
     """This is the version of an installed Shoal that can't start, as without its Python; "" for 0.1.0."""
+    claims: tuple[Claim, ...] = ()
+    """The machine uses these addresses."""
 
     @property
     def joined(self) -> bool:

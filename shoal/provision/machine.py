@@ -16,7 +16,7 @@ from shoal import needs
 from shoal.cli.client import Json
 from shoal.cli.output import say
 from shoal.cli.ssh import FAILED, Destination, Login
-from shoal.provision import wheel
+from shoal.provision import overlaps, wheel
 from shoal.provision.decide import USUAL_SOCKET, Survey, is_shoal, login_socket
 
 _PATH = 'export PATH="$PATH:/usr/local/bin:/opt/shoal/current/bin:/usr/local/sbin:/usr/sbin:/sbin"\n'
@@ -80,6 +80,7 @@ class Machine:
         """The machine has got the ssh connection at this address of its own."""
         self.socket = destination.socket or USUAL_SOCKET
         """This is the engine's socket; the login may name another one."""
+        self._client = ""
         self._login = Login(destination)
         self._sudo: list[str] = []
         self._password = b""
@@ -93,6 +94,7 @@ class Machine:
                 f"{self.name} runs {account.get('system') or 'another system'}: a node needs Linux"
             )
         self.address = "".join(account["connection"].split()[2:3])
+        self._client = "".join(account["connection"].split()[:1])
         if not self.destination.socket:
             self._follow(account.get("engine", ""))
         if account["uid"] == "0":
@@ -141,6 +143,7 @@ class Machine:
             member_on_disk="member" in found,
             lacks=tuple(value for name, value in fields if name == "lacks"),
             broken=found.get("broken"),
+            claims=overlaps.claims(fields, self.address, self._client),
         )
 
     def install(self, packed: bytes) -> None:

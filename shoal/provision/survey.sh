@@ -6,6 +6,11 @@ release=/opt/shoal/current
 if [ "$2" != brief ] && [ -d $release ] && ! $release/bin/python -I -B -c 'import shoal.daemon.daemon' 2>/dev/null; then
   echo "broken=$(sed -n 's/^VERSION = "\(.*\)"$/\1/p' $release/lib/*/site-packages/cluster/values/version.py 2>/dev/null)"
 fi
+for file in /etc/resolv.conf /run/systemd/resolve/resolv.conf /run/NetworkManager/no-stub-resolv.conf \
+  /run/dnsmasq/resolv.conf; do
+  awk '$1 == "nameserver" { print "resolver=" $2 }' $file 2>/dev/null
+done
+ip route 2>/dev/null | head -n 1000 | sed 's/^/route=/'
 for program in haproxy rsync btrfs; do
   command -v $program >/dev/null || echo "lacks=$program"
 done

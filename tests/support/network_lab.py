@@ -151,8 +151,8 @@ class Host:
         self.directory = lab.directory / name
         self._plane: subprocess.Popen[bytes] | None = None
 
-    def start_plane(self) -> None:
-        """Start the daemon."""
+    def start_plane(self, code: Path = REPOSITORY) -> None:
+        """Start the daemon, with the packages in the folder `code`."""
         command = [
             sys.executable,
             "-W",
@@ -169,7 +169,7 @@ class Host:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             cwd=REPOSITORY,
-            env={"PYTHONPATH": str(REPOSITORY), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
+            env={"PYTHONPATH": f"{code}:{REPOSITORY}", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
         )
         self.call("start")
 

@@ -19,6 +19,7 @@ _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_MASTER, _IFLA_LINKINFO = 1, 3, 4, 
 _IFLA_GROUP, _IFLA_NET_NS_FD = 27, 28
 _NUD_PERMANENT, _NUD_NOARP, _NUD_REACHABLE = 0x80, 0x40, 0x02
 _NTF_SELF, _NTF_MASTER, _NTF_STICKY = 0x02, 0x04, 0x40
+_DELADDR = 21
 _UP = 1
 
 
@@ -88,6 +89,13 @@ def address(index: int, ip: str, prefix: int) -> bytes:
     packed = socket.inet_aton(ip)
     header = struct.pack("=BBBBi", socket.AF_INET, prefix, 0, 0, index)
     return message(_NEWADDR, CREATE | REPLACE, header + attribute(1, packed) + attribute(2, packed))
+
+
+def delete_address(index: int, ip: str, prefix: int) -> bytes:
+    """Take an IPv4 address with this prefix length from a link."""
+    packed = socket.inet_aton(ip)
+    header = struct.pack("=BBBBi", socket.AF_INET, prefix, 0, 0, index)
+    return message(_DELADDR, 0, header + attribute(1, packed) + attribute(2, packed))
 
 
 def address6(index: int, ip: str, prefix: int) -> bytes:

@@ -1,5 +1,6 @@
 """This module chooses the subnets and gateways of a local network."""
 
+import contextlib
 import hashlib
 import ipaddress
 from collections.abc import Iterable
@@ -9,13 +10,22 @@ from msgspec.structs import replace
 
 from cluster.errors import Forbidden
 from cluster.networks.drivers import BRIDGE
+from cluster.objects.claims import Claim, Use
 from cluster.spec import IPAM, IPAMConfig, NetworkSpec
 from cluster.validation.ipam import is_size_only
-from netplane.errors import InvalidNetwork, PoolOverlap
+from netplane.errors import InvalidNetwork, PoolOverlap, PoolsExhausted
 from netplane.kernel import links
 from netplane.model import LocalNetwork
 from netplane.networks.drivers.driver import Draft
-from netplane.networks.pool import DOCKERS, AddressPool, Pool, free_subnet, is_pair, unique_local_subnet
+from netplane.networks.pool import (
+    DOCKERS,
+    Address,
+    AddressPool,
+    Pool,
+    free_subnet,
+    is_pair,
+    unique_local_subnet,
+)
 
 OVERLAP = "invalid pool request: Pool overlaps with other one on this address space"
 MIN_MTU_IPV6 = 1280
@@ -80,7 +90,12 @@ def _free(draft: Draft, version: int, *, size: int = 0, device: str = "") -> IPN
             length = min(max(size or 64, 48), 64)  # a unique local prefix is a /48
             pools = [Pool(str(unique_local_subnet(draft.rng).supernet(new_prefix=length)), 64)]
         used += [taken for link, taken in links.connected_subnets(6) if link != device]
-    return free_subnet(used, [Pool(pool.base, size or pool.size) for pool in pools])
+    sized = [Pool(pool.base, size or pool.size) for pool in pools]
+    claimed = [each.subnet for each in draft.claims if each.subnet.version == version]
+    for avoided in (claimed, [each for each in claimed if each.num_addresses == 1]):
+        with contextlib.suppress(PoolsExhausted):
+            return free_subnet([*used, *avoided], sized)
+    return free_subnet(used, sized)
 
 
 def _family(draft: Draft, version: int, *, gateways: bool, apart: bool, device: str) -> tuple[str, str]:
@@ -91,7 +106,7 @@ def _family(draft: Draft, version: int, *, gateways: bool, apart: bool, device: 
     else:
         subnet = ipaddress.ip_network(config.subnet)
         _check_free(subnet, draft, apart=apart, device=device)
-    return str(subnet), _gateway(config, subnet, chosen=gateways)
+    return str(subnet), _gateway(config, subnet, name_servers(draft.claims), chosen=gateways)
 
 
 def _check_free(subnet: IPNetwork, draft: Draft, *, apart: bool, device: str) -> None:
@@ -140,6 +155,11 @@ def config_of(ipam: IPAM | None, version: int, driver: str = "bridge") -> IPAMCo
     return found[0] if found else None
 
 
+def name_servers(claims: Iterable[Claim]) -> set[Address]:
+    """Return the host's name servers. A bridge or a container gets such an address only by request."""
+    return {each.subnet.network_address for each in claims if each.use is Use.NAME_SERVER}
+
+
 def routers(ipam: IPAM | None) -> tuple[str, str]:
     """Return the containers' IPv4 and IPv6 default gateways that replace the bridge. As in Docker, they are
     the auxiliary addresses `DefaultGatewayIPv4` and `DefaultGatewayIPv6`."""
@@ -151,7 +171,9 @@ def routers(ipam: IPAM | None) -> tuple[str, str]:
     return named.get(ROUTERS[0], ""), named.get(ROUTERS[1], "")
 
 
-def _gateway(config: IPAMConfig | None, subnet: IPNetwork, *, chosen: bool) -> str:
+def _gateway(
+    config: IPAMConfig | None, subnet: IPNetwork, avoided: Iterable[Address], *, chosen: bool
+) -> str:
     """The one asked for, else the first address that is not taken for something else."""
     if config is not None and config.gateway:
         return str(ipaddress.ip_address(config.gateway))
@@ -160,7 +182,7 @@ def _gateway(config: IPAMConfig | None, subnet: IPNetwork, *, chosen: bool) -> s
     taken = {
         ipaddress.ip_address(each)
         for each in ((config.auxiliary_addresses or {}) if config is not None else {}).values()
-    }
+    }.union(avoided)
     within = ipaddress.ip_network(config.ip_range) if config is not None and config.ip_range else subnet
     for number in range(within.num_addresses):
         address = within[number]

@@ -60,6 +60,7 @@ class Bridges:
             mtu=network.mtu,
             address=f"{network.gateway}/{subnet.prefixlen}" if reachable and subnet else "",
             address6=f"{network.gateway6}/{subnet6.prefixlen}" if reachable6 and subnet6 else "",
+            routed=False,
         )
         return Segment(
             network_id=network.id,

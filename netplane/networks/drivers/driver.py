@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from cluster.objects.claims import Claim
 from cluster.seams import Random
 from cluster.spec import NetworkSpec
 from netplane.model import LocalNetwork, Segment
@@ -29,6 +30,8 @@ class Draft:
     predefined: bool = False
     pools: Collection[Pool] = field(default=())
     floating: Collection[str] = field(default=())
+    claims: Collection[Claim] = field(default=())
+    """A chosen subnet avoids these, as far as the pools allow."""
 
 
 class Driver(Protocol):

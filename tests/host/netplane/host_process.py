@@ -175,7 +175,8 @@ async def main() -> None:
         metrics_ports=[9323],
         cgroup=sys.argv[4],
         fast_path=bool(sys.argv[5]),
-        forward_no_drop=json.loads(setting.read_text()) if setting.exists() else None,
+        # Left out unless it is set: this also runs with the code of earlier releases.
+        **({"forward_no_drop": json.loads(setting.read_text())} if setting.exists() else {}),
     )
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(limit=1 << 24)

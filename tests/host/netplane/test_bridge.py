@@ -177,6 +177,7 @@ def test_a_failure_in_the_middle_leaves_nothing(lab: Lab) -> None:
     with_one = host.links()
     with pytest.raises(PlaneError, match="7000"):
         host.create(spec("c2", "bridge", "user", host_ports=(HostPort(Protocol.TCP, 7000, 80),)))
+    assert host.links() == with_one  # which waits until c2's links are deleted
     # The kernel refuses the second veth: a link of that name is in the way.
     host.run(f"ip link add {port_name('c2', 1)} type bridge")
     with pytest.raises(PlaneError, match="File exists"):

@@ -102,6 +102,25 @@ async def test_a_chosen_subnet_is_none_that_a_node_lives_in(world: World) -> Non
     assert [each.subnet for each in world.network("a").subnets] == ["10.0.4.0/24"]
 
 
+@pytest.mark.parametrize(
+    ("entries", "pool", "chosen"),
+    [
+        ([("10.0.0.2/32", "name server"), ("10.0.0.0/16", "site")], "10.0.0.0/8", "10.1.0.0/24"),
+        ([("10.0.0.0/16", "ssh client"), ("10.1.0.0/16", "site")], "10.0.0.0/8", "10.2.0.0/24"),
+        ([("10.0.0.0/8", ""), ("10.0.0.0/16", "site")], "10.0.0.0/8", "10.1.0.0/24"),
+        ([("10.0.1.2/32", "name server"), ("10.0.0.0/16", "site")], "10.0.0.0/16", "10.0.2.0/24"),
+    ],
+)
+async def test_a_chosen_subnet_is_beside_the_nodes_cloud_network(
+    entries: list[tuple[str, str]], pool: str, chosen: str
+) -> None:
+    async with running_world(Cluster(id="cluster", default_address_pool=(pool,))) as world:
+        description = NodeDescription(subnets=tuple(NodeSubnet(subnet=a, use=b) for a, b in entries))
+        await world.create(Node(id="n", description=description))
+        await world.create(network("a"))
+        assert [each.subnet for each in world.network("a").subnets] == [chosen]
+
+
 async def test_a_chosen_subnet_has_no_floating_address(world: World) -> None:
     floating = FloatingAddress(address="10.0.1.3"), FloatingAddress(address="2001:db8::250")
     await world.change(Cluster, "cluster", floating_addresses=floating)

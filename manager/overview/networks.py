@@ -1,0 +1,81 @@
+"""Networks whose subnets a node also uses outside the cluster, and what to do. Pure."""
+
+import functools
+from collections import defaultdict
+from collections.abc import Iterator
+from ipaddress import ip_network
+
+from cluster.objects import Network, Node, NodeSubnet
+from cluster.objects.claims import Claim, Use, conflict, reported
+from cluster.states import NodeState
+from manager.explain.words import host, sentence
+from manager.overview.problem import Problem
+from manager.store import View
+
+_MAX_NAMES = 5
+_ANEW = "Remove it and create it again, without `--subnet` or with one that is free there."
+_INGRESS = (
+    "Unpublish all ports and host names, run `docker network rm ingress` and `docker network create -d "
+    "overlay --ingress ingress`, and publish them again."
+)
+_BRIDGE = "Create it again there with another `--subnet`; for the default bridge, set `bip` in daemon.json."
+_POOL = "If the pool has no other subnet, change it: `shoal swarm update --default-addr-pool POOL`."
+
+
+def network_problems(view: View, seen: View, *, restricted: bool = False) -> Iterator[Problem]:
+    """Yield one line for all conflicts. `seen`: as the caller sees it; `restricted`: to some stacks."""
+    nodes = [node for node in view.all(Node) if node.status.state is not NodeState.DOWN]
+    parts = {
+        **dict(_of_overlays(view, seen, nodes)),
+        **({} if restricted else dict(_of_bridges(view, nodes))),
+    }
+    if len(parts) <= 1:
+        yield from parts.values()
+        return
+    names = sorted(parts)
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    first = next(iter(parts.values()))
+    text = f"Networks {', '.join(names[:_MAX_NAMES])}{more} overlap addresses that nodes use outside."
+    yield Problem("networks", f"{text} {first.text}", first.advice, tuple(parts.values()))
+
+
+def _of_overlays(view: View, seen: View, nodes: list[Node]) -> Iterator[tuple[str, Problem]]:
+    holders: defaultdict[Claim, list[str]] = defaultdict(list)
+    for node in nodes:
+        for held in filter(None, map(reported, node.description.subnets)):
+            holders[held].append(node.id)
+    claims = frozenset(holders)
+    for network in sorted(seen.all(Network), key=lambda each: (not each.spec.ingress, each.spec.name)):
+        subnets = tuple(each.subnet for each in (*network.subnets, *network.subnets6))
+        if (claim := _conflict(subnets, claims)) is not None:
+            first, *others = holders[claim]
+            whose = f"node {host(view, first)}" + (f" and {len(others)} more" if others else "")
+            text = _text(f"network {network.spec.name}", subnets, claim, whose)
+            advice = f"{_INGRESS if network.spec.ingress else _ANEW} {_POOL}"
+            yield network.spec.name, Problem(f"network/{network.id}", text, advice)
+
+
+def _of_bridges(view: View, nodes: list[Node]) -> Iterator[tuple[str, Problem]]:
+    """A local network is the operator's choice, so only what is certainly in its way counts."""
+    for node in nodes:
+        name = host(view, node.id)
+        for bridge, claim in _on_node(node.description.subnets):
+            text = _text(f"the local network on {bridge.link}", (bridge.subnet,), claim, f"node {name}")
+            yield f"{bridge.link} on {name}", Problem(f"network/{node.id}/{bridge.subnet}", text, _BRIDGE)
+
+
+@functools.lru_cache(maxsize=1 << 12)
+def _on_node(entries: tuple[NodeSubnet, ...]) -> list[tuple[NodeSubnet, Claim]]:
+    servers = frozenset(each for each in map(reported, entries) if each and each.use is Use.NAME_SERVER)
+    bridges = (each for each in entries if each.network and reported(each))
+    return [(each, claim) for each in bridges if (claim := _conflict((each.subnet,), servers))]
+
+
+@functools.lru_cache(maxsize=1 << 12)
+def _conflict(subnets: tuple[str, ...], claims: frozenset[Claim]) -> Claim | None:
+    return conflict((ip_network(each, strict=False) for each in subnets), claims)
+
+
+def _text(what: str, subnets: tuple[str, ...], claim: Claim, whose: str) -> str:
+    subnet = next(each for each in subnets if claim.overlaps(ip_network(each, strict=False)))
+    return sentence(f"{what} ({subnet}) overlaps the {claim} of {whose}: {claim.harm}")

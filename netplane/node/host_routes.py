@@ -1,0 +1,195 @@
+"""The host's routes into Shoal's networks are kept as `netplane.networks.route_plan` wants them."""
+
+import asyncio
+import errno
+import logging
+import time
+from collections.abc import Callable, Collection, Sequence
+from ipaddress import ip_address, ip_network
+
+from cluster.objects.claims import Claim, Use
+from cluster.values.addresses import is_ip
+from netplane.errors import NetworkError
+from netplane.kernel import routing, sysctl
+from netplane.kernel.netlink.route import address, delete_address
+from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket
+from netplane.kernel.routing import IPAddress, Route, Rule
+from netplane.model import Interface, Segment
+from netplane.networks import route_plan
+from netplane.networks.claims import Surroundings, surroundings
+from netplane.networks.drivers.addressing import name_servers
+from netplane.networks.local import LocalNetworks
+from netplane.networks.overlay import is_overlay
+from netplane.node.work import Work
+from netplane.relays.http_launch import USER as PROXY_USER
+
+log = logging.getLogger("shoal.netplane")
+
+_LOOK_SECONDS = 10.0
+_DONE_ALREADY = (errno.EEXIST, errno.ESRCH, errno.ENOENT, errno.EADDRNOTAVAIL)
+_LINK_IS_AWAY = (errno.ENODEV, errno.ENETDOWN)  # its repair brings the routes too
+
+
+class HostRoutes:
+    """The routes and routing rules of the node's bridges. Run its blocking methods in the worker thread.
+
+    Bridges that an earlier run left keep their routes until the node knows their networks again.
+    """
+
+    def __init__(
+        self,
+        host: NetlinkSocket,
+        work: Work,
+        local: LocalNetworks,
+        segments: Callable[[], Sequence[Segment]],
+        nodes: Callable[[], Collection[str]],
+        virtual_ips: Callable[[], Collection[str]],
+    ) -> None:
+        """Args: nodes: returns the addresses of the cluster's nodes. virtual_ips: returns the addresses in
+        the ingress network at which the host reaches HTTP services."""
+        self._host = host
+        self._work = work
+        self._local = local
+        self._segments = segments
+        self._nodes = nodes
+        self._virtual_ips = virtual_ips
+        self._bridges: dict[str, tuple[Segment, list[Claim], set[Route]]] = {}
+        """By network id: the segment, the claims that overlap it, and the routes that it was given."""
+
+    def apply(self) -> None:
+        """Read the host's claims, and bring all routes and rules in line. Raises NetworkError."""
+        segments = self._segments()
+        seen = surroundings(self._host, [each.index for each in segments])
+        claims = [
+            *seen.claims(),
+            *(Claim(ip_network(each), Use.NODE) for each in self._nodes() if is_ip(each)),
+        ]
+        self._local.name_servers = name_servers(claims)
+        versions = (4, 6) if sysctl.has_ipv6() else (4,)
+        rules = {rule for version in versions for rule in route_plan.fixed_rules(version, PROXY_USER)}
+        bridges, wanted, present = {}, set[Route](), set[Route]()
+        for segment in segments:
+            subnets = [subnet for subnet, _ in route_plan.subnets(segment)]
+            near = [claim for claim in claims if any(map(claim.overlaps, subnets))]
+            routes = self._planned(segment, seen.neighbours.get(segment.index, ()), near)
+            bridges[segment.network_id] = segment, near, routes
+            rules |= route_plan.own_address_rules(segment, routes)
+            wanted |= routes
+            present |= {each for each in seen.routes if _is_managed(each, segment)}
+        self._bridges = bridges
+        unknown = set(seen.bridges.values()) - {each.bridge for each in segments}
+        held = {rule for rule in routing.rules(self._host) if rule.incoming not in unknown}
+        self._add(wanted - present, rules - held)
+        leaving = present - wanted
+        for segment in segments if leaving else ():
+            self._narrow(segment, leaving)
+        self._delete(leaving, held - rules)
+        self._copy_underlay(seen, wanted)
+
+    def update(self, network_ids: Collection[str]) -> None:
+        """Follow the addresses that came to these networks, or left them. Raises NetworkError."""
+        for network_id in filter(self._by_address, network_ids):
+            segment, claims, before = self._bridges[network_id]
+            used = routing.neighbours(self._host, segment.index)[segment.index]
+            after = self._planned(segment, used, claims)
+            self._add(after - before)
+            self._delete(before - after)
+            self._bridges[network_id] = segment, claims, after
+
+    async def follow(self, interfaces: Collection[Interface]) -> None:
+        """Follow interfaces that were attached or detached. What fails is done at the next look."""
+        if network_ids := set(filter(self._by_address, (each.network_id for each in interfaces))):
+            try:
+                await self._work.run(self.update, network_ids)
+            except NetworkError as error:
+                log.warning("the host's routes to containers are changed later: %s", error)
+
+    async def tend(self) -> None:
+        """Follow the host's name servers and routes, until cancelled."""
+
+        def timed() -> float:
+            began = time.thread_time()
+            self.apply()
+            return time.thread_time() - began
+
+        took = 0.0
+        while True:
+            await asyncio.sleep(max(_LOOK_SECONDS, 100 * took))  # a million routes take seconds
+            try:
+                async with self._work.lock:
+                    took = await self._work.run(timed)
+            except NetworkError as error:
+                log.warning("the host's routes can't be checked, and will be tried again: %s", error)
+
+    def flaws(self, links: Collection[int] | None) -> dict[str, str]:
+        """Describe the routes that others took from these bridges (None: from any), by network."""
+        suspects = {
+            network_id: (segment.bridge, routes)
+            for network_id, (segment, _, routes) in self._bridges.items()
+            if (links is None or segment.index in links) and segment in self._segments()
+        }
+        present = set(routing.routes(self._host)) if suspects else set()
+        return {
+            network_id: f"{bridge} lost its route to {min(str(each.subnet) for each in lost)}"
+            for network_id, (bridge, routes) in suspects.items()
+            if (lost := {each for each in routes - present if each.kind == routing.UNICAST})
+        }
+
+    def _by_address(self, network_id: str) -> bool:
+        known = self._bridges.get(network_id)
+        return known is not None and not route_plan.is_whole(known[0], known[1])
+
+    def _planned(self, segment: Segment, used: Collection[IPAddress], claims: Sequence[Claim]) -> set[Route]:
+        virtual = map(ip_address, self._virtual_ips() if segment.ingress else ())
+        return route_plan.bridge_routes(segment, [*used, *virtual], claims)
+
+    def _add(self, routes: Collection[Route], rules: Collection[Rule] = ()) -> None:
+        # An address must be the host's own before it is a route's source.
+        ordered = sorted(routes, key=lambda each: each.kind != routing.OWN_ADDRESS)
+        messages = [routing.route_message(each, add=True) for each in ordered]
+        self._execute([*messages, *(routing.rule_message(each, add=True) for each in rules)])
+
+    def _delete(self, routes: Collection[Route], rules: Collection[Rule] = ()) -> None:
+        messages = [routing.route_message(each, add=False) for each in routes]
+        self._execute([*messages, *(routing.rule_message(each, add=False) for each in rules)])
+
+    def _narrow(self, segment: Segment, leaving: Collection[Route]) -> None:
+        """Hold an IPv4 address that leaves the table `local` as a /32. An earlier release takes that for a
+        stale one and adds the address anew. Without its local route it could not open the network."""
+        given_up = {
+            each.source for each in leaving if (each.table, each.kind) == (routing.LOCAL, routing.OWN_ADDRESS)
+        }
+        for subnet, own in segment.subnets:
+            if own and own in given_up:
+                self._execute([address(segment.index, own, 32)])
+                self._execute([delete_address(segment.index, own, subnet.prefixlen)])
+
+    def _execute(self, messages: Sequence[bytes]) -> None:
+        if messages:
+            self._host.execute(messages, "changing the host's routes", (*_DONE_ALREADY, *_LINK_IS_AWAY))
+
+    def _copy_underlay(self, seen: Surroundings, own: Collection[Route]) -> None:
+        networks = {each.subnet for each in (*own, *seen.routes) if each.table == routing.NETWORKS}
+        wanted = route_plan.underlay_routes(seen.foreign_routes(), networks)
+        present = {each for each in seen.routes if each.table == routing.UNDERLAY}
+        try:
+            # The kernel may take two routes that differ in a detail for one, so the old ones go first.
+            self._delete(present - wanted)
+            self._add(wanted - present)
+        except NetlinkError as error:  # the host's network is just changing; no container depends on this
+            log.debug("the host's own routes are copied later: %s", error)
+
+
+def _is_managed(route: Route, segment: Segment) -> bool:
+    """Whether a route is Shoal's to delete, unless it is wanted. What an admin added is not."""
+    if route.link != segment.index or route.protocol not in (routing.KERNEL, routing.SHOAL):
+        return False
+    if route.table == routing.NETWORKS or route.protocol == routing.SHOAL:
+        return True
+    subnets = route_plan.subnets(segment)
+    if route.table == routing.MAIN:
+        return any(route.subnet == subnet for subnet, _ in subnets)
+    if route.kind == routing.OWN_ADDRESS:
+        return any(route.subnet == ip_network(own) for _, own in subnets)
+    # The broadcast and anycast addresses of an overlay lead nowhere, and may be a machine's outside.
+    return is_overlay(segment.bridge) and any(route.subnet.network_address in each for each, _ in subnets)
