@@ -42,7 +42,7 @@ class _RulesetAttr(ctypes.Structure):
 
 
 class _PathBeneathAttr(ctypes.Structure):
-    _pack_ = 1
+    _pack_, _layout_ = 1, "ms"  # packed; from Python 3.14 on, that needs the layout's name
     _fields_ = (("allowed", ctypes.c_uint64), ("parent", ctypes.c_int32))
 
 

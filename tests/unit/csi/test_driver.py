@@ -51,6 +51,7 @@ class Node:
             yield
         finally:
             server.close()
+            self.volumes.close()  # from Python 3.12 on, a server waits for its connections
             await server.wait_closed()
 
     def calls(self) -> list[dict[str, Any]]:
