@@ -3,6 +3,7 @@
 # make deb        dist/shoal_….deb, a package for machines like this one
 # make docker-cli  Docker's client, unpacked into .venv/bin where there is none; no daemon
 # make unit       the pure unit tests; needs neither root nor system packages
+# make unit-pythons  the same on the oldest and the newest Python; or PYTHONS=3.13
 # sudo make test   installs what the tests need too, then runs every one
 # sudo make test-apps  PostgreSQL, Redis and SQLite under faults, held against what they acknowledged
 # sudo make test-long  the playground's tests that `make test` leaves out for their time
@@ -26,8 +27,11 @@ RUNNING := required playground
 RECOMMENDED := rsync btrfs haproxy
 # These packages of shoal also run on macOS and Windows.
 CLIENT := cli deploy migrate provision stack top upgrade
+UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" tests/unit
+# The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
+PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)
 
-.PHONY: install deb docker-cli setup tools demo unit test test-apps test-long test-roots test-machines check audit docs screenshots fuzz chaos chaos-engine simulate bench clean
+.PHONY: install deb docker-cli setup tools demo unit unit-pythons test test-apps test-long test-roots test-machines check audit docs screenshots fuzz chaos chaos-engine simulate bench clean
 
 demo:
 	@echo "Shoal's demo: a cluster of three hosts on this machine"
@@ -57,7 +61,12 @@ tools:
 
 unit: JOBS ?= auto
 unit: tools
-	@$(BIN)/python -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" tests/unit
+	@$(BIN)/python $(UNIT)
+
+unit-pythons: JOBS ?= auto
+unit-pythons: tools
+	@for version in $(PYTHONS); do \
+	  ./setup/other-python $$version && .venv/tools/python$$version/bin/python $(UNIT) || exit; done
 
 test: setup
 	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run
