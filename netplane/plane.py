@@ -258,6 +258,7 @@ class NetPlane:
             changed,
             state_dir=self._state_dir,
             shoal_ports=self._shoal_ports,
+            look_around=self._look_around,
         )
         self._taken = TakenPorts(shared, self._mesh_ports, changed)
         self._subnets = HostSubnets(changed)
@@ -293,7 +294,7 @@ class NetPlane:
             encrypted=self._encrypted,
             attaching=self._attaching,
         )
-        self._other_rules = OtherRules(shared, self._firewalls, self._cluster, self._shoal_ports)
+        self._other_rules = OtherRules(shared, self._firewalls, self._cluster, self._shoal_ports, self._http)
         self._tracing = Tracer(
             shared,
             self.node_hostname,
@@ -320,6 +321,11 @@ class NetPlane:
         await self._other_rules.look()
 
     # --- settings -----------------------------------------------------------------------------------------
+
+    @property
+    def run_dir(self) -> Path:
+        """Return the folder of the state that a reboot may lose."""
+        return self._run_dir
 
     @property
     def defaults(self) -> NodeDefaults:

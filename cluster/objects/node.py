@@ -131,6 +131,8 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """The node's own log settings set no limit."""
     disk_full: str = ""
     """If the node's disk is too full for new tasks, this says what fills it."""
+    http_blocked: tuple[tuple[str, str], ...] = ()
+    """The node's firewall closes ports of its ingress: each has a sentence, and the command that opens it."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""

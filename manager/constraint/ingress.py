@@ -7,6 +7,7 @@ from cluster.states import NodeState
 from manager.constraint.expression import matches, parse
 
 SERVING, STARTING, STOPPING, FAILED, DOWN, OFF = "serving", "starting", "stopping", "failed", "down", "off"
+BLOCKED = "blocked"
 
 
 def ingress_of(cluster: Cluster | None) -> Ingress:
@@ -40,6 +41,8 @@ def node_state(ingress: Ingress, node: Node) -> tuple[str, str]:
         return STARTING if selected or described.own_http_ports else STOPPING, ""
     if described.http_trouble:
         return FAILED, described.http_trouble
+    if described.http_blocked and has_ports:
+        return BLOCKED, "; ".join(f"{what}: {remedy}" for what, remedy in described.http_blocked)
     if not follows:
         older = f"Shoal {release_of(described)} does not follow the cluster's settings: upgrade the node"
         return SERVING if has_ports else FAILED, older

@@ -97,6 +97,7 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
         if node.status.state is NodeState.READY:
             yield from _promotion(view, node)
             yield from _disk_full(view, node)
+            yield from _ingress_blocked(view, node)
             yield from _certificate(view, node, observed, now)
     for node in nodes:
         if (used := observed.used.get(node.id)) is not None:
@@ -180,6 +181,16 @@ def _disk_full(view: View, node: Node) -> Iterator[Problem]:
             f"Node {host(view, node.id)} takes no new tasks, as its disk is too full ({contents}).",
             "`docker system df --verbose` there shows what you could remove.",
             severity=1,
+        )
+
+
+def _ingress_blocked(view: View, node: Node) -> Iterator[Problem]:
+    if blocked := node.description.http_blocked:
+        causes, remedies = zip(*blocked, strict=True)
+        yield Problem(
+            f"firewall/{node.id}",
+            sentence(f"on node {host(view, node.id)}, {', and '.join(causes)}"),
+            sentence(f"run this there: {'; '.join(remedies)}"),
         )
 
 

@@ -12,6 +12,7 @@ from netplane.firewalls.needs import (
     Blocked,
     Need,
     between_nodes,
+    closed_ingress,
     forwarded,
     judge,
     outbound,
@@ -34,6 +35,11 @@ def obstacles(
     return judge(read_rules(), (*forwarded(uplink()), *nodes))
 
 
+def ingress_obstacles(ports: Collection[int]) -> list[Blocked]:
+    """Return the HTTP ingress's ports that other programs' rules close now. Raises NetworkError."""
+    return closed_ingress(read_rules(), ports, uplink()) if ports else []
+
+
 class Firewalls:
     """This class checks and opens the host's firewalls while shoald runs."""
 
@@ -42,16 +48,24 @@ class Firewalls:
         self._may_open = may_open
         self._told: set[str] = set()
         self._looking = asyncio.Lock()
+        self.closed_ingress: Sequence[Blocked] = ()
+        """The last look found these ports of the HTTP ingress closed."""
 
-    async def look(self, nodes: Sequence[Need], redirected: Collection[int] = ()) -> None:
+    async def look(
+        self, nodes: Sequence[Need], redirected: Collection[int] = (), ingress: Collection[int] = ()
+    ) -> None:
         """Open the firewalls where Shoal may, and warn once about each remaining block.
 
-        Args: nodes: traffic from other nodes; redirected: host ports to which published ports redirect.
+        Args: nodes: traffic from other nodes; redirected: host ports to which published ports redirect;
+        ingress: the HTTP ingress's ports, which only the host's owner opens.
         """
         async with self._looking:
             try:
                 found = await asyncio.to_thread(self._look, nodes, redirected)
+                self.closed_ingress = await asyncio.to_thread(ingress_obstacles, ingress)
+                found |= {each.warning for each in self.closed_ingress}
             except NetworkError as error:
+                self.closed_ingress = ()
                 found = {f"the host's firewall rules can't be read: {error}"}
             for sentence in sorted(found - self._told):
                 log.warning(sentence)

@@ -1,11 +1,11 @@
 """This module lists the traffic that Shoal needs the firewall to allow, and the commands that allow it."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cluster.networks.encryption import TUNNELS
 from cluster.volumes.tunnels import TUNNELS as VOLUME_TUNNELS
-from netplane.firewalls.ruleset import Table, Verdict
+from netplane.firewalls.ruleset import Rule, Table, Verdict
 from netplane.firewalls.trial import Obstacle, Packet, stopped
 
 BRIDGE = "shoal0"
@@ -86,6 +86,33 @@ def to_process(port: int) -> Need:
     """Describe connections to published ports that go to a host process, as with the PROXY protocol."""
     packet = Packet("input", "tcp", port, source=OUTSIDE, translated=True)
     return Need("connections to ports that are published with the PROXY protocol", "they are silent", packet)
+
+
+def to_ingress(port: int, link: str = "") -> Need:
+    """Describe requests to a port of the HTTP ingress, from any client on `link`."""
+    packet = Packet("input", "tcp", port, link)
+    return Need(f"requests to the HTTP ingress ({port}/tcp)", "clients get no answer", packet, f"{port}/tcp")
+
+
+def closed_ingress(tables: Sequence[Table], ports: Iterable[int], link: str) -> list[Blocked]:
+    """Return the ingress's ports that are closed to every client on `link`. One that a rule accepts by its
+    number is open where the host's owner wants it."""
+    accepted = {
+        value
+        for table in tables
+        for chain in table.chains.values()
+        for rule in chain.rules
+        if rule.verdict is Verdict.ACCEPT and table.family != "ip6"
+        for condition in rule.conditions
+        if condition.what == "port" and not condition.negated and _may_be_tcp(rule)
+        for value in condition.values
+    }
+    needs = [to_ingress(port, link) for port in sorted(ports) if str(port) not in accepted]
+    return [each for each in judge(tables, needs) if each.by.sure]
+
+
+def _may_be_tcp(rule: Rule) -> bool:
+    return all(("tcp" in each.values) != each.negated for each in rule.conditions if each.what == "protocol")
 
 
 def in_the_tunnel(port: int, device: str = "shs0") -> Need:

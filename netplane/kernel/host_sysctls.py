@@ -41,6 +41,8 @@ class Ledger(msgspec.Struct):
     boot: str
     forwarding: dict[str, Forwarding] = {}
     changes: dict[str, Changes] = {}
+    undecided: bool = False
+    """Nobody knows who turned forwarding on, and no setting says what to do."""
 
 
 def read_ledger(run_dir: Path) -> Ledger | None:
@@ -156,6 +158,9 @@ class HostSysctls:
         if warning and not self.warning:
             log.warning(warning)
         self.warning = warning
+        if self._ledger.undecided != bool(warning):
+            self._ledger.undecided = bool(warning)
+            self._note(_OTHERS, {})
 
 
 def put_back(run_dir: Path) -> list[str]:
@@ -192,7 +197,7 @@ def _is_on(switch: str) -> bool:
 
 def _configured() -> set[str]:
     values: Mapping[str, str] = sysctl_files.configured()
-    return {family for family, switch in SWITCHES.items() if values.get(switch, "0") != "0"}
+    return {family for family, switch in SWITCHES.items() if values.get(switch) == "1"}
 
 
 def _forwarding_links(family: str) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
 
 from cluster.objects.ingress import Edge, NodeIngress
@@ -41,16 +41,20 @@ class HttpIngress:
         *,
         state_dir: Path | None = None,
         shoal_ports: ShoalPorts | None = None,
+        look_around: Callable[[], Coroutine[None, None, None]] | None = None,
     ) -> None:
         """Args: ports: the node's own HTTP and HTTPS ports; 0 disables one, None leaves it to the cluster.
         troubled: is set when `trouble`, `ports` or `followed` change. state_dir: for what outlasts a reboot.
-        shoal_ports: reserves the ports that the proxy has opened.
+        shoal_ports: reserves the ports that the proxy has opened. look_around: checks whether a firewall
+        closes them.
         """
         self._balancers = shared.balancers
         self._records = shared.records
         self._work = shared.work
         self._proxy = HttpProxy(run_dir)
         self._shoal_ports = shoal_ports
+        self._look_around = look_around
+        self._looked_at: dict[str, int] = {}
         self.settings = HttpSettings(state_dir or run_dir, *ports)
         self.access_log = AccessLog(state_dir or run_dir, run_dir)
         self.followed = NodeIngress()
@@ -72,6 +76,8 @@ class HttpIngress:
         """The tasks of these services, by id, take no connection at these ports."""
         self.trouble = ""
         """This says why the node serves no HTTP requests although it should."""
+        self.blocked: tuple[tuple[str, str], ...] = ()
+        """The host's firewall closes ports: each has a sentence, and the command that opens it."""
         self.hung = ""
         """This says so while the proxy runs and does not answer."""
 
@@ -152,6 +158,12 @@ class HttpIngress:
         self._told = True
         self._changed.set()
 
+    def tell_blocked(self, blocked: tuple[tuple[str, str], ...]) -> None:
+        """Replace `blocked`."""
+        if blocked != self.blocked:
+            self.blocked = blocked
+            self._error_changed.set()
+
     async def check(self) -> str:
         """Return why the proxy serves no requests although it should, or ""."""
         if self.trouble or not self._ports:
@@ -226,6 +238,9 @@ class HttpIngress:
     async def _reserve_ports(self) -> None:
         if self._shoal_ports is not None:
             await self._shoal_ports.keep_ingress(self._ports.values())
+        if self._look_around is not None and self._looked_at != self._ports:
+            self._looked_at = self._ports
+            self._work.later(self._look_around())
 
     def _tell(self, trouble: str) -> None:
         if trouble == self.trouble:

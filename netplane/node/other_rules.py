@@ -4,6 +4,7 @@ from cluster.networks.encryption import tunnel_port
 from netplane.firewalls.inspection import Firewalls
 from netplane.firewalls.needs import Need, between_nodes, for_volumes, in_the_tunnel
 from netplane.node.cluster_networks import ClusterNetworks
+from netplane.node.http_ingress import HttpIngress
 from netplane.node.shared import Shared
 from netplane.node.shoal_ports import ShoalPorts
 from netplane.trace.kernel import SystemKernel
@@ -13,16 +14,27 @@ class OtherRules:
     """This class opens other firewalls where Shoal may, and otherwise warns about them."""
 
     def __init__(
-        self, shared: Shared, firewalls: Firewalls, cluster: ClusterNetworks, shoal_ports: ShoalPorts
+        self,
+        shared: Shared,
+        firewalls: Firewalls,
+        cluster: ClusterNetworks,
+        shoal_ports: ShoalPorts,
+        http: HttpIngress | None = None,
     ) -> None:
         self._shared = shared
         self._firewalls = firewalls
         self._cluster = cluster
         self._shoal_ports = shoal_ports
+        self._http = http
 
     async def look(self) -> None:
         """Check the firewalls against the traffic that the node needs now."""
-        await self._firewalls.look(await self._from_other_nodes(), self._shared.balancers.host.proxies)
+        nodes, proxies = await self._from_other_nodes(), self._shared.balancers.host.proxies
+        await self._firewalls.look(nodes, proxies, [port for _, port in self._shoal_ports.of_ingress])
+        if self._http is not None:
+            self._http.tell_blocked(
+                tuple((each.what, each.remedy) for each in self._firewalls.closed_ingress)
+            )
 
     async def _from_other_nodes(self) -> list[Need]:
         """What the cluster's other nodes send to this one."""

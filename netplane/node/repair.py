@@ -71,6 +71,8 @@ class Repairer:
             if self._shared.routes is not None and (changes.unknown or changes.stripped):
                 stripped = None if changes.unknown else changes.stripped
                 found = await self._work.run(self._shared.routes.flaws, stripped) | found
+            if changes.switches and SYSCTLS not in found:  # the host may have become a router
+                await self._work.run(self._shared.balancers.host.forward)
             if how := await self._encrypted.flaw(changes, self._devices.read):
                 found[TUNNELS] = how
             return found

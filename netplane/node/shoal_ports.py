@@ -35,6 +35,11 @@ class ShoalPorts:
         """Return the ports of the sync volumes' tunnels; none while the node has no such volume."""
         return self._volumes
 
+    @property
+    def of_ingress(self) -> frozenset[tuple[str, int]]:
+        """Return the ports that the HTTP ingress has opened."""
+        return self._ingress
+
     def holder(self, port: int) -> str:
         """Return the container or program that has a TCP port of this host, or "". It blocks."""
         return next(iter(self._host_ports.users(Protocol.TCP, port).values()), "")

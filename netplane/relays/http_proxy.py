@@ -88,6 +88,14 @@ class _Left(Handle, frozen=True):
     retiring: tuple[Handle, ...] = ()
 
 
+def left_ports(run_dir: Path) -> list[int]:
+    """Return the ports of the proxy that a daemon has started, for another process than that daemon."""
+    try:
+        return sorted(msgspec.json.decode((run_dir / "http.json").read_bytes(), type=_Left).ports.values())
+    except (OSError, msgspec.MsgspecError):
+        return []
+
+
 class HttpProxy:
     """This class manages the HAProxy process that accepts connections, and those that are retiring."""
 

@@ -58,7 +58,7 @@ ingress.add_command(address)
 def enable(session: Session, /, detach: bool, **flags: Any) -> None:
     """Switch the ingress on. Settings that you leave out stay as they were."""
     found = _change(session, {"Enabled": True, **_fields(flags)}, detach=detach)
-    if not detach and not any(node["State"] == "serving" for node in found["Nodes"]):
+    if not detach and not any(node["State"] in ("serving", "blocked") for node in found["Nodes"]):
         raise click.ClickException("the ingress is enabled, but no node serves yet")
 
 

@@ -25,6 +25,7 @@ from shoal.daemon.membership import Membership
 from shoal.daemon.settings.config import listeners
 from shoal.daemon.settings.loading import load
 from shoal.doctor import addresses, listening, trials
+from shoal.doctor.host_traffic import traffic_obstacles
 from shoal.doctor.kernel import TRIALS
 from shoal.doctor.machine import CAPABILITIES, Machine, ManagerProcess, Obstacle, Place
 from worker import host_support
@@ -94,12 +95,12 @@ def _configured() -> tuple[Place, str]:
         api = tuple(each.path for each in listeners(settings) if each.path)
     except InvalidArgument as error:
         return Place(), str(error)
-    root = Path(settings.data_root)
+    root, run_dir = Path(settings.data_root), Path(settings.exec_root, "network")
     try:
         node = msgspec.json.decode((root / "swarm" / "state.json").read_bytes(), type=Membership)
     except (OSError, *UNREADABLE):  # in no cluster, or not for this user's eyes
-        return Place(root, api), ""
-    return Place(root, api, int(node.listen_address.rpartition(":")[2]), node.data_path_port), ""
+        return Place(root, api, network_run_dir=run_dir), ""
+    return Place(root, api, int(node.listen_address.rpartition(":")[2]), node.data_path_port, run_dir), ""
 
 
 def _capabilities() -> frozenset[str]:
@@ -181,16 +182,17 @@ def _is_shoald(pid: int) -> bool:
 def _firewalls(place: Place, *, serving: bool) -> list[Obstacle]:
     """What other people's rules stop, but for what shoald lets through by itself once it runs."""
     ports = between_nodes(place.cluster_port, "tcp"), between_nodes(place.data_port, "udp")
+    traffic = list(traffic_obstacles(place.network_run_dir)) if serving else []
     try:
         found = obstacles(ports)
     except NetworkError:  # without nft, which has been told of
-        return []
+        return traffic
     told = (
         Obstacle(each.what, each.remedy, each.need.cost)
         for each in found
         if each.by.sure and (serving or not each.by_itself)
     )
-    return list(dict.fromkeys(told))  # one table may stop the same by IPv4 and IPv6
+    return [*dict.fromkeys(told), *traffic]  # one table may stop the same by IPv4 and IPv6
 
 
 def _legacy_iptables() -> bool:

@@ -31,6 +31,7 @@ class Place(NamedTuple):
     """These are the paths of shoald's unix sockets."""
     cluster_port: int = CLUSTER_PORT
     data_port: int = DATA_PATH_PORT
+    network_run_dir: Path = Path("/run/shoal/network")
 
 
 class Obstacle(NamedTuple):

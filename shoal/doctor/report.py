@@ -1,6 +1,6 @@
-"""`python -m shoal.doctor.report DATA_ROOT CLUSTER_PORT DATA_PORT` prints findings as JSON, for shoald.
+"""`python -m shoal.doctor.report DATA_ROOT CLUSTER_PORT DATA_PORT [RUN_DIR]` prints findings as JSON.
 
-A process of its own: it can be ended when it takes too long, and shoald goes on meanwhile.
+shoald runs it as a process of its own: it can be ended when it takes too long, and shoald goes on meanwhile.
 """
 
 import sys
@@ -26,6 +26,6 @@ def findings(place: Place) -> list[NodeFinding]:
 
 
 if __name__ == "__main__":
-    root, cluster_port, data_port = sys.argv[1:]
-    found = findings(Place(Path(root), (), int(cluster_port), int(data_port)))
+    root, cluster_port, data_port, *run_dir = sys.argv[1:]
+    found = findings(Place(Path(root), (), int(cluster_port), int(data_port), *map(Path, run_dir)))
     sys.stdout.buffer.write(msgspec.json.encode(found))

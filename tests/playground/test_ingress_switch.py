@@ -111,6 +111,21 @@ def test_nodes_follow_labels_and_ports_and_say_what_hinders_them(cluster: Cluste
     eventually("the old port is closed", lambda: seen(cluster, "host2") == "7")
 
 
+def test_a_port_that_the_firewall_closes_is_named(cluster: Cluster) -> None:
+    chain = "chain input { type filter hook input priority 0; tcp dport 443 drop; }"
+    cluster.playground.run("host2", ["nft", f"table inet mine {{ {chain}; }}"])
+    try:
+        change(cluster, Enabled=True)
+        eventually("it is blocked", lambda: states(cluster)["host2"][0] == "blocked")
+        assert "tcp dport 443 accept" in states(cluster)["host2"][1]
+        assert states(cluster)["host1"] == ("serving", "")
+        for path in ("/shoal/overview", "/shoal/cluster/diagnosis"):
+            assert "HTTP ingress (443/tcp)" in str(cluster.curl("host1", "GET", path)[1]), path
+    finally:
+        cluster.playground.run("host2", ["nft", "delete table inet mine"])
+    eventually("it serves", lambda: states(cluster)["host2"] == ("serving", ""))
+
+
 @pytest.mark.long
 def test_a_node_serves_and_logs_after_a_reboot_without_a_manager(cluster: Cluster) -> None:
     change(cluster, Enabled=True, AccessLog=True)

@@ -35,10 +35,17 @@ LOOK_SECONDS = 18.0
 class NodeExaminer:
     """The examiner runs this node's checks. It implements `worker.agent.diagnosis.Examiner`."""
 
-    def __init__(self, network: NetPlane, data_root: Path, membership: Membership) -> None:
+    def __init__(
+        self, network: NetPlane, data_root: Path, membership: Membership, run_dir: Path | None = None
+    ) -> None:
         self._network = network
         port = int(membership.listen_address.rpartition(":")[2])
-        self._place = str(data_root), str(port), str(membership.data_path_port)
+        self._place = (
+            str(data_root),
+            str(port),
+            str(membership.data_path_port),
+            *([str(run_dir)] if run_dir else []),
+        )
 
     async def __call__(self, request: DiagnosisRequest) -> NodeReport:
         """Exchange packets with the other nodes, and meanwhile look at this one; or follow a packet."""

@@ -83,12 +83,16 @@ class Between:
     def routed(self) -> list[str]:
         return [address for address in (FOUR, SIX) if self.routes(address)]
 
+    def doctor(self) -> str:
+        return self._call("shoal.doctor.host_traffic", "traffic_obstacles")
+
     def put_back(self) -> str:
         self.host.kill_plane()
-        script = (
-            "import pathlib; from netplane.kernel.host_sysctls import put_back; "
-            f'print(put_back(pathlib.Path("{self.host.directory}/run")))'
-        )
+        return self._call("netplane.kernel.host_sysctls", "put_back")
+
+    def _call(self, module: str, function: str) -> str:
+        run_dir = f'pathlib.Path("{self.host.directory}/run")'
+        script = f"import pathlib, {module}; print(list({module}.{function}({run_dir})))"
         return self.host.run(f"PYTHONPATH={REPOSITORY} {sys.executable} -c '{script}'")
 
 
@@ -213,10 +217,13 @@ def test_an_upgraded_node_says_that_it_can_not_tell(between: Between) -> None:
         assert between.routed() == [FOUR, SIX]
         (warning,) = host.call("warnings")
         assert "ip-forward-no-drop" in warning
+    assert "may route between its networks" in between.doctor()
     between.start(no_drop=True)
     assert (between.routed(), host.call("warnings")) == ([FOUR, SIX], [])
+    assert between.doctor() == "[]\n"
     between.start(no_drop=False)
     assert (between.routed(), host.call("warnings")) == ([], [])
+    assert "has dropped other packets" in between.doctor()
 
     host.kill_plane()  # a reboot
     shutil.rmtree(host.directory / "run")

@@ -11,6 +11,7 @@ from netplane.firewalls.needs import (
     OUTSIDE6,
     Need,
     between_nodes,
+    closed_ingress,
     in_the_tunnel,
     inbound,
     judge,
@@ -283,3 +284,27 @@ def test_a_bridge_that_is_in_another_zone_of_firewalld_is_moved(monkeypatch: pyt
     assert firewalld.allow_outbound(["shoal0"]) == ""
     assert asked[-1] == ("--zone=shoal", "--change-interface=shoal0")
     assert ("--reload",) not in asked
+
+
+@pytest.mark.parametrize("name", ["firewalld-0.9", "firewalld-1.3-shoal", "firewalld-2.3-shoal", "ufw"])
+def test_a_closed_port_of_the_ingress_is_named(name: str) -> None:
+    (closed,) = closed_ingress(tables(name), [22, 443], "eth0")
+    assert "443/tcp" in closed.what
+    assert ("ufw allow 443/tcp" if name == "ufw" else "--add-port=443/tcp") in closed.remedy
+
+
+@pytest.mark.parametrize(
+    ("rule", "closed"),
+    [
+        ("-s 192.0.2.0/24", False),
+        ("-i eth1 -p tcp --dport 443", False),
+        ("-p tcp --dport 400:500", False),
+        ("-p udp --dport 443", True),
+        ("-i lo", True),
+    ],
+)
+def test_an_ingress_that_is_open_to_some_is_not_closed(rule: str, closed: bool) -> None:
+    table = read_saved(
+        f"*filter\n:INPUT DROP [0:0]\n-A INPUT {rule} -j ACCEPT\nCOMMIT\n", "ip", "iptables-nft"
+    )
+    assert bool(closed_ingress([table], [443], "eth0")) == closed
