@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Unavailable
-from shoal.playground.layout import CLIENT, CLIENT_ADDRESS
+from shoal.playground.layout import CLIENT, CLIENT_ADDRESS, CLUSTER_GATEWAY
 from tests.manual.blocks import block
 from tests.manual.reader import at_a_host
 from tests.support.acme_server import CADDY, DIRECTORY, AcmeServer
@@ -74,6 +74,29 @@ def ask(cluster: Cluster, host: str, name: str, path: str = "/", *options: str) 
     assert done.returncode == 0, done.stderr
     text, _, status = done.stdout.rpartition("\n")
     return int(status), text.strip()
+
+
+def test_the_ingress_serves_where_the_hosts_cloud_network_has_its_subnet(cluster: Cluster) -> None:
+    (task,) = cluster.run(
+        "shop",
+        *("--label", "shoal.http.host=shop.example.org", "--label", "shoal.http.port=8080"),
+        *("--", "sh", "-c", "mkdir /www; echo shop > /www/index.html; exec httpd -f -p 8080 -h /www"),
+    )
+    address = task["NetworksAttachments"][0]["Addresses"][0].partition("/")[0]
+
+    def route(*words: str) -> str:
+        return cluster.playground.run("host2", ["ip", "route", *words]).stdout
+
+    eventually("the host reaches the task", lambda: " dev sho" in route("get", address))
+    route("add", "10.0.0.0/16", "via", CLUSTER_GATEWAY)
+    try:
+        eventually("the host reaches its cloud", lambda: " dev eth0 " in route("get", address))
+        eventually("the proxy serves", lambda: ask(cluster, "host2", "shop.example.org") == (200, "shop"))
+        overlap = "Network ingress (10.0.0.0/24) overlaps the route to 10.0.0.0/16 of node host2"
+        eventually("it is a problem", lambda: overlap in str(cluster.curl("host1", "GET", "/shoal/overview")))
+    finally:
+        route("del", "10.0.0.0/16")
+    eventually("the host reaches the task again", lambda: " dev sho" in route("get", address))
 
 
 def test_each_name_and_path_has_its_service_on_every_node(cluster: Cluster) -> None:
