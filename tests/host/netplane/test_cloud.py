@@ -1,6 +1,8 @@
 """Hosts in a cloud's network, 10.0.0.0/16, reach all that they reached before Shoal's networks came."""
 
 import json
+import re
+import sys
 from collections.abc import Iterator
 from ipaddress import ip_network
 from pathlib import Path
@@ -16,6 +18,7 @@ from cluster.protocol.dataplane import DataplaneChanges, NetworkRecord, PeerReco
 from cluster.spec import IPAM, IPAMConfig, NetworkSpec
 from manager.allocator.claims import Allocations
 from manager.allocator.networks import allocated
+from netplane.kernel import routing
 from netplane.model import Attachment, SandboxSpec
 from netplane.networks.overlay import device_names
 from netplane.relays.http_launch import USER as PROXY_USER
@@ -98,6 +101,11 @@ def bridge(host: Host, name: str, subnet: str = "") -> dict[str, Any]:
     ipam = IPAM(config=[IPAMConfig(subnet=subnet)]) if subnet else None
     spec = NetworkSpec(name=name, driver="bridge", ipam=ipam)
     return dict(host.call("create_network", msgspec.json.encode(spec).decode()))
+
+
+def remove_routing(host: Host) -> None:
+    program = "from netplane.kernel import routing; routing.remove_all()"
+    host.run(f"PYTHONPATH={REPOSITORY} {sys.executable} -c '{program}'")
 
 
 def test_twenty_chosen_overlays_leave_the_cloud_to_hosts_and_containers(cloud: Cloud) -> None:
@@ -242,7 +250,8 @@ def test_an_upgrade_frees_the_host_and_stops_no_traffic_and_going_back_works(
         host.apply(replace(cluster.base, endpoints=tuple(cluster.endpoints.values())))
 
     host.call("leave")
-    host.run("ip rule | awk -F: '/lookup 2132/ { print \"rule del pref\", $1 }' | ip -batch -")
+    host.kill_plane()
+    remove_routing(host)
     restart(code_of(THIRD))
     netns = cluster.task("t1", 1, 10)
     assert device_names(APP)[0] in host.run(f"ip route get {DATABASE}")
@@ -273,3 +282,34 @@ def test_an_upgrade_frees_the_host_and_stops_no_traffic_and_going_back_works(
     for stop, process in zip(stops, held, strict=True):
         stop.touch()
         assert json.loads(process.communicate()[0])["broken"] is False
+
+
+def test_a_chosen_subnet_avoids_the_ssh_client(cloud: Cloud, tmp_path: Path) -> None:
+    host = cloud.host("host1", "192.0.2.1")
+    cloud.serve(host.pid, "sshd", port=22)
+    assert cloud.visit("172.18.9.9", 22) == "sshd"
+    cloud.begin(cloud.underlay, "hold", "10.0.200.1", 22, tmp_path / "stop")
+    await_file(tmp_path / "stop.started", 60)
+    assert bridge(host, "chosen")["subnet"] == "172.19.0.0/16"
+    assert {"subnet": "172.18.0.0/16", "use": "ssh client"} in host.call("subnets")
+
+
+def test_replies_take_a_default_route_with_several_gateways(cloud: Cloud) -> None:
+    host = cloud.host("host1", "192.0.2.1")
+    cloud.serve(host.pid, "sshd")
+    cloud.run(cloud.underlay, "ip addr add 10.0.200.253/24 dev br0")
+    host.run("ip route replace default nexthop via 10.0.200.253 nexthop via 10.0.200.254")
+    bridge(host, "any")
+    assert host.run(f"ip route show table {routing.UNDERLAY}").count("nexthop") == 2
+    assert cloud.visit("172.17.9.9") == "sshd"
+
+
+def test_uninstalling_leaves_no_rule_and_no_route(cloud: Cloud) -> None:
+    (host,) = Cluster(cloud, 1).hosts
+    host.kill_plane()
+    host.run("for link in $(ip -o link show type bridge | cut -d: -f2); do ip link del $link; done")
+    listing = "ip rule; ip -6 rule; ip route show table all"
+    assert str(routing.NETWORKS) in host.run(listing)
+    assert str(routing.UNDERLAY) in host.run(listing)
+    remove_routing(host)
+    assert not re.search(r"(lookup|table) 2132", host.run(listing))
