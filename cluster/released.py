@@ -1,7 +1,8 @@
 """Keeps the module paths and public names of earlier releases importable, by the table `released.txt`.
 
 An old path gives the very module that has the new path, and an old name the very object, each with a
-DeprecationWarning that names the new place. The table's header describes its lines.
+DeprecationWarning that names the new place. The table's header describes its lines. Those on arguments and
+members are carried out by shoal.earlier.
 """
 
 import os
@@ -15,6 +16,7 @@ _modules: dict[str, str] = {}  # old path -> new path
 _names: dict[str, list[tuple[str, str, str]]] = {}  # old attribute -> (its module, verb, target)
 _owners: set[str] = set()  # the modules whose attributes have lines
 _replaced: dict[tuple[str, str], list[object]] = {}  # what assignments to old names have replaced
+_unadapted: dict[str, list[list[str]]] = {}  # module -> its lines on arguments and members, until it loads
 
 
 def install(package: str) -> None:
@@ -26,11 +28,23 @@ def install(package: str) -> None:
     _adopt(sys.modules[package])
 
 
-def _read_table() -> None:
+def skip_adapters() -> None:
+    """Adapt no more arguments or members. Shoal's own programs need none, and call this as they start."""
+    _unadapted.clear()
+
+
+def lines() -> list[list[str]]:
+    """Return the table's lines, each as its subject, its verb and the rest."""
     with open(os.path.join(os.path.dirname(__file__), "released.txt"), encoding="utf-8") as table:
-        lines = [line.split(" ", 2) for line in table.read().splitlines() if line and line[0] != "#"]
-    for old, verb, target in lines:
+        return [line.split(" ", 2) for line in table.read().splitlines() if line and line[0] != "#"]
+
+
+def _read_table() -> None:
+    for old, verb, target in lines():
         module, _, name = old.partition(":")
+        if "." in name or verb not in ("->", "="):
+            _unadapted.setdefault(module, []).append([name, verb, target])
+            continue
         if not name:
             _modules[old] = target
             module, _, name = old.rpartition(".")
@@ -94,6 +108,13 @@ def _adopt(module: ModuleType) -> None:
             _adopt(value)
 
 
+def _adapt(name: str) -> None:
+    """Give a module that has loaded, and its submodules so far, their old arguments and members."""
+    for each in [each for each in _unadapted if each.startswith(name) and each in sys.modules]:
+        if each == name or each[len(name)] == ".":
+            import_module("shoal.earlier.adapting").adapt(sys.modules[each], _unadapted.pop(each))
+
+
 class _Module(ModuleType):
     """A module of Shoal's, which looks up in the table the attributes that it lacks."""
 
@@ -107,13 +128,12 @@ class _Module(ModuleType):
         if verb == "=":
             _warn(f"{self.__name__}.{name} is no longer used; its value was {target}")
             return import_module("ast").literal_eval(target)
-        if verb == "removed:":
-            raise ImportError(f"{self.__name__}.{name} was removed: {target}", name=self.__name__)
         raise AttributeError(f"module {self.__name__!r} has no attribute {name!r}", name=name, obj=self)
 
     def __setattr__(self, name: str, value: object) -> None:
         if type(value) is ModuleType and value.__name__ == f"{self.__name__}.{name}":
             _adopt(value)  # the import system binds each submodule to its package like this
+            _adapt(value.__name__)
         elif name not in vars(self) and _line(self.__name__, name)[0] == "->":
             holder, new = _holder(self.__name__, name)
             _replaced.setdefault((self.__name__, name), []).append(getattr(holder, new))

@@ -19,6 +19,9 @@ def shoal() -> None:
     try:
         try:
             collisions.refuse("shoal")
+            from cluster import released
+
+            released.skip_adapters()
             from shoal.cli.main import main
 
             main()
@@ -37,8 +40,9 @@ def _shield_clean_up() -> None:
 def shoald() -> None:
     """Run the node daemon."""
     collisions.refuse("shoald")
-    from cluster import lazy
+    from cluster import lazy, released
 
+    released.skip_adapters()
     lazy.defer_init("pyroute2")
     from shoal.daemon.main import main
 

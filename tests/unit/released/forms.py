@@ -11,7 +11,7 @@ import enum
 import inspect
 from collections.abc import Iterator
 from inspect import Parameter, Signature
-from types import FunctionType
+from types import FunctionType, MethodType
 from typing import Any
 
 import msgspec
@@ -45,25 +45,32 @@ def members(cls: type) -> dict[str, str]:
     """Return the forms of the public members that a class has from Shoal's code, its instances' included."""
     forms: dict[str, str] = {}
     for base in filter(is_shoals, reversed(cls.__mro__)):
-        forms |= dict.fromkeys([*inspect.get_annotations(base), *_instance_attributes(base)], "")
-        forms |= {name: _member_form(value) for name, value in vars(base).items() if name[0] != "_"}
+        assigned = instance_attributes(vars(base).get("__init__"))
+        forms |= dict.fromkeys([*inspect.get_annotations(base), *assigned], "")
+        forms |= {name: member_form(value) for name, value in vars(base).items() if name[0] != "_"}
     if issubclass(cls, enum.Enum):
         forms |= dict.fromkeys(cls.__members__, "")
     return {name: form for name, form in forms.items() if name[0] != "_"}
 
 
-def _instance_attributes(cls: type) -> Iterator[str]:
-    """Yield what the constructor assigns to `self`."""
-    if isinstance(constructor := inspect.unwrap(vars(cls).get("__init__", object)), FunctionType):
+def instance_attributes(method: Any) -> Iterator[str]:
+    """Yield what a method assigns to `self`."""
+    if isinstance(method, FunctionType):
         loaded: object = None
-        for step in dis.get_instructions(constructor):
+        for step in dis.get_instructions(inspect.unwrap(unadapted(method))):
             if step.opname == "STORE_ATTR" and loaded == "self":
                 yield step.argval
             if step.opname != "EXTENDED_ARG":  # since Python 3.13, one step may load two variables
                 loaded = step.argval[-1] if isinstance(step.argval, tuple) and step.argval else step.argval
 
 
-def _member_form(value: Any) -> str:
+def unadapted(function: Any) -> Any:
+    """Return today's function, if shoal.earlier has put another in its place."""
+    return vars(function).get("today", function) if isinstance(function, FunctionType) else function
+
+
+def member_form(value: Any) -> str:
+    """Return the form of what a class has under a name."""
     if isinstance(value, staticmethod | classmethod):
         return "static" + _call_form(value.__func__, bound=isinstance(value, classmethod))
     return _call_form(value, bound=True) if _is_function(value) else ""
@@ -76,11 +83,13 @@ def _is_function(value: Any) -> bool:
 def form(value: Any) -> str:
     """Return the form of what a module has under a name."""
     if not isinstance(value, type):
+        if isinstance(value, MethodType):
+            return _call_form(value.__func__, bound=True)
         return _call_form(value) if _is_function(value) else ""
     if not is_shoals(value) or issubclass(value, enum.Enum) or vars(value).get("_is_protocol"):
         return ""
     if issubclass(value, msgspec.Struct):
-        return written(inspect.signature(value))
+        return written(vars(msgspec.StructMeta)["__signature__"].__get__(value))
     for base in value.__mro__[:-1]:
         for name in ("__init__", "__new__"):
             if is_shoals(base) and name in vars(base) and not vars(base).get("_is_protocol"):
@@ -91,7 +100,7 @@ def form(value: Any) -> str:
 
 
 def _call_form(function: Any, bound: bool = False) -> str:
-    inner = inspect.unwrap(function)
+    inner = inspect.unwrap(function := unadapted(function))
     awaited = inspect.iscoroutinefunction(inner) or inspect.isasyncgenfunction(inner)
     parameters = list(inspect.signature(function).parameters.values())
     if bound and parameters and parameters[0].kind is not Parameter.VAR_POSITIONAL:

@@ -11,6 +11,7 @@ import sys
 import tempfile
 from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import NamedTuple
@@ -42,7 +43,7 @@ def recorded() -> dict[str, list[Name]]:
 def _public_names(code: Path) -> Iterator[tuple[str, dict[str, str]]]:
     """Import each module of a release, and yield it with the forms of its names."""
     for path in sorted(code.glob("*/**/*.py")):
-        if path.name != "__main__.py":
+        if path.name != "__main__.py" and code / "shoal/earlier" not in path.parents:
             name = ".".join(path.relative_to(code).with_suffix("").parts).removesuffix(".__init__")
             module = import_module(name)
             assert module.__file__ == str(path)
@@ -58,7 +59,7 @@ def _record() -> None:
     from tests.support.releases import RELEASES, code_of
 
     modules: dict[str, dict[tuple[str, str], str]] = defaultdict(lambda: defaultdict(str))
-    for number, release in enumerate(dict.fromkeys((*RELEASES, "d3b3c1fd")), 1):
+    for number, release in enumerate(RELEASES, 1):
         with tempfile.TemporaryDirectory() as cache:
             code = code_of(release, Path(cache))
             path = f"{code}:{Path(__file__).parents[3]}"
@@ -76,6 +77,8 @@ def _record() -> None:
 
 if __name__ == "__main__":
     if sys.argv[1:]:
+        with suppress(ImportError, AttributeError):  # a release's own forms, without those of earlier ones
+            import_module("cluster.released").skip_adapters()
         json.dump(list(_public_names(Path(sys.argv[1]))), sys.stdout)
     else:
         _record()

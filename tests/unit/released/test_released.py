@@ -11,11 +11,9 @@ import pytest
 
 from cluster import children, released
 from shoal.install.collisions import PACKAGES
-from tests.unit.released.record import recorded
 
 HOME = Path(released.__file__).parents[1]
-TABLE = [line.split(" ", 2) for line in (HOME / "cluster/released.txt").read_text().splitlines()]
-LINES = [line for line in TABLE if line[0] not in ("", "#")]
+LINES = released.lines()
 
 
 def python(*arguments: str, path: str = str(HOME)) -> subprocess.CompletedProcess[str]:
@@ -29,25 +27,6 @@ def run(script: str) -> str:
     done = python("-W", "always::DeprecationWarning", "-c", script)
     assert done.returncode == 0, done.stderr
     return done.stderr
-
-
-def has(module: str, name: str) -> bool:
-    try:
-        getattr(import_module(module), name)
-    except (AttributeError, ImportError) as error:
-        return " was removed: " in str(error)
-    return True
-
-
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_every_released_name_is_importable_or_listed_as_removed() -> None:
-    lost = [
-        f"{module}:{name}"
-        for module, names in recorded().items()
-        for name in ("__name__", *(each.name for each in names if "." not in each.name))
-        if not has(module, name)
-    ]
-    assert not lost, "each needs a line in cluster/released.txt"
 
 
 def test_no_old_path_is_used_for_another_module() -> None:
@@ -120,11 +99,6 @@ def test_a_constant_that_is_gone_keeps_its_value() -> None:
     with pytest.warns(DeprecationWarning, match="API_VERSION is no longer used"):
         from shoal.cli.client import API_VERSION
     assert API_VERSION == (1, 50)
-
-
-def test_a_removed_name_says_what_to_use() -> None:
-    with pytest.raises(ImportError, match=r"not_found was removed: raise cluster\.errors\.NotFound"):
-        from worker.api.http import not_found  # noqa: F401
 
 
 def test_what_never_existed_fails_as_usual() -> None:

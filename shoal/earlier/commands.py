@@ -1,0 +1,44 @@
+"""Adapters for the command line."""
+
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from cluster.errors import InvalidArgument
+from shoal.cli import logs, stack, tasks
+from shoal.cli.client import Json
+from shoal.cli.formats import TABLE
+from shoal.cli.output import say
+from shoal.cli.session import Session
+from shoal.stack.compose_file import read_files
+from shoal.stack.stack import Stack, load
+
+
+def read_stack(files: tuple[str, ...], arguments: tuple[str, ...]) -> Stack:
+    """Without a session there are no profiles to choose by, and no secret's command is run."""
+    paths, name = stack.files_and_name(files, arguments)
+    loaded = load(read_files(paths, os.environ, sys.stdin.buffer.read() if "-" in paths else b""), name)
+    for warning in loaded.warnings:
+        say(f"warning: {warning}")
+    return loaded
+
+
+def stream_service_logs(session: Session, service: Json, options: Mapping[str, Any]) -> None:
+    flags = dict.fromkeys(("details", "no_resolve", "no_task_ids", "no_trunc", "raw"), False)
+    logs.stream_service_logs(session, service["ID"], {"grep": None, "until": None, **flags, **options})
+
+
+def show_tasks(session: Session, filters: Mapping[str, Sequence[str]], form: str, no_trunc: bool) -> None:
+    options = {"filters": (), "no_resolve": False, "quiet": False, "no_trunc": no_trunc}
+    tasks.show_tasks(session, filters, {**options, "form": form if form == "json" else TABLE})
+
+
+def ipam(subnets: tuple[str, ...], gateways: tuple[str, ...], ranges: tuple[str, ...]) -> list[Json]:
+    if max(len(gateways), len(ranges)) > len(subnets):
+        raise InvalidArgument("each --gateway and --ip-range needs its --subnet")
+    configs: list[Json] = [{"Subnet": subnet} for subnet in subnets]
+    for key, values in (("Gateway", gateways), ("IPRange", ranges)):
+        for config, value in zip(configs, values, strict=False):
+            config[key] = value
+    return configs

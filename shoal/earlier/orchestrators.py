@@ -1,0 +1,80 @@
+"""Adapters for controllers. The first release had one orchestrator for each mode of service."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from cluster.extensions.canary import release
+from cluster.objects import Cluster, Service
+from cluster.spec import ClusterSpec
+from cluster.spec.effective import task_history_limit
+from manager.controller.base import Controller
+from manager.controller.loop import ControlLoop
+from manager.controller.plan import Plan
+from manager.orchestrator import canary, orchestrator
+from manager.orchestrator.global_ import is_global
+from manager.orchestrator.job import is_job
+from manager.orchestrator.replicated import is_replicated
+from manager.orchestrator.snapshot import ServiceSnapshot, Slot
+from manager.store import View
+
+
+class ServiceOrchestrator(orchestrator.Orchestrator):
+    """This orchestrator leaves alone the services that it does not want."""
+
+    def wants(self, service: Service) -> bool:
+        raise NotImplementedError
+
+    def on_node_change(self, view: View) -> set[str]:
+        everywhere = self._on_node_change(view)
+        return {each.id for each in view.all(Service) if each.id in everywhere and self.wants(each)}
+
+    def decide(self, view: View, subject: str) -> Plan:
+        service = view.get(Service, subject)
+        return super().decide(view, subject) if service is None or self.wants(service) else Plan()
+
+    def reconcile(self, situation: ServiceSnapshot | None = None) -> Any:
+        """Return the plan for a situation. Without one, this is the step of today's loop."""
+        return super().reconcile() if situation is None else orchestrator.reconcile(situation)
+
+
+class ReplicatedOrchestrator(ServiceOrchestrator):
+    def wants(self, service: Service) -> bool:
+        return is_replicated(service)
+
+
+class GlobalOrchestrator(ServiceOrchestrator):
+    def wants(self, service: Service) -> bool:
+        return is_global(service)
+
+
+class JobOrchestrator(ServiceOrchestrator):
+    def wants(self, service: Service) -> bool:
+        return is_job(service)
+
+
+def explain(loop: ControlLoop, subject: str) -> dict[str, str]:
+    if isinstance(loop, Controller):
+        return dict(loop.decide(loop.store.view(), subject).notes)
+    return {subject: loop.reasons[subject]} if subject in loop.reasons else {}
+
+
+def history_limit(cluster: Cluster | None) -> int:
+    return task_history_limit(cluster.spec if cluster else ClusterSpec())
+
+
+def more(plan: Plan, situation: ServiceSnapshot, slots: Sequence[Slot]) -> int:
+    """Return how many more slots may get the new version, by the service's labels alone."""
+    settings = release(situation.service.spec.labels)
+    first = settings.canaries(len(slots))
+    if first >= len(slots):
+        return first
+    tried = [new for slot in slots if (new := canary._up_to_date(situation, slot)) is not None]
+    since = sorted(task.running_at for task in tried if canary._runs_well(situation, task))
+    if settings.after and len(since) >= first > 0:
+        until = since[first - 1] + settings.after
+        if until <= situation.now:
+            return len(slots)
+        plan.wake(until, settings.after)
+    if len(tried) >= first:
+        plan.notes["release"] = f"{len(tried)} of {len(slots)} tasks have the new version"
+    return max(0, first - len(tried))

@@ -1,0 +1,48 @@
+"""Adapters for defaults, validation, and the filters and errors of API requests."""
+
+from collections.abc import Mapping
+
+from cluster.api.filters import Filters
+from cluster.api.versions import check_served
+from cluster.errors import NotFound
+from cluster.spec import ServiceSpec, effective
+from cluster.validation import specs
+
+DEFAULT_UPDATE = effective.update_config(None)
+
+
+def check_service(spec: ServiceSpec, known_labels: Mapping[str, str] | None = None) -> None:
+    specs.check_service(spec, None if known_labels is None else ServiceSpec(labels=dict(known_labels)))
+
+
+def check_version(version: str) -> None:
+    if version:
+        check_served(version)
+
+
+def not_found(kind: str, name: str) -> NotFound:
+    return NotFound(f"No such {kind}: {name}")
+
+
+def labels(filters: Filters, labels: Mapping[str, str] | None, key: str = "label") -> bool:
+    return filters.swarm_labels(labels, key)
+
+
+def exact_labels(filters: Filters, labels: Mapping[str, str] | None) -> bool:
+    return matches_labels(labels, list(filters.get("label", ())))
+
+
+def matches_labels(labels: Mapping[str, str] | None, wanted: list[str]) -> bool:
+    return Filters({"label": wanted}).labels(labels)
+
+
+def labels_pass(labels: Mapping[str, str] | None, wanted: Mapping[str, list[str]]) -> bool:
+    return Filters(wanted).labels(labels)
+
+
+def boolean_filter(wanted: Mapping[str, list[str]], key: str) -> bool | None:
+    return Filters(wanted).boolean(key)
+
+
+def until(wanted: Mapping[str, list[str]], now: int) -> int | None:
+    return Filters(wanted).until(now)
