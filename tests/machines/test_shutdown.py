@@ -1,13 +1,17 @@
 """What systemd and the distribution do to a node: a reboot, and a Python that goes away."""
 
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from shoal.demo.base_images import POSTGRES
-from tests.machines.cluster import WAIT_SECONDS, Cluster
+from tests.machines.cluster import WAIT_SECONDS, from_wheel
+from tests.machines.group import Group
+from tests.machines.image import image
 from tests.machines.machine import BOOT_SECONDS, Machine
+from tests.machines.workshop import scratch, workshop
 from tests.manual.blocks import block
 from tests.support.cluster import eventually
 
@@ -18,17 +22,25 @@ GRACE_SECONDS = 40
 _RESTART = b"reboot: Restarting system"
 
 
-@pytest.fixture(scope="module", autouse=True)
-def postgres() -> Path:
-    """The image, made before the machines' LAN hides the package servers."""
-    return POSTGRES.archive()
+@pytest.fixture(scope="module")
+def group(records: Path) -> Iterator[Group]:
+    """One machine, which is a cluster and has PostgreSQL's image."""
+    postgres = POSTGRES.archive()  # before the machines' LAN hides the package servers
+    with workshop(), scratch() as disks, Group(machine := Machine(2, image(), disks, records)) as one:
+        one.start()
+        machine.type(from_wheel())
+        machine.put(postgres, "/run/image.tar")
+        machine.run("docker load --input /run/image.tar; rm /run/image.tar")
+        machine.run("docker load --input /srv/images/*.tar; shoal swarm init")
+        yield one
 
 
 def reboot(machine: Machine) -> float:
     """Have systemd reboot a machine, and return the seconds until its kernel was done."""
     seen = machine.console.stat().st_size
-    machine.run("systemd-run --quiet --on-active=1 --timer-property=AccuracySec=1ms systemctl reboot")
-    begun = time.monotonic() + 1
+    machine.run("true")
+    begun = time.monotonic() + 5  # the agent, which the reboot ends, answers first
+    machine.run("(sleep 5; systemctl reboot) >/dev/null 2>&1 &")
     eventually("it is down", lambda: _RESTART in machine.console.read_bytes()[seen:], BOOT_SECONDS, 0.2)
     seconds = time.monotonic() - begun
     machine.cut_power()  # the kernel would start again without the line to its agent
@@ -37,15 +49,14 @@ def reboot(machine: Machine) -> float:
 
 
 @pytest.mark.parametrize("daemon", ["running", "stopped"])
-def test_a_reboot_stops_containers_in_order(cluster: Cluster, postgres: Path, daemon: str) -> None:
-    machine, name = cluster.manager, f"db-{daemon}"
-    machine.put(postgres, "/run/image.tar")
+def test_a_reboot_stops_containers_in_order(group: Group, daemon: str) -> None:
+    (machine,), name = group.machines, f"db-{daemon}"
     machine.run(
-        "docker load --input /run/image.tar; rm /run/image.tar;"
         f"docker service create --detach --no-resolve-image --name {name} --restart-condition on-failure"
-        f" --constraint node.hostname=={machine.name} --stop-grace-period {GRACE_SECONDS}s"
-        f" --env POSTGRES_PASSWORD=secret --mount source={name},target=/var/lib/postgresql/data postgres:17;"
-        f"docker run --detach --pull never --name deaf --stop-timeout {GRACE_SECONDS} web sleep 1d"
+        f" --stop-grace-period {GRACE_SECONDS}s"
+        " --env POSTGRES_DB=shop --env POSTGRES_PASSWORD_FILE=/etc/hostname"
+        f" --mount source={name},target=/var/lib/postgresql/data postgres:17;"
+        f"docker run --detach --pull never --name deaf-{daemon} --stop-timeout {GRACE_SECONDS} web sleep 1d"
     )
     ours = f"docker ps --quiet --filter label=com.docker.swarm.service.name={name}"
 
@@ -69,30 +80,33 @@ def test_a_reboot_stops_containers_in_order(cluster: Cluster, postgres: Path, da
     assert "database system was shut down at" in machine.run(f"docker logs {after}")
     tasks = machine.run(f"docker service ps --no-trunc {name}")
     assert "stopped, because its machine was shut down" in tasks
-    assert machine.run("docker inspect --format '{{.State.ExitCode}}' deaf") == "137"
+    assert machine.run("docker inspect --format '{{.State.ExitCode}}' deaf-" + daemon) == "137"
     start_of_daemon = 0 if daemon == "running" else 30
+    machine.run(f"docker service rm {name}")
     assert GRACE_SECONDS <= seconds <= GRACE_SECONDS + 10 + start_of_daemon
-    machine.run(f"docker rm deaf; docker service rm {name}")
-    cluster.check()
 
 
-def test_a_node_whose_python_is_gone_is_repaired(cluster: Cluster) -> None:
-    manager, worker, before = cluster.manager, cluster.worker, cluster.tasks()
-    python = worker.run("basename $(readlink /opt/shoal/current/bin/python)")
-    assert worker.run(f"apt-mark showmanual {python}") == python
-    manager.run("mkdir -p /root/.ssh; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519")
-    manager.run(f"ssh-keyscan {worker.address} >>/root/.ssh/known_hosts")
-    worker.run(
-        "useradd --create-home ann; echo 'ann ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ann; cd /home/ann;"
-        f"mkdir .ssh; echo '{manager.run('cat /root/.ssh/id_ed25519.pub')}' >.ssh/authorized_keys"
+def test_a_node_whose_python_is_gone_is_repaired(group: Group) -> None:
+    """It is the only manager, so no cluster answers meanwhile. The client is the wheel's environment."""
+    (machine,) = group.machines
+    python = machine.run("basename $(readlink /opt/shoal/current/bin/python)")
+    assert machine.run(f"apt-mark showmanual {python}") == python
+    machine.run(
+        "mkdir -p /root/.ssh; cd /root/.ssh; ssh-keygen -q -t ed25519 -N '' -f id_ed25519;"
+        f"ssh-keyscan {machine.address} >>known_hosts;"
+        "useradd --create-home ann; echo 'ann ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ann;"
+        "install -D -m 644 id_ed25519.pub /home/ann/.ssh/authorized_keys;"
+        "docker run --detach --pull never --name stays web sleep 1d"
     )
-    worker.run(
+    state = "docker inspect --format '{{.State.Pid}}' stays; docker node ls --quiet"
+    before = machine.run(state)
+    machine.run(
         "cd /opt/shoal; mv $(readlink current) old-python3.9; ln -sfn /opt/shoal/old-python3.9 current;"
         "for each in current/bin/python*; do ln -sf /usr/bin/python3.9 $each; done;"
         "! systemctl restart shoald"
     )
-    said = manager.type(block("docs/how-to/upgrade.md", "shoal node add").text)
-    assert "is already a worker" in said
-    eventually("it is ready", lambda: manager.run("docker node ls").count("Ready") == 2, WAIT_SECONDS, 2)
-    cluster.check()
-    assert before[0] == cluster.tasks()[0]
+    client = f"export PATH=/root/shoal/bin:$PATH SHOAL_HOST=ssh://ann@{machine.address}\n"
+    assert "is already a manager" in machine.type(
+        client + block("docs/how-to/upgrade.md", "shoal node add").text
+    )
+    assert machine.run(state) == before
