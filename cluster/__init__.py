@@ -7,6 +7,6 @@ from cluster import released
 
 released.install(__name__)
 if sys.platform == "linux" and not (hasattr(os, "pidfd_open") and hasattr(os, "memfd_create")):
-    from cluster import missing_calls
+    from cluster.system import missing_calls
 
     missing_calls.add()

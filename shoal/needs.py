@@ -9,7 +9,7 @@ from enum import StrEnum
 from functools import cache
 from importlib import resources
 
-from cluster.programs import Shortfall, shortfalls
+from cluster.system.programs import Shortfall, shortfalls
 
 MANAGERS = {
     "apt": ("apt-get", "apt-get install --no-install-recommends"),

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.errors import Unavailable
-from cluster.programs import RUNTIMES, answer
+from cluster.system.programs import RUNTIMES, answer
 from worker.runtime.launch import find_init
 from worker.runtime.spawn import find
 

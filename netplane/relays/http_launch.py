@@ -12,7 +12,7 @@ from pathlib import Path
 
 from cluster.children import python
 from cluster.errors import Unavailable
-from cluster.programs import require
+from cluster.system.programs import require
 from netplane.errors import NetworkError
 
 PROGRAM = "haproxy"

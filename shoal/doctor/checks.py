@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from cluster.programs import Ability, works
+from cluster.system.programs import Ability, works
 from shoal import needs
 from shoal.doctor.addresses import addresses
 from shoal.doctor.findings import Finding, Level

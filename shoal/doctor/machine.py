@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cluster.defaults import CLUSTER_PORT, DATA_PATH_PORT
 from cluster.objects.claims import Claim, IPNetwork
-from cluster.programs import Shortfall
+from cluster.system.programs import Shortfall
 from shoal.needs import Need
 
 CAPABILITIES = {"CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21, "CAP_SYS_RESOURCE": 24}

@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl
 
 from cluster.errors import InvalidArgument, ShoalError
-from cluster.programs import require
+from cluster.system.programs import require
 from worker.build.redaction import redacted
 from worker.build.workspace import in_thread, inside
 

@@ -37,7 +37,7 @@ async def speak(
     """Run a command with the stream as its stdin and stdout; return its exit code and its stderr.
 
     These are sockets. A program that waits in splice(2), as uutils' `cat` does, holds a pipe's lock, and the
-    event loop would stand still at that pipe.
+    event loop would be frozen at that pipe.
     """
     (entry, its_input), (output, its_output) = socket.socketpair(), socket.socketpair()
     with entry, output:

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from cluster.programs import RUNTIMES, ablest
 from cluster.released_structs import Adaptable
 from cluster.seams import SECOND
+from cluster.system.programs import RUNTIMES, ablest
 from worker.model.container import DEFAULT_SHM_SIZE, ContainerConfig, LogConfig, Rlimit, SeccompMode, Struct
 from worker.model.id_map import IdMap
 from worker.runtime.spawn import OCIProgram, find, find_program

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from pathlib import Path
 
-from cluster.programs import Ability
 from cluster.seams import Clock
+from cluster.system.programs import Ability
 from worker.model.container import ContainerConfig, ExecResult
 from worker.runtime import relayed_pipes
 from worker.runtime.directory import Layout

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from cluster import log_drivers
 from cluster.errors import InvalidArgument, ShoalError, Unavailable
-from cluster.programs import Ability, require
+from cluster.system.programs import Ability, require
 from worker import syscalls
 from worker.logs.attributes import tag_or_id
 from worker.model.container import ContainerConfig, ContainerState, MountKind, ProcessIdentity, ResourceLimits

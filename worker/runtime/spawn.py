@@ -16,8 +16,8 @@ from pathlib import Path
 import msgspec
 
 from cluster.errors import ShoalError, Unavailable
-from cluster.programs import RUNTIMES, Ability, require
 from cluster.protocol.codec import UNREADABLE
+from cluster.system.programs import RUNTIMES, Ability, require
 from worker.runtime.sealed import runnable
 from worker.syscalls import CLONE_FS, unshare
 

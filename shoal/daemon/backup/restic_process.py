@@ -15,7 +15,7 @@ from pathlib import Path
 
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects.backup import BackupStore
-from cluster.programs import oldest, require
+from cluster.system.programs import oldest, require
 from cluster.validation.backup import sftp_server
 
 PIECE = 1 << 18

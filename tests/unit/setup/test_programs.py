@@ -9,10 +9,10 @@ import pytest
 from click.testing import CliRunner
 
 import shoal
-from cluster import programs
 from cluster.errors import Unavailable
 from cluster.objects.backup import BackupStore
-from cluster.programs import REQUIREMENTS, Ability, judge, require
+from cluster.system import programs
+from cluster.system.programs import REQUIREMENTS, Ability, judge, require
 from netplane.errors import NetworkError
 from netplane.relays import http_launch
 from shoal import needs

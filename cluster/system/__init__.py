@@ -1,0 +1,1 @@
+"""What the machine's programs and its Python can do."""
