@@ -42,6 +42,11 @@ class _Reading(NamedTuple):
         pairs = zip(self.parameters, values, strict=True)
         return sum(not fits(value, each.annotation) for each, value in pairs) + self.form.removed / 2
 
+    def differs(self, other: "_Reading") -> bool:
+        """Return whether any values could tell two readings apart. Most calls by keyword read alike."""
+        pairs = zip(self.parameters, other.parameters, strict=True)
+        return any((one.name, one.annotation) != (another.name, another.annotation) for one, another in pairs)
+
     def has_stand_in(self, values: Sequence[object], others: Sequence["_Reading"]) -> bool:
         """Return whether the readings part at an object that fits none of them, such as a test's fake."""
         return any(
@@ -99,7 +104,10 @@ class Calls:
         shape = (len(args), *kwargs)
         if shape not in self._readings:
             every = (_read(form, len(args), kwargs, self.forms[0].signature) for form in self.forms)
-            self._readings[shape] = [each for each in every if each]
+            readings = [each for each in every if each]
+            self._readings[shape] = readings[:1] + [
+                each for each in readings[1:] if each.differs(readings[0])
+            ]
         readings, values = self._readings[shape], [*args, *kwargs.values()]
         if len(readings) < 2:
             return readings[0].form if readings else self.forms[0]
