@@ -1,7 +1,8 @@
 """Tells which release a call was written for, by the number, the names and the types of its arguments.
 
 The form whose annotations fit the arguments best is called. If forms fit equally well and mean different
-things, the call raises TypeError, unless a predicate decides that an adapter gives by `Annotated`.
+things, a predicate decides that an adapter gives by `Annotated`. Without one, today's form is called with a
+RuntimeWarning; between two earlier forms, the call raises TypeError.
 """
 
 import ast
@@ -123,10 +124,14 @@ class Calls:
         for other in best[1:]:
             for one, another in zip(best[0].meaning(values), other.meaning(values), strict=True):
                 if one != another:
-                    raise TypeError(
+                    message = (
                         f"{self._title}: releases differ on whether this call gives {one or 'a default'} or "
                         f"{another or 'a default'}. Pass that by keyword; today it takes {self._parameters()}"
                     )
+                    if best[0].form is not self.forms[0]:
+                        raise TypeError(message)
+                    warnings.warn(message, RuntimeWarning, stacklevel=4)
+                    return best[0].form
         return best[0].form
 
     def _parameters(self) -> str:

@@ -70,11 +70,11 @@ def test_old_keywords_and_members_lead_to_todays() -> None:
     assert table.replicated is volumes
 
 
-def test_a_call_that_two_releases_read_differently_raises() -> None:
-    with pytest.raises(TypeError, match=r"gives bounded_logs or init\. Pass that by keyword"):
-        ContainerDefaults(LogConfig(), True)
-    with pytest.raises(TypeError, match="gives half_open_timeout or body_bytes"):
-        Bounds(1, 1, 1.0, 1, 1, 1.0, 4096)
+def test_a_call_that_two_releases_read_differently_has_the_later_meaning_and_warns() -> None:
+    with pytest.warns(RuntimeWarning, match=r"gives bounded_logs or init\. Pass that by keyword"):
+        assert ContainerDefaults(LogConfig(), True).bounded_logs
+    with pytest.warns(RuntimeWarning, match="gives half_open_timeout or body_bytes"):
+        assert Bounds(1, 1, 1.0, 1, 1, 1.0, 4096).half_open_timeout == 4096
     assert Bounds(1, 1, 1.0, 1, 1, 1.0, 4.0).half_open_timeout == 4.0
 
 
