@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from cluster.extensions.http import HttpRoute
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.spec import NetworkSpec
 from cluster.values.ports import Protocol
 

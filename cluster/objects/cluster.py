@@ -12,7 +12,7 @@ from cluster.objects.notifications import Channel
 from cluster.objects.quota import Quota
 from cluster.objects.restore import Restore
 from cluster.objects.user import User
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.spec import ClusterSpec
 
 

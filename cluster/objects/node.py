@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.ingress import NodeIngress
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.spec import NodeSpec, Platform, Resources
 from cluster.states import NodeState, Role
 

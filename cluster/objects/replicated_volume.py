@@ -5,7 +5,7 @@ from typing import ClassVar
 from msgspec.structs import replace
 
 from cluster.objects.base import Record, StoreObject
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.seams import SECOND
 
 VOLUME_LEASES = "volume_leases"

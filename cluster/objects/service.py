@@ -3,7 +3,7 @@
 from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
 from cluster.states import UpdateState
 

@@ -4,7 +4,7 @@ from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.service import Endpoint
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.spec import DriverConfig, GenericResource, Limits, PortConfig, TaskSpec
 from cluster.states import TaskState
 

@@ -4,7 +4,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 
 Answer = Literal["full", "part", "silent", "away", "old"]
 """A node sent its report (full), only its clock (part), or nothing in an open session (silent); or it has no

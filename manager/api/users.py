@@ -14,7 +14,7 @@ from cluster.objects import User
 from cluster.objects.formats import TASK_RIGHTS
 from cluster.objects.user import with_removed
 from cluster.rbac import digest, new_token, rights_named, role_named
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.validation.user import MAX_USERS, WITH_STACKS, check_user, removed_names
 from cluster.values.quantities import whole
 from cluster.values.timestamps import rfc3339

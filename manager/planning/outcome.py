@@ -8,7 +8,7 @@ import msgspec
 from cluster.extensions.http import routed_names
 from cluster.extensions.registry import changed_options
 from cluster.objects import Node, Service, Task
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.spec.differences import differences
 from cluster.spec.effective import update_config
 from cluster.spec.stored_form import with_defaults

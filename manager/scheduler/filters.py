@@ -12,7 +12,7 @@ from cluster.objects import SYNC_VOLUMES, VOLUME_LEASES, ClusterImage, Node, Tas
 from cluster.objects.cluster_image import names_in
 from cluster.protocol.one_offs import ONE_OFFS
 from cluster.quotas.task_limits import limits_with
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.spec import Platform
 from cluster.volumes.replicated import is_sync
 from cluster.volumes.replicated import mounts as replicated_mounts

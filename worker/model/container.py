@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from cluster.defaults import STOP_GRACE_PERIOD
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from worker.model.edits import Edits
 from worker.model.id_map import IdMap
 

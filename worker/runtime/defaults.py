@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from cluster.released_structs import Adaptable
+from cluster.released.structs import Adaptable
 from cluster.seams import SECOND
 from cluster.system.programs import RUNTIMES, ablest
 from worker.model.container import DEFAULT_SHM_SIZE, ContainerConfig, LogConfig, Rlimit, SeccompMode, Struct

@@ -48,9 +48,7 @@ def test_python_m_shoal_is_the_shoal_command(strangers: Path) -> None:
 
 def test_code_that_is_not_installed_runs_its_own(tmp_path: Path) -> None:
     """A source tree, or a copy beside another that is installed: both processes are of one version."""
-    (tmp_path / "cluster").mkdir()
-    for name in ("__init__.py", "children.py", "released.py", "released.txt"):
-        shutil.copy(ROOT / "cluster" / name, tmp_path / "cluster")
+    shutil.copytree(ROOT / "cluster", tmp_path / "cluster")
     (tmp_path / "part.py").write_text("import sys, cluster\nprint(cluster.__file__, *sys.argv[1:])\n")
     script = tmp_path / "cluster" / "children.py"
     done = run((sys.executable, "-I", str(script), "-m", "part", "a b", "-m"), Path("/"))

@@ -57,7 +57,7 @@ PARTS = {
 }
 """The classes of the attributes that members of earlier releases lead through."""
 
-NOTES = Path(released.__file__).parents[1] / "docs/reference/release-notes.md"
+NOTES = Path(released.__file__).parents[2] / "docs/reference/release-notes.md"
 LOST = "lost"
 MISSING = object()
 
@@ -202,7 +202,7 @@ def example(annotation: Any) -> Any:
 
 
 def undecided() -> Iterator[str]:
-    """Call each form with each number of positional arguments. Yield the names where that raises."""
+    """Call each form with each number of positional arguments. Yield the names where releases differ."""
     for module, name in dict.fromkeys(each[:2] for each in subjects(("was", "by"))):
         first, _, member = name.partition(".")
         value = getattr(import_module(module), first)
@@ -224,8 +224,11 @@ def undecided() -> Iterator[str]:
                 }
                 try:
                     chosen = calls._form_of([example(each.annotation) for each in ordered[:count]], keywords)
+                except RuntimeWarning:  # warnings are errors here
+                    yield f"{module}:{name}"
+                    continue
                 except TypeError as error:
-                    if "releases differ" not in str(error):
+                    if "releases differ" not in str(error) or form is calls.forms[0]:
                         raise
                     yield f"{module}:{name}"
                     continue
@@ -234,7 +237,7 @@ def undecided() -> Iterator[str]:
                 assert read == meant, f"{module}:{name}"
 
 
-def test_no_call_is_misread_and_the_release_notes_name_those_that_raise() -> None:
+def test_no_call_is_misread_and_the_release_notes_name_the_ambiguous() -> None:
     text = NOTES.read_text().partition("can't be told apart")[2].partition("\n\n")[0]
     assert set(undecided()) == set(re.findall(r"`([\w.]+:[\w.]+)`", text))
 

@@ -12,7 +12,7 @@ import pytest
 from cluster import children, released
 from shoal.install.collisions import PACKAGES
 
-HOME = Path(released.__file__).parents[1]
+HOME = Path(released.__file__).parents[2]
 LINES = released.lines()
 
 

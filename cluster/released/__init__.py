@@ -35,7 +35,7 @@ def skip_adapters() -> None:
 
 def lines() -> list[list[str]]:
     """Return the table's lines, each as its subject, its verb and the rest."""
-    with open(os.path.join(os.path.dirname(__file__), "released.txt"), encoding="utf-8") as table:
+    with open(f"{os.path.dirname(__file__)}.txt", encoding="utf-8") as table:
         return [line.split(" ", 2) for line in table.read().splitlines() if line and line[0] != "#"]
 
 
