@@ -65,14 +65,18 @@ class _Reading(NamedTuple):
                 return bool(knows(value))
         return None
 
-    def meaning(self, values: Sequence[object]) -> list[str]:
-        """Return the parameters by today's names. An empty value for an optional one says nothing."""
-        return [
-            self.form.renamed.get(each.name, each.name)
-            if each.default is each.empty or not isinstance(value, _PLAIN) or value
-            else ""
-            for each, value in zip(self.parameters, values, strict=True)
-        ]
+    def disagreement(self, other: "_Reading", values: Sequence[object]) -> str:
+        """Return the two parameters that one value would be, or "". An empty value for two optional ones is
+        the same to both."""
+        for one, another, value in zip(self.parameters, other.parameters, values, strict=True):
+            names = (
+                self.form.renamed.get(one.name, one.name),
+                other.form.renamed.get(another.name, another.name),
+            )
+            optional = one.default is not one.empty and another.default is not one.empty
+            if names[0] != names[1] and not (optional and isinstance(value, _PLAIN) and not value):
+                return " or ".join(names)
+        return ""
 
 
 class Calls:
@@ -121,17 +125,14 @@ class Calls:
         )
         if best[0].form is self.forms[0] and best[0].has_stand_in(values, best[1:]):
             return best[0].form
-        for other in best[1:]:
-            for one, another in zip(best[0].meaning(values), other.meaning(values), strict=True):
-                if one != another:
-                    message = (
-                        f"{self._title}: releases differ on whether this call gives {one or 'a default'} or "
-                        f"{another or 'a default'}. Pass that by keyword; today it takes {self._parameters()}"
-                    )
-                    if best[0].form is not self.forms[0]:
-                        raise TypeError(message)
-                    warnings.warn(message, RuntimeWarning, stacklevel=4)
-                    return best[0].form
+        if unclear := next(filter(None, (best[0].disagreement(other, values) for other in best[1:])), ""):
+            message = (
+                f"{self._title}: releases differ on whether this call gives {unclear}. "
+                f"Pass that by keyword; today it takes {self._parameters()}"
+            )
+            if best[0].form is not self.forms[0]:
+                raise TypeError(message)
+            warnings.warn(message, RuntimeWarning, stacklevel=4)
         return best[0].form
 
     def _parameters(self) -> str:
