@@ -6,6 +6,7 @@ from cluster.objects.base import Record, StoreObject
 from cluster.released.structs import Adaptable
 from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
 from cluster.states import UpdateState
+from cluster.values.logins import login_for
 
 
 class VirtualIP(Record, frozen=True):
@@ -104,6 +105,14 @@ class Service(StoreObject, frozen=True, metaclass=Adaptable):
     sent_objects: tuple[str, ...] | None = None
     """The objects that the task template was sent with (`cluster.spec.sent_objects`); None if not known."""
     previous_sent_objects: tuple[str, ...] | None = None
+    former_logins: tuple[str, ...] = ()
+    """The logins that it had for other registries, newest first, for a rollback to their images."""
+
+    @property
+    def login(self) -> str:
+        """Return its login for the registry of its image, or ""."""
+        logins = (self.registry_auth, *self.former_logins)
+        return next((each for each in logins if login_for(each, self.spec.task_template.image)), "")
 
     @property
     def last_good(self) -> GoodVersion | None:

@@ -12,7 +12,7 @@ from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import with_defaults
 from cluster.states import UpdateState
 from cluster.values.cluster_images import is_cluster_image
-from cluster.values.logins import bound, login_for, registry_of
+from cluster.values.logins import bound, registry_of
 from manager.orchestrator.job import executed, is_job
 from manager.orchestrator.rolling_update import UNDER_WAY
 from manager.orchestrator.rollout import (
@@ -28,6 +28,8 @@ from manager.orchestrator.rollout import (
 from manager.orchestrator.snapshot import update_paused
 from manager.store import View
 from manager.task_versions import dirty, same_version
+
+_MAX_FORMER_LOGINS = 3
 
 
 def picked_up(view: View, service: Service) -> Service:
@@ -77,7 +79,7 @@ def _good_version(view: View, service: Service, spec: ServiceSpec) -> GoodVersio
     good = (previous_version(service) if failed else None) or GoodVersion(
         spec=service.spec,
         spec_version=service.spec_version,
-        registry_auth=bound(service.registry_auth, service.spec.task_template.image),
+        registry_auth=bound(service.login, service.spec.task_template.image),
     )
     if not same_version(good.spec, spec, placed_alike=False):
         return good
@@ -159,13 +161,15 @@ def with_credential(service: Service, old: Service, auth: str) -> Service:
         and _repository(good.spec) == _repository(service.spec)
     ):
         rollout = replace(rollout, good=replace(good, registry_auth=auth))
-    return replace(service, registry_auth=auth, rollout=rollout)
+    others = (service.registry_auth, *service.former_logins)
+    former = tuple(each for each in others if registry_of(each) not in ("", registry_of(auth)))
+    return replace(service, registry_auth=auth, former_logins=former[:_MAX_FORMER_LOGINS], rollout=rollout)
 
 
 def login_warnings(service: Service, old: Service | None) -> list[str]:
     """Warn when a write leaves a service with a login that is not for its image's registry."""
     login, image = service.registry_auth, service.spec.task_template.image
-    if not login or login_for(login, image) or is_cluster_image(image):
+    if not login or service.login or is_cluster_image(image):
         return []
     if old is not None and (old.registry_auth, old.spec.task_template.image) == (login, image):
         return []

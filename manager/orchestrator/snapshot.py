@@ -24,7 +24,6 @@ from cluster.rbac import STACK
 from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
-from cluster.values.logins import login_for
 from cluster.volumes.local_data import started
 from manager.constraint.enforcer import violation
 from manager.failover.awaited import NodesById, Waiting
@@ -123,7 +122,7 @@ class TaskFactory:
             held=held(service),
             log_driver=None if service.spec.task_template.log_driver else self.log_driver,
             bounded_log=self.bounded_logs,
-            registry_auth=login_for(service.registry_auth, service.spec.task_template.image),
+            registry_auth=service.login,
             not_before=not_before,
             restarts=restarts or RestartHistory(),
             trace="" if restarts else service.trace,

@@ -22,8 +22,8 @@ BOOKKEEPING = {
         "mirror_ended obsolete removed_in size skipped storage unfinished waited"
     ),
     "Service": (
-        "allows_empty_volumes job_status previous_sent_objects previous_spec rollout sent_objects "
-        "update_status"
+        "allows_empty_volumes former_logins job_status previous_sent_objects previous_spec rollout "
+        "sent_objects update_status"
     ),
     "Task": "*",
 }

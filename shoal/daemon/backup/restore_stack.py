@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cluster.api.spec_json import spec_json
 from cluster.objects import Config, Network, Secret, Service
 from cluster.values.logins import bound
+from manager.orchestrator.rollout import as_good
 from manager.store import View
 from manager.store.tables import references, stack_of
 from manager.versions.payloads import OF
@@ -46,11 +47,9 @@ async def restore_stack(proxy: ManagerProxy, state: View, stack: str, say: Calla
         name, now = service.spec.name, running.get(service.spec.name)
         if now is not None and now["ID"] == service.id and now["Version"]["Index"] == service.version:
             continue
-        good = service.last_good or service
-        spec = good.spec
-        login = bound(good.registry_auth, spec.task_template.image) or bound(
-            service.registry_auth, service.spec.task_template.image
-        )
+        good = as_good(service, service.last_good) if service.last_good else service
+        spec = service.last_good.spec if service.last_good else service.spec
+        login = bound(good.login, spec.task_template.image)
         text = json.dumps(spec_json(replace(spec, name=name)))
         for old_id, new_id in ids.items():
             text = text.replace(f'"{old_id}"', f'"{new_id}"')

@@ -95,3 +95,16 @@ def test_a_bound_login_stays_bound(fields):
     first = bound(login(**fields), "a.example/app")
     assert registry_of(first)
     assert bound(first, "b.example/app") == first
+
+
+async def test_a_rollback_brings_back_the_earlier_registry_s_login(api):
+    await api.ok(
+        "POST", "/services/create", spec("a.example/app:1"), **{"X-Registry-Auth": login(username="a")}
+    )
+    await update(api, "b.example/app:1", login(username="expired"))
+    await update(api, "b.example/app:1", login(username="b"))
+    for name in "aba":
+        assert await update(api, "b.example/app:1", query="&rollback=previous") == []
+        task = TaskFactory(random.Random(1)).new_task(stored(api), 0)
+        assert credential(task, Reference.parse(f"{name}.example/app:1")).username == name
+    assert len(stored(api).former_logins) == 1
