@@ -9,6 +9,7 @@ import re
 
 _MAX_CHARACTERS = 200
 _MARK = re.compile(r'; it wrote "|(?:exit code|exited with code) -?\d+(?P<colon>: )')
+_HOOK_COMMAND = re.compile(r"(?<=: hook) .*?(?=: exit code -?\d+\.?$|$)", re.DOTALL)
 
 
 def with_last_line(reason: str, line: str) -> str:
@@ -27,10 +28,11 @@ def command_exit(code: int, output: bytes) -> str:
 
 
 def without_output(message: str) -> str:
-    """Return a message up to its first quote. The rest goes too, since a program can print any end mark."""
-    if (mark := _MARK.search(message)) is None:
-        return message
-    return message[: mark.start("colon") if mark["colon"] else mark.start()] + "."
+    """Return a message up to its first quote. The rest goes too, since a program can print any end mark.
+    So does a hook's command line, which may hold a password."""
+    if mark := _MARK.search(message):
+        message = message[: mark.start("colon") if mark["colon"] else mark.start()] + "."
+    return _HOOK_COMMAND.sub("", message)
 
 
 def _end_of(output: bytes) -> str:

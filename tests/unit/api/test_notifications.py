@@ -246,7 +246,10 @@ async def test_one_of_two_surviving_managers_tells_of_a_lost_quorum_and_its_retu
 async def test_what_tasks_print_leaves_the_cluster_only_where_a_channel_asks(api, told, asked):
     await api.ok("DELETE", f"{PATH}/b")
     await api.ok("POST", PATH, {"Name": "a", "URL": str(told.url("/a")), "IncludeOutput": asked})
-    errors = {"crash": "task: non-zero exit (1)", "hook": f"hook x: {hook_exit(3, b'SECRET-hook')}"}
+    errors = {
+        "crash": "task: non-zero exit (1)",
+        "hook": f"hook x SECRET-argument: {hook_exit(3, b'SECRET-hook')}",
+    }
     ids = {name: await api.service(name) for name in errors}
     dump = BackupRun(warnings=(f"dump of db: {command_exit(1, b'SECRET-dump')}",), ended_at=told.clock.now())
 
@@ -273,7 +276,7 @@ async def test_what_tasks_print_leaves_the_cluster_only_where_a_channel_asks(api
     for word in ("Problem:", "Resolved:"):
         text = "".join(line for each in told.texts for line in each.splitlines() if line.startswith(word))
         assert all(cause in text for cause in ("non-zero exit (1)", "exit code 3", "exited with code 1"))
-        assert [f"SECRET-{each}" in text for each in ("log", "hook", "dump")] == [asked] * 3
+        assert [f"SECRET-{each}" in text for each in ("log", "hook", "argument", "dump")] == [asked] * 4
 
 
 @given(st.text(min_size=1), st.integers(-1, 255))
