@@ -1,7 +1,7 @@
 """This module writes an image archive's metadata: a docker-archive and an OCI layout, as `docker save`."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import msgspec
 
@@ -34,7 +34,7 @@ def documents(images: Sequence[ExportedImage]) -> dict[str, bytes]:
             members[blob_name(digest_of(content))] = content
     members["oci-layout"] = b'{"imageLayoutVersion":"1.0.0"}'
     members["index.json"] = _index(images)
-    members["manifest.json"] = msgspec.json.encode([_docker_image(image) for image in images])
+    members["manifest.json"] = msgspec.json.encode([_docker_image(image) for image in _merged(images)])
     return members
 
 
@@ -75,6 +75,15 @@ def _annotations(reference: Reference) -> dict[str, str]:
         "io.containerd.image.name": str(reference),
         "org.opencontainers.image.ref.name": reference.tag,
     }
+
+
+def _merged(images: Iterable[ExportedImage]) -> Iterable[ExportedImage]:
+    """Return each image once, with all its names."""
+    merged: dict[bytes, ExportedImage] = {}
+    for image in images:
+        earlier = merged[image.config].references if image.config in merged else ()
+        merged[image.config] = replace(image, references=(*earlier, *image.references))
+    return merged.values()
 
 
 def _docker_image(image: ExportedImage) -> dict[str, object]:

@@ -241,7 +241,9 @@ async def saved_tags(node: Node, *names: str) -> list[str]:
         with tarfile.open(fileobj=io.BytesIO(await answer.read())) as archive:
             manifest = archive.extractfile("manifest.json")
             assert manifest is not None
-            return sorted(tag for image in json.load(manifest) for tag in image["RepoTags"] or ())
+            images = json.load(manifest)
+            assert len({image["Config"] for image in images}) == len(images), "each image stands once"
+            return sorted(tag for image in images for tag in image["RepoTags"] or ())
 
 
 async def test_a_name_without_a_tag_saves_all_its_tags(node: Node) -> None:
@@ -253,6 +255,7 @@ async def test_a_name_without_a_tag_saves_all_its_tags(node: Node) -> None:
     assert await saved_tags(node, "app:1", "app", "app/other") == ["app/other:2", "app:1", "app:latest"]
     await node.store.tag("app:1", "a.example/app:4")
     assert await saved_tags(node, "a.example:443/app") == ["a.example/app:4"]
+    assert await saved_tags(node, "app:1", "a.example/app") == ["a.example/app:4", "app:1"]
     assert await saved_tags(node, "app:latest") == ["app:latest"]
     assert await saved_tags(node, hex_of(node.store.get("app:1").id)[:12]) == []
     async with node.client.get("/v1.55/images/get", params=[("names", "app"), ("names", "none")]) as answer:
