@@ -61,6 +61,7 @@ class SecureShell:
             "PidFile": "none",
             "Subsystem": "sftp internal-sftp",
             "SetEnv": " ".join(f"{name}={self._playground.environment(host)[name]}" for name in passed),
+            **_helpers(program),
         }
         command = [str(program), "-D", "-e", "-f", "/dev/null"]
         command += [word for name, value in options.items() for word in ("-o", f"{name}={value}")]
@@ -79,6 +80,13 @@ class SecureShell:
         for process in self._servers:
             process.terminate()
             process.wait(timeout=10)
+
+
+def _helpers(program: Path) -> dict[str, Path]:
+    """The options that name the programs into which the server is split since OpenSSH 9.8."""
+    folder = program.parents[1] / "lib/openssh"
+    helpers = {"SshdSessionPath": folder / "sshd-session", "SshdAuthPath": folder / "sshd-auth"}
+    return {option: path for option, path in helpers.items() if path.exists()}
 
 
 def _libraries(program: Path) -> dict[str, str]:
