@@ -1,11 +1,12 @@
 """Read tests/flaky.txt and tests/skips.txt, which say what a run may excuse.
 
 A line has a pattern for test ids and, after a blank, a reason; `*` stands for any text. The lines after
-`[aarch64]` hold only on that processor.
+`[aarch64]` hold only on that processor, and those after `[without PROGRAM]` only where that is missing.
 """
 
 import platform
 import re
+import shutil
 import subprocess
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -27,7 +28,7 @@ def parse(text: str, machine: str = platform.machine()) -> list[Entry]:
     entries, holds = [], True
     for line in map(str.strip, text.splitlines()):
         if line.startswith("["):
-            holds = line == f"[{machine}]"
+            holds = line == f"[{machine}]" or (line.startswith("[without ") and not shutil.which(line[9:-1]))
         elif line and not line.startswith("#"):
             tests, _, reason = line.partition(" ")
             if not reason:

@@ -98,6 +98,11 @@ def test_a_section_holds_on_its_processor_only() -> None:
         lists.parse("a\n")
 
 
+def test_a_section_holds_only_where_its_program_is_missing() -> None:
+    text = "[without sh]\na why\n[without no-such-program]\nb why not\n"
+    assert lists.parse(text) == [Entry("b", "why not")]
+
+
 def test_growth_of_a_list_is_seen_also_after_its_commit(tmp_path: Path) -> None:
     path = tmp_path / "flaky.txt"
 
