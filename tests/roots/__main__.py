@@ -1,7 +1,7 @@
 """`make test-roots`: the README's first commands in minimal Debian systems, and again after a power cut.
 
-Says for each run how it ended, when it said its first word, and how long the set-up took. Needs root,
-debootstrap and a way to the package servers; some minutes for each system.
+Says for each run how it ended, when it said its first word, and how long the set-up took. `make test` runs a
+sample, unless --tests says otherwise. Needs root, debootstrap and a way to the package servers.
 """
 
 import argparse
@@ -19,11 +19,12 @@ from tests.roots.root import Root, fresh
 
 SUITES = ("bookworm", "trixie")
 CACHE = Path("/var/cache/shoal/roots")
-FIRST = "\n".join(
-    line
-    for line in block("README.md", "sudo apt-get install make").text.splitlines()
-    if "make test" not in line  # that is CI's
+*_DEMO, TEST = block("README.md", "sudo apt-get install make").text.splitlines()
+FIRST = "\n".join(_DEMO)
+SOME_TESTS = (
+    "test_secrets or test_system_addresses or test_certificates.py or test_remote_access or test_monitoring"
 )
+"""A little of each stage, and what uses the programs that are unpacked; all tests take an hour."""
 BEGINS = "Starting 3 hosts"
 """The demo's first step: before it is the set-up."""
 
@@ -63,6 +64,7 @@ def runs(root: Root, out: TextIO) -> Iterator[tuple[str, Result]]:
                 with start(".venv/bin/shoal", "playground", "down") as down:
                     out.write(down.communicate()[0])
                 yield "playground down", Result(down.returncode, 0, 0)
+                yield "make test", demo(start, out, TEST)
                 yield (
                     "CRIU",
                     demo(start, out, block("docs/how-to/containers.md", "sudo apt-get install criu").text),
@@ -76,13 +78,14 @@ def main() -> int:
         "suites", nargs="*", default=SUITES, metavar="SUITE", help="Debian's names of releases"
     )
     parser.add_argument("--output", type=Path, default=Path("build/roots.txt"), help="what the demo printed")
+    parser.add_argument("--tests", default=SOME_TESTS, help="pytest's -k for `make test`; '' for all tests")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that nothing stays mounted or running
     options.output.parent.mkdir(parents=True, exist_ok=True)
     failed = False
     with options.output.open("w") as out:
         for suite in options.suites:
-            with fresh(suite, CACHE, Path(shoal.__file__).parent.parent) as root:
+            with fresh(suite, CACHE, Path(shoal.__file__).parent.parent, options.tests) as root:
                 for name, result in runs(root, out):
                     summary = (
                         f"{suite}, {name}: exit status {result.status}, first word after "

@@ -1,6 +1,7 @@
 """A minimal Debian in a folder, entered as a container is: with its own root, processes and devices."""
 
 import os
+import shlex
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
@@ -16,8 +17,6 @@ SETTINGS = {
     "etc/sudoers.d/reader": "Defaults !env_reset\n",
 }
 """The reader says yes to apt; the way to the package servers is in the environment."""
-SOME_TESTS = "-k 'test_secrets or test_system_addresses'"
-"""What `make test` runs there: a little of each stage, since all takes half an hour."""
 
 _BOOT = """
 bind() { mkdir -p "$1" "$root/$2"; mount --bind "$1" "$root/$2"; }
@@ -57,7 +56,8 @@ def base(suite: str, cache: Path) -> Path:
 class Root:
     """One such system, with a clone of this repository in /root/shoal."""
 
-    def __init__(self, folder: Path, suite: str, cache: Path) -> None:
+    def __init__(self, folder: Path, suite: str, cache: Path, tests: str) -> None:
+        self._tests = tests
         self._settings = {"root": str(folder), "suite": suite, "cache": str(cache)}
 
     @contextmanager
@@ -78,7 +78,7 @@ class Root:
                     enter += ["sh", "-ec", 'cd /root/shoal; exec "$@"', "sh"]
                     return subprocess.Popen(
                         [*enter, *command],
-                        env=_environment(),
+                        env=_environment(self._tests),
                         text=True,
                         stdin=subprocess.DEVNULL,
                         stdout=subprocess.PIPE,
@@ -94,7 +94,7 @@ def _playground() -> Path:
     return Path(f"/var/lib/playground-{os.getpid()}")
 
 
-def _environment() -> dict[str, str]:
+def _environment(tests: str) -> dict[str, str]:
     """What a root shell has there, and this machine's way to the package servers.
 
     Control groups are the machine's, where the usual playground's name may be taken: it gets another folder.
@@ -102,13 +102,13 @@ def _environment() -> dict[str, str]:
     ways = {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
     if "PIP_CERT" in os.environ:
         ways["PIP_CERT"] = "/etc/pip-certificates.pem"
-    own = {"SHOAL_PLAYGROUND_DIR": str(_playground()), "PYTEST_ADDOPTS": SOME_TESTS}
+    own = {"SHOAL_PLAYGROUND_DIR": str(_playground()), "PYTEST_ADDOPTS": f"-k {shlex.quote(tests)}"}
     return {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "TERM": "dumb"} | own | ways
 
 
 @contextmanager
-def fresh(suite: str, cache: Path, source: Path) -> Iterator[Root]:
-    """A system as it comes, gone at the end."""
+def fresh(suite: str, cache: Path, source: Path, tests: str) -> Iterator[Root]:
+    """A system as it comes, gone at the end. `make test` runs there what `tests` selects, as pytest's -k."""
     folder = cache / f"{suite}.root"
     _remove(folder)
     folder.mkdir(parents=True)
@@ -120,7 +120,7 @@ def fresh(suite: str, cache: Path, source: Path) -> Iterator[Root]:
             (folder / name).write_text(text)
         if certificates := os.environ.get("PIP_CERT"):
             shutil.copy(certificates, folder / "etc/pip-certificates.pem")
-        yield Root(folder, suite, cache)
+        yield Root(folder, suite, cache, tests)
     finally:
         Playground(_playground()).down()  # its control groups; all else of it went with the system
         _remove(folder)
