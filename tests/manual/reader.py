@@ -98,9 +98,11 @@ def _stand_ins(directory: Path) -> Path:
 class Reader:
     """One shell, in which a page's blocks are run one after the other."""
 
-    def __init__(self, shell: Sequence[str], environment: Mapping[str, str], directory: Path) -> None:
-        """Args: directory: an empty folder; the reader's home is made there."""
-        self._directory = directory
+    def __init__(
+        self, shell: Sequence[str], environment: Mapping[str, str], directory: Path, seconds: float = SECONDS
+    ) -> None:
+        """The reader's home is made in the folder `directory`. A block may take `seconds`."""
+        self._directory, self._seconds = directory, seconds
         home = directory / "home"
         home.mkdir()
         self._shell = subprocess.Popen(
@@ -127,8 +129,8 @@ class Reader:
         self._shell.stdin.flush()
         end, printed = f"{_MARK}\n".encode(), b""
         while not printed.endswith(end):
-            ready, _, _ = select.select([self._shell.stdout], [], [], SECONDS)
-            assert ready, f"not done after {SECONDS:.0f} s: {self._written()}"
+            ready, _, _ = select.select([self._shell.stdout], [], [], self._seconds)
+            assert ready, f"not done after {self._seconds:.0f} s: {self._written()}"
             more = os.read(self._shell.stdout.fileno(), 65536)
             assert more, f"the shell has ended: {printed.decode()}{self._written()}"
             printed += more

@@ -62,6 +62,13 @@ def program(name: str) -> Path | None:
     return Path(found).resolve() if (found := shutil.which(name, path=path)) else None
 
 
+def libraries(path: Path) -> str:
+    """Return the LD_LIBRARY_PATH of the libraries that were unpacked with a program."""
+    root = path.parents[3 if path.parts[-4:-2] == ("usr", "lib") else 2]
+    patterns = ("usr/lib/*-linux-gnu", "usr/lib/*-linux-gnu/systemd", "lib/*-linux-gnu")
+    return ":".join(str(each) for pattern in patterns for each in root.glob(pattern))
+
+
 def directory(port: int) -> str:
     """Return the URL of a Pebble's directory."""
     return f"https://ca.shoal.test:{port}/dir"
@@ -124,10 +131,7 @@ class Internet:
         """Run a program until the playground ends, with the libraries that were unpacked beside it."""
         path = program(name)
         assert path is not None
-        root = path.parents[3 if path.parts[-4:-2] == ("usr", "lib") else 2]
-        patterns = ("usr/lib/*-linux-gnu", "usr/lib/*-linux-gnu/systemd", "lib/*-linux-gnu")
-        libraries = shlex.quote(":".join(str(each) for pattern in patterns for each in root.glob(pattern)))
-        command = f"LD_LIBRARY_PATH={libraries} {settings} setsid {path} {arguments}"
+        command = f"LD_LIBRARY_PATH={shlex.quote(libraries(path))} {settings} setsid {path} {arguments}"
         self._cluster.playground.run(
             box, ["sh", "-c", f"{command} </dev/null >>{self.folder}/{name}.log 2>&1 &"]
         )
