@@ -1,12 +1,14 @@
 """Networks whose subnets a node also uses outside the cluster, and what to do. Pure."""
 
 import functools
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator
 from ipaddress import ip_network
 
 from cluster.objects import Network, Node, NodeSubnet
 from cluster.objects.claims import Claim, Use, conflict, reported
+from cluster.spec import NetworkSpec
 from cluster.states import NodeState
 from manager.explain.words import host, sentence
 from manager.overview.problem import Problem
@@ -14,10 +16,6 @@ from manager.store import View
 
 _MAX_NAMES = 5
 _ANEW = "Remove it and create it again, without `--subnet` or with one that is free there."
-_INGRESS = (
-    "Unpublish all ports and host names, run `docker network rm ingress` and `docker network create -d "
-    "overlay --ingress ingress`, and publish them again."
-)
 _BRIDGE = "Create it again there with another `--subnet`; for the default bridge, set `bip` in daemon.json."
 _POOL = "If the pool has no other subnet, change it: `shoal swarm update --default-addr-pool POOL`."
 
@@ -51,8 +49,19 @@ def _of_overlays(view: View, seen: View, nodes: list[Node]) -> Iterator[tuple[st
             first, *others = holders[claim]
             whose = f"node {host(view, first)}" + (f" and {len(others)} more" if others else "")
             text = _text(f"network {network.spec.name}", subnets, claim, whose)
-            advice = f"{_INGRESS if network.spec.ingress else _ANEW} {_POOL}"
+            advice = f"{_ingress_anew(network.spec) if network.spec.ingress else _ANEW} {_POOL}"
             yield network.spec.name, Problem(f"network/{network.id}", text, advice)
+
+
+def _ingress_anew(spec: NetworkSpec) -> str:
+    """The new network has all settings of the old one but its subnets."""
+    flags = ["--ipv6"] if spec.enable_ipv6 else []
+    for flag, pairs in (("--opt", spec.options), ("--label", spec.labels)):
+        for key, value in sorted((pairs or {}).items()):
+            flags += flag, f"{key}={value}" if value else key
+    create = shlex.join(["docker", "network", "create", "-d", "overlay", "--ingress", *flags, spec.name])
+    remove = shlex.join(["docker", "network", "rm", spec.name])
+    return f"Unpublish all ports and host names, run `{remove}` and `{create}`, and publish them again."
 
 
 def _of_bridges(view: View, nodes: list[Node]) -> Iterator[tuple[str, Problem]]:

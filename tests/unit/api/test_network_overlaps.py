@@ -46,6 +46,18 @@ async def test_overlays_are_one_line_and_a_notification_each(api: Api) -> None:
     assert [each.key for each in single(network_problems(view, view))] == ["network/ingress", "network/app"]
 
 
+async def test_ingress_comes_back_with_its_settings(api: Api) -> None:
+    await api.node("n1", "host1", description=NodeDescription(hostname="host1", subnets=CLOUD))
+    options = {"encrypted": "", "com.docker.network.driver.mtu": "1300"}
+    spec = NetworkSpec(name="mesh", ingress=True, enable_ipv6=True, options=options, labels={"a": "b c"})
+    await api.put(Network(id="mesh", spec=spec, subnets=(Subnet(subnet="10.0.0.0/24", gateway=""),)))
+    (line,) = await overlaps(api)
+    assert (
+        "`docker network rm mesh` and `docker network create -d overlay --ingress --ipv6 "
+        "--opt com.docker.network.driver.mtu=1300 --opt encrypted --label 'a=b c' mesh`"
+    ) in line
+
+
 async def test_a_local_network_on_a_name_server(api: Api) -> None:
     bridges = (
         NodeSubnet(subnet=f"10.0.{number}.0/24", link=f"br{number}", network=True) for number in (0, 1)
