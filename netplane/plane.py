@@ -219,7 +219,13 @@ class NetPlane:
         sandboxes = self._residents
         networks = Networks(local, overlays, records)
         names = Names(
-            records, sandboxes, networks.name, self._withdrawn, local.segments, host_servers.current
+            records,
+            sandboxes,
+            networks.name,
+            self._withdrawn,
+            local.segments,
+            host_servers.current,
+            lambda: local.name_servers,
         )
         watching = RulesMonitor(self._restore_rules, self._look_around)
         routes = self._routes = HostRoutes(

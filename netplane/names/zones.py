@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from cluster.protocol.dataplane import EndpointRecord, PublishedPort
 from netplane.kernel import netns
-from netplane.model import SandboxRecord, Segment, default_interface, default_interface6
+from netplane.model import Interface, SandboxRecord, Segment, default_interface, default_interface6
 from netplane.names.dns import upstream
 from netplane.names.dns.server import ResolverConfig
 from netplane.names.dns.services import build_services
@@ -43,10 +43,12 @@ class Names:
         withdrawn: Collection[str],
         bridges: Callable[[], Iterable[Segment]] = tuple,
         host_servers: Callable[[], tuple[str, ...]] = tuple,
+        outside_servers: Callable[[], Collection[object]] = tuple,
     ) -> None:
         """Args: bridges: returns the bridges of the local networks. host_servers: returns the host's DNS
-        servers.
+        servers. outside_servers: returns the addresses of those that are outside Shoal's networks.
         """
+        self._outside_servers = outside_servers
         self._host_servers = host_servers
         self._records = records
         self._bridges = bridges
@@ -179,6 +181,8 @@ class Names:
     ) -> socket.socket:
         """A socket in the host's namespace; in the sandbox's if only that reaches the server. Raises OSError
         for one in a network that the sandbox is not in: the host reaches all of them, its packets don't."""
+        if _address(server) in self._outside_servers() and _means_the_hosts(record, server):
+            return await upstream.host_socket(server, family, kind)
         if not _within(record, server):
             if network_id := self._behind_a_wall(server):
                 self._warn(record, server, network_id)
@@ -256,17 +260,31 @@ def servers_of(record: SandboxRecord, host: tuple[str, ...]) -> tuple[str, ...]:
     """Return a sandbox's upstream DNS servers: the user's, else the host's. A sandbox without a default route
     gets only servers in its own networks, so that DNS queries can't carry data out."""
     servers = record.spec.dns.servers or host
-    if default_interface(record.interfaces) is not None or default_interface6(record.interfaces) is not None:
-        return servers
-    return tuple(server for server in servers if _within(record, server))
+    return servers if _leads_out(record) else tuple(server for server in servers if _within(record, server))
+
+
+def _leads_out(record: SandboxRecord) -> bool:
+    return (default_interface(record.interfaces) or default_interface6(record.interfaces)) is not None
+
+
+def _means_the_hosts(record: SandboxRecord, server: str) -> bool:
+    """Whether the address of a name server of the host's means that server to a sandbox, though a network
+    may have it too. It does not on a LAN that the sandbox is on, or if the user named a neighbour."""
+    named = bool(record.spec.dns.servers)
+    direct = [each for each in record.interfaces if each.kind or (named and not each.ingress)]
+    return _leads_out(record) and not _on_links(direct, server)
 
 
 def _within(record: SandboxRecord, server: str) -> bool:
     """Whether a server is in one of the sandbox's networks, and only from there to be reached."""
+    return _on_links(record.interfaces, server)
+
+
+def _on_links(interfaces: Iterable[Interface], server: str) -> bool:
     address = _address(server)
     return address is not None and any(
         address in ipaddress.ip_network(cidr, strict=False)
-        for each in record.interfaces
+        for each in interfaces
         for cidr in (each.cidr, each.cidr6, *each.neighbours)
         if cidr
     )
