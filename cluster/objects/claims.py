@@ -29,6 +29,11 @@ class Use(StrEnum):
     """The cloud network behind the default route. The host can't see its size, so this is an estimate."""
     SSH_CLIENT = "ssh client"
     """New subnets avoid it. Its connections need no claim: replies return the way that they came."""
+    PEER = "peer"
+    """The other end of any other connection of the host's. New subnets avoid it."""
+
+
+_PASSING = (Use.SSH_CLIENT, Use.PEER)
 
 
 class Claim(NamedTuple):
@@ -42,11 +47,23 @@ class Claim(NamedTuple):
         return self.subnet.version == subnet.version and self.subnet.overlaps(subnet)
 
     @property
+    def is_firm(self) -> bool:
+        """Return whether the claim takes addresses from an overlay's containers, which is then a conflict.
+
+        Connections come and go, a route to all of 10.0.0.0/8 says as little as the default route, and an
+        IPv6 site is meant to be divided.
+        """
+        if self.use is Use.ROUTE:
+            return self.subnet.prefixlen >= _SITE_PREFIX[self.subnet.version]
+        return self.subnet.version == 4 if self.use is Use.SITE else self.use not in _PASSING
+
+    @property
     def harm(self) -> str:
         """Return what a network that overlaps the claim can't do."""
         if self.use is Use.LINK:
             return "it can't be on such a node"
-        return "its containers can't reach machines outside at those addresses"
+        harm = "its containers can't reach machines outside at those addresses"
+        return f"{harm}, nor the node its containers" if self.use in (Use.ROUTE, Use.SITE) else harm
 
     def __str__(self) -> str:
         single = self.subnet.num_addresses == 1
@@ -73,7 +90,7 @@ def at(address: str, use: Use) -> list[Claim]:
     if single.is_loopback or single.is_link_local or single.is_unspecified:
         return []
     around = site(single)
-    if use is Use.SSH_CLIENT:  # it comes and goes, and routes must not change with it
+    if use in _PASSING:  # it comes and goes, and routes must not change with it
         around = [each._replace(use=use) for each in around]
     return [Claim(single, use), *around]
 
@@ -88,17 +105,7 @@ def reported(entry: NodeSubnet) -> Claim | None:
 
 
 def conflict(subnets: Iterable[IPNetwork], claims: Iterable[Claim]) -> Claim | None:
-    """Return the narrowest claim that a network with these subnets hides from its containers, or None.
-
-    A route to all of 10.0.0.0/8 says too little to be a conflict, and an IPv6 site is meant to be divided.
-    """
+    """Return the narrowest firm claim that overlaps a network with these subnets, or None."""
     wanted = list(subnets)
-    hidden = [
-        claim
-        for claim in claims
-        if claim.use is not Use.SSH_CLIENT
-        and not (claim.use is Use.ROUTE and claim.subnet.prefixlen < _SITE_PREFIX[claim.subnet.version])
-        and not (claim.use is Use.SITE and claim.subnet.version == 6)
-        and any(map(claim.overlaps, wanted))
-    ]
+    hidden = [claim for claim in claims if claim.is_firm and any(map(claim.overlaps, wanted))]
     return min(hidden, key=lambda claim: (claim.subnet.num_addresses, str(claim)), default=None)

@@ -3,10 +3,12 @@
 pyroute2 takes a hundred times as long to read them, and they are read whenever a container starts.
 """
 
+import contextlib
 import errno
 import socket
 import struct
 from collections import defaultdict
+from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import NamedTuple
 
@@ -39,6 +41,7 @@ UNICAST, OWN_ADDRESS = 1, 2
 _NEWROUTE, _DELROUTE, _GETROUTE, _GETNEIGH, _NEWRULE, _DELRULE, _GETRULE = 24, 25, 26, 30, 32, 33, 34
 _DST, _OIF, _GATEWAY, _METRIC, _SOURCE, _MULTIPATH, _TABLE, _VIA = 1, 4, 5, 6, 7, 9, 15, 18
 _FROM, _IIFNAME, _PRIORITY, _MARK, _MASK, _UIDS, _PROTOCOL = 2, 3, 6, 10, 16, 20, 21
+_RULE_GROUPS = 1 << 7 | 1 << 18  # RTNLGRP_IPV4_RULE, RTNLGRP_IPV6_RULE
 _NDA_IFINDEX, _PERMANENT = 8, 0x80
 _APPEND, _ONLINK, _CLONED, _TO_TABLE = 0x800, 4, 0x200, 1
 _SCOPE_LINK, _SCOPE_HOST, _SCOPE_ANY = 253, 254, 255
@@ -77,19 +80,20 @@ class Rule(NamedTuple):
 
 
 def routes(host: NetlinkSocket) -> list[Route]:
-    """Return the routes of the tables main and local, and of Shoal's."""
+    """Return the routes of all tables."""
     listed = []
     for body in host.dump(message(_GETROUTE, 0, bytes(_HEADER.size))):
         family, length, _, _, _, protocol, _, kind, flags = _HEADER.unpack_from(body)
         if family not in _FAMILIES.values() or flags & _CLONED:
             continue
         has = attributes(body[_HEADER.size :])
-        if (table := _number(has, _TABLE)) not in (MAIN, LOCAL, NETWORKS, UNDERLAY):
-            continue
+        table = _number(has, _TABLE)
         destination = has.get(_DST, bytes(4 if family == socket.AF_INET else 16))
         link = _number(has, _OIF) or (_NEXTHOP.unpack_from(has[_MULTIPATH])[3] if _MULTIPATH in has else 0)
         source = str(ip_address(has[_SOURCE])) if _SOURCE in has else ""
-        subnet, metric = ip_network((destination, length)), _number(has, _METRIC)
+        subnet = ip_network((destination, length))
+        # IPv6 turns the metric 0 into 1024 for all but the kernel, and yet it is the same address.
+        metric = 0 if kind == OWN_ADDRESS else _number(has, _METRIC)
         onlink = bool(flags & _ONLINK)
         listed.append(Route(table, subnet, link, protocol, kind, source, metric, _via(has), onlink))
     return listed
@@ -129,25 +133,40 @@ def route_message(route: Route, *, add: bool) -> bytes:
 
 def rules(host: NetlinkSocket) -> set[Rule]:
     """Return the rules that lead to Shoal's tables."""
-    listed = set()
+    return {each for each in all_rules(host) if each.table in (NETWORKS, UNDERLAY)}
+
+
+def all_rules(host: NetlinkSocket) -> Iterator[Rule]:
+    """Yield everybody's rules, without the selectors that Shoal does not use."""
     for body in host.dump(message(_GETRULE, 0, bytes(_HEADER.size))):
         family, to_length, from_length = body[:3]
         has = attributes(body[_HEADER.size :])
-        if family in _FAMILIES.values() and (table := _number(has, _TABLE)) in (NETWORKS, UNDERLAY):
-            listed.add(
-                Rule(
-                    4 if family == socket.AF_INET else 6,
-                    _number(has, _PRIORITY),
-                    table,
-                    _number(has, _MARK),
-                    _number(has, _MASK),
-                    ip_network((has[_FROM], from_length), strict=False) if _FROM in has else None,
-                    ip_network((has[_DST], to_length), strict=False) if _DST in has else None,
-                    has.get(_IIFNAME, b"").rstrip(b"\0").decode(errors="replace"),
-                    struct.unpack("=II", has[_UIDS])[0] if _UIDS in has else None,
-                )
+        if family in _FAMILIES.values():
+            yield Rule(
+                4 if family == socket.AF_INET else 6,
+                _number(has, _PRIORITY),
+                _number(has, _TABLE),
+                _number(has, _MARK),
+                _number(has, _MASK),
+                ip_network((has[_FROM], from_length), strict=False) if _FROM in has else None,
+                ip_network((has[_DST], to_length), strict=False) if _DST in has else None,
+                has.get(_IIFNAME, b"").rstrip(b"\0").decode(errors="replace"),
+                struct.unpack("=II", has[_UIDS])[0] if _UIDS in has else None,
             )
-    return listed
+
+
+def rule_events() -> socket.socket:
+    """Return a non-blocking socket that gets a message whenever a rule is added or deleted."""
+    events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, ROUTE)
+    events.bind((0, _RULE_GROUPS))
+    return events
+
+
+def discard_events(events: socket.socket) -> None:
+    """Read all waiting messages of `rule_events`."""
+    with contextlib.suppress(OSError):  # none is left, or some were lost
+        while events.recv(1):
+            pass
 
 
 def rule_message(rule: Rule, *, add: bool) -> bytes:

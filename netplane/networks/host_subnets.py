@@ -1,7 +1,7 @@
 """This module lists the host's subnets for the managers, so that cluster networks avoid them."""
 
-import ipaddress
 import socket
+from ipaddress import IPv4Network, collapse_addresses
 
 from cluster.objects import NodeSubnet
 from cluster.objects.claims import Use
@@ -25,7 +25,11 @@ def read_subnets() -> tuple[NodeSubnet, ...]:
     }
     near = {subnet for subnet, _ in connected}
     own = {name for _, name in socket.if_nameindex() if is_overlay(name)}
-    far = ipaddress.collapse_addresses(each for each in links.routed_subnets(own) if each not in near)
+    claimed = seen.claims()
+    far = {*links.routed_subnets(own), *(each.subnet for each in claimed if each.use is Use.ROUTE)} - near
+    if len(far) > _MAX_ROUTES:  # only then: a narrow route is a conflict, the wide one around it is none
+        four = {each for each in far if isinstance(each, IPv4Network)}
+        far = {*collapse_addresses(four), *(far - four)}
     return (
         *(
             NodeSubnet(subnet=str(subnet), link=link, network=link in seen.bridges.values())
@@ -33,11 +37,13 @@ def read_subnets() -> tuple[NodeSubnet, ...]:
         ),
         *(
             NodeSubnet(subnet=str(each))
-            for each in sorted(far, key=lambda subnet: (subnet.prefixlen, subnet))[:_MAX_ROUTES]
+            for each in sorted(far, key=lambda subnet: (subnet.version, subnet.prefixlen, subnet))[
+                :_MAX_ROUTES
+            ]
         ),
         *(
             NodeSubnet(subnet=str(each.subnet), use=each.use.value)
-            for each in dict.fromkeys((*seen.claims(), *claims.ssh_clients()))
+            for each in dict.fromkeys((*claimed, *seen.peers()))
             if each.use not in (Use.LINK, Use.ROUTE)
         ),
     )

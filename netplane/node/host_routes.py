@@ -1,6 +1,7 @@
 """The host's routes into Shoal's networks are kept as `netplane.networks.route_plan` wants them."""
 
 import asyncio
+import contextlib
 import errno
 import logging
 import time
@@ -26,6 +27,7 @@ from netplane.relays.http_launch import USER as PROXY_USER
 log = logging.getLogger("shoal.netplane")
 
 _LOOK_SECONDS = 10.0
+_REST_SECONDS = 0.2
 _DONE_ALREADY = (errno.EEXIST, errno.ESRCH, errno.ENOENT, errno.EADDRNOTAVAIL)
 _LINK_IS_AWAY = (errno.ENODEV, errno.ENETDOWN)  # its repair brings the routes too
 
@@ -66,14 +68,16 @@ class HostRoutes:
         ]
         self._local.name_servers = name_servers(claims)
         versions = (4, 6) if sysctl.has_ipv6() else (4,)
-        rules = {rule for version in versions for rule in route_plan.fixed_rules(version, PROXY_USER)}
+        everybodys = list(routing.all_rules(self._host))
+        first = {version: route_plan.first_priority(version, everybodys) for version in (4, 6)}
+        rules = {rule for each in versions for rule in route_plan.fixed_rules(each, PROXY_USER, first[each])}
         bridges, wanted, present = {}, set[Route](), set[Route]()
         for segment in segments:
             subnets = [subnet for subnet, _ in route_plan.subnets(segment)]
             near = [claim for claim in claims if any(map(claim.overlaps, subnets))]
             routes = self._planned(segment, seen.neighbours.get(segment.index, ()), near)
             bridges[segment.network_id] = segment, near, routes
-            rules |= route_plan.own_address_rules(segment, routes)
+            rules |= route_plan.own_address_rules(segment, routes, first)
             wanted |= routes
             present |= {each for each in seen.routes if _is_managed(each, segment)}
         self._bridges = bridges
@@ -105,7 +109,7 @@ class HostRoutes:
                 log.warning("the host's routes to containers are changed later: %s", error)
 
     async def tend(self) -> None:
-        """Follow the host's name servers and routes, until cancelled."""
+        """Follow the host's name servers, routes and routing rules, until cancelled."""
 
         def timed() -> float:
             began = time.thread_time()
@@ -113,13 +117,20 @@ class HostRoutes:
             return time.thread_time() - began
 
         took = 0.0
-        while True:
-            await asyncio.sleep(max(_LOOK_SECONDS, 100 * took))  # a million routes take seconds
-            try:
-                async with self._work.lock:
-                    took = await self._work.run(timed)
-            except NetworkError as error:
-                log.warning("the host's routes can't be checked, and will be tried again: %s", error)
+        with routing.rule_events() as events:
+            while True:
+                with contextlib.suppress(OSError):  # the time is over, or events were lost
+                    async with asyncio.timeout(
+                        max(_LOOK_SECONDS, 100 * took)
+                    ):  # a million routes take seconds
+                        await asyncio.get_running_loop().sock_recv(events, 1)
+                await asyncio.sleep(max(_REST_SECONDS, 10 * took))  # rules come in groups
+                routing.discard_events(events)
+                try:
+                    async with self._work.lock:
+                        took = await self._work.run(timed)
+                except NetworkError as error:
+                    log.warning("the host's routes can't be checked, and will be tried again: %s", error)
 
     def flaws(self, links: Collection[int] | None) -> dict[str, str]:
         """Describe the routes that others took from these bridges (None: from any), by network."""
@@ -170,7 +181,9 @@ class HostRoutes:
 
     def _copy_underlay(self, seen: Surroundings, own: Collection[Route]) -> None:
         networks = {each.subnet for each in (*own, *seen.routes) if each.table == routing.NETWORKS}
-        wanted = route_plan.underlay_routes(seen.foreign_routes(), networks)
+        foreign = [each for each in seen.foreign_routes() if each.table == routing.MAIN]
+        wanted = route_plan.underlay_routes(foreign, networks)
+        wanted |= route_plan.sourced_routes(foreign, seen.routes, own)
         present = {each for each in seen.routes if each.table == routing.UNDERLAY}
         try:
             # The kernel may take two routes that differ in a detail for one, so the old ones go first.
@@ -183,6 +196,8 @@ class HostRoutes:
 def _is_managed(route: Route, segment: Segment) -> bool:
     """Whether a route is Shoal's to delete, unless it is wanted. What an admin added is not."""
     if route.link != segment.index or route.protocol not in (routing.KERNEL, routing.SHOAL):
+        return False
+    if route.table not in (routing.MAIN, routing.LOCAL, routing.NETWORKS):
         return False
     if route.table == routing.NETWORKS or route.protocol == routing.SHOAL:
         return True

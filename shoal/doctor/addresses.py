@@ -42,7 +42,7 @@ def read() -> tuple[list[Claim], list[tuple[str, IPNetwork]]]:
 
 def addresses(machine: Machine) -> Iterator[Finding]:
     """Check the networks that the machine has, and before it is in a cluster, those that it may meet."""
-    cost = "containers in such a network can't reach machines outside at those addresses"
+    cost = "containers in such a network can't reach machines outside at those addresses, nor the host them"
     servers = [each for each in machine.claims if each.use is Use.NAME_SERVER]
     overlaps = [
         f"{subnet} ({link}) overlaps the {claim}"

@@ -10,7 +10,7 @@ for file in /etc/resolv.conf /run/systemd/resolve/resolv.conf /run/NetworkManage
   /run/dnsmasq/resolv.conf; do
   awk '$1 == "nameserver" { print "resolver=" $2 }' $file 2>/dev/null
 done
-ip route 2>/dev/null | head -n 1000 | sed 's/^/route=/'
+ip -4 route show table all 2>/dev/null | grep -Ev ' table (local|2132[01]) ' | head -n 1000 | sed 's/^/route=/'
 for program in haproxy rsync btrfs; do
   command -v $program >/dev/null || echo "lacks=$program"
 done

@@ -199,10 +199,8 @@ def test_a_claim_that_comes_later_is_heeded_and_one_that_goes_is_forgotten(cloud
     cluster.tell(DataplaneChanges(removed_peers=("late",)))
     assert cloud.who(host.pid, own) == "itself"
 
-    host.run("echo nameserver fd00:0:0:1001::53 > /run/systemd/resolve/resolv.conf")
-    eventually(
-        "the name server's site is outside", lambda: cloud.who(host.pid, six("10.0.1.10")) == "outside"
-    )
+    host.run(f"echo nameserver {six('10.0.1.10')} > /run/systemd/resolve/resolv.conf")
+    eventually("the name server is outside", lambda: cloud.who(host.pid, six("10.0.1.10")) == "outside")
     assert " dev eth0 " in host.run(f"ip route get {gateway6}")
     assert cloud.who(host.pid, "2001:db8::1", netns=cluster.netns["t1"][1]) == "itself"
     host.run("echo > /run/systemd/resolve/resolv.conf")
@@ -292,6 +290,101 @@ def test_a_chosen_subnet_avoids_the_ssh_client(cloud: Cloud, tmp_path: Path) -> 
     await_file(tmp_path / "stop.started", 60)
     assert bridge(host, "chosen")["subnet"] == "172.19.0.0/16"
     assert {"subnet": "172.18.0.0/16", "use": "ssh client"} in host.call("subnets")
+
+
+def test_a_chosen_subnet_avoids_the_hosts_peers_but_not_its_containers(cloud: Cloud, tmp_path: Path) -> None:
+    cloud.place("172.18.0.9")
+    host = cloud.host("host1", "192.0.2.1")
+    _, address = container(host, "app", bridge(host, "named", "10.77.0.0/24")["id"])
+    for each in ("172.18.0.9", address):
+        cloud.begin(host.pid, "hold", each, 80, tmp_path / each)
+        await_file(tmp_path / f"{each}.started", 60)
+    assert bridge(host, "chosen")["subnet"] == "172.19.0.0/16"
+    peers = [each["subnet"] for each in host.call("subnets") if each.get("use") == "peer"]
+    assert peers == ["172.18.0.9/32", "172.18.0.0/16"]
+
+
+def assert_containers_are_served(cloud: Cloud, host: Host, netns: str) -> None:
+    eventually("the way out is open", lambda: cloud.who(host.pid, "198.51.100.7", netns=netns) == "outside")
+    assert cloud.visit("10.8.0.6", PORT) == cloud.who(host.pid, "127.0.0.1", PORT) == "t1"
+    as_proxy = f"setpriv --reuid {PROXY_USER} bash -c 'head -1 </dev/tcp/10.0.0.10/80'"
+    assert host.run(as_proxy).split()[0] == "t1"
+
+
+def test_containers_come_before_rules_without_a_priority_which_keep_their_order(cloud: Cloud) -> None:
+    cloud.place("198.51.100.7")
+    cluster = Cluster(cloud, 1)
+    (host,) = cluster.hosts
+    netns = cluster.task("t1", 1, 10)
+    before = host.run("ip rule; ip -6 rule")
+    for ip, gateway in (("ip", "10.0.200.254"), ("ip -6", "2001:db8::254")):  # as wg-quick does
+        host.run(f"{ip} route add default via {gateway} table 51820")
+        host.run(f"{ip} rule add not fwmark 51820 table 51820")
+        host.run(f"{ip} rule add table main suppress_prefixlength 0")
+    assert_containers_are_served(cloud, host, netns)
+    assert "table 51820" in host.run("ip route get 198.51.100.7")
+    assert "table 51820" not in host.run("ip route get 10.0.200.9")
+    assert "lookup 21320" in host.run("ip -6 rule").splitlines()[1]
+
+    for ip in ("ip", "ip -6"):
+        host.run(f"{ip} rule del table 51820 && {ip} rule del table main suppress_prefixlength 0")
+    eventually(
+        "the rules are back",
+        lambda: sorted(host.run("ip rule; ip -6 rule").splitlines()) == sorted(before.splitlines()),
+    )
+
+
+@pytest.mark.parametrize("priority", [5270, 1])
+def test_a_route_in_another_table_is_a_claim_and_stays_the_hosts(cloud: Cloud, priority: int) -> None:
+    cloud.home, cloud.resolver = "10.31.0", "10.31.0.254"
+    cloud.place("198.51.100.7", "10.0.1.10", "10.0.1.1")
+    cluster = Cluster(cloud, 1)
+    (host,) = cluster.hosts
+    netns = cluster.task("t1", 1, 10)
+    host.run("ip route add 10.0.0.0/8 via 10.31.0.254 && ip route add 10.0.0.0/16 via 10.31.0.254 table 52")
+    host.run(f"ip rule add pref {priority} table 52")
+    eventually("the gateway's address is outside", lambda: cloud.who(host.pid, "10.0.1.1") == "outside")
+    assert_containers_are_served(cloud, host, netns)
+    assert cloud.who(host.pid, "10.0.1.10") == "outside"
+    assert {"subnet": "10.0.0.0/16"} in host.call("subnets")
+    remove_routing(host)
+    assert [each.split()[-1] for each in host.run("ip rule").splitlines()] == [
+        "local",
+        "52",
+        "main",
+        "default",
+    ]
+
+
+def test_what_is_no_conflict_leaves_the_host_its_containers(cloud: Cloud) -> None:
+    cloud.home, cloud.resolver = "10.31.0", "10.31.0.254"
+    gateway6 = "fd00:0:0:1001::1"
+    cloud.place(DATABASE, gateway6)
+    cluster = Cluster(cloud, 1)
+    (host,) = cluster.hosts
+    cluster.task("t1", 1, 10)
+    cloud.run(cloud.underlay, "ip route add fd00:0:0:5::/64 dev br0")
+    host.run("ip route add 10.0.0.0/8 via 10.31.0.254 && ip addr add fd00:0:0:5::10/64 dev eth0 nodad")
+    eventually("the site has the gateway's address", lambda: cloud.who(host.pid, gateway6) == "outside")
+    assert " src fd00:0:0:5::10 " in host.run(f"ip route get {gateway6}")
+    for number in (2, 3):  # each look at the routes leaves them as they are
+        bridge(host, f"other{number}")
+        assert f"local {gateway6} " in host.run(f"ip -6 route show table {routing.NETWORKS}")
+    assert [cloud.who(host.pid, each) for each in ("10.0.1.10", six("10.0.1.10"))] == ["t1"] * 2
+    assert cloud.who(host.pid, DATABASE) == "outside"
+
+
+def test_containers_ask_the_hosts_name_server_though_ingress_has_its_address(cloud: Cloud) -> None:
+    cloud.place(RESOLVER)
+    cloud.serve(cloud.underlay, "198.51.100.7", verb="name_server")
+    cluster = Cluster(cloud, 1)
+    (host,) = cluster.hosts
+    host.run(f"echo nameserver {RESOLVER} > /etc/resolv.conf")
+    cloud.run(cloud.underlay, f"ip route replace 10.0.200.1 dev br0 src {RESOLVER}")
+    for number, ingress in ((10, True), (11, False)):
+        cluster.task(f"t{number}", 1, number, ingress=ingress)
+        answer = cluster.resolve(f"t{number}", f"db{number}.example.com")
+        assert answer == {"code": "NOERROR", "records": ["198.51.100.7"]}
 
 
 def test_replies_take_a_default_route_with_several_gateways(cloud: Cloud) -> None:

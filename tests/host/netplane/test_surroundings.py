@@ -21,5 +21,6 @@ def test_links_and_ways_but_not_the_clusters_own_networks(lab: Lab) -> None:
         "192.0.2.0/24": "eth0",
         "10.0.2.0/24": "eth0",
         "fd07::/64": "eth0",
-        "10.8.0.0/15": "",  # told as one
+        "10.8.0.0/16": "",
+        "10.9.0.0/16": "",
     }

@@ -34,12 +34,13 @@ def test_node_add() -> None:
     fields = [
         *(("resolver", each) for each in ("127.0.0.53", "10.0.0.2", "fe80::1%eth0", "nonsense", "")),
         *(("route", each) for each in ("default via 10.3.5.1", "10.3.5.0/24 dev eth0", "\tnexthop via", "")),
+        ("route", "10.9.0.0/16 dev tailscale0 table 52"),
     ]
     claims = overlaps.claims(fields, "10.3.5.9", "10.7.0.77")
     networks = [
         {"Name": f"n{number}", "Driver": "overlay", "IPAM": {"Config": [{"Subnet": subnet}]}}
         for number, subnet in enumerate(
-            ("10.0.0.0/24", "10.3.1.0/24", "10.3.5.0/24", "10.7.0.0/24", "10.7.1.0/24")
+            ("10.0.0.0/24", "10.3.1.0/24", "10.3.5.0/24", "10.7.0.0/24", "10.7.1.0/24", "10.9.0.0/24")
         )
     ]
     networks.append({"Name": "host", "Driver": "host", "IPAM": {"Config": None}})
@@ -48,4 +49,5 @@ def test_node_add() -> None:
         "network n1 (10.3.1.0/24) overlaps its surrounding network 10.3.0.0/16",
         "network n2 (10.3.5.0/24) overlaps its subnet 10.3.5.0/24",
         "network n3 (10.7.0.0/24) overlaps its ssh client 10.7.0.77",
+        "network n5 (10.9.0.0/24) overlaps its route to 10.9.0.0/16",
     ]
