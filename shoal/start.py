@@ -7,6 +7,7 @@ import signal
 import sys
 import time
 
+from shoal.daemon import power
 from shoal.install import collisions
 
 _CLEAN_UP_SECONDS = 2.0
@@ -39,6 +40,7 @@ def _shield_clean_up() -> None:
 
 def shoald() -> None:
     """Run the node daemon."""
+    power.hold()
     collisions.refuse("shoald")
     from cluster import lazy, released
 

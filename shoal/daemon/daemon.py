@@ -11,6 +11,7 @@ from cluster.seams import SystemClock, system_random
 from cluster.telemetry.tracing import Tracer
 from manager.guard import Bounds, Guard, log_accept_errors_once
 from manager.tracing.collector import Collector
+from shoal.daemon import power
 from shoal.daemon.agent.attachments import Attachments
 from shoal.daemon.agent.layer_sharing import Sharing
 from shoal.daemon.agent.tunnels import NodeTunnels
@@ -76,7 +77,8 @@ class Daemon:
         """Run until SIGTERM or SIGINT. Containers, their network and their traffic go on afterwards, unless
         the machine stops: systemd says so, or SIGPWR."""
         stop = self._handle_signals()
-        self._machine_stops |= await asyncio.to_thread(machine_stops)
+        if await asyncio.to_thread(machine_stops):  # SIGPWR may come meanwhile, and must not be undone
+            self._machine_stops = True
         log_accept_errors_once(asyncio.get_running_loop())
         listeners.check_free(self._config)
         async with AsyncExitStack() as stack:
@@ -111,6 +113,8 @@ class Daemon:
             stop.set()
 
         loop.add_signal_handler(signal.SIGPWR, power_off)
+        if power.held():
+            power_off()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stop.set)
         loop.add_signal_handler(signal.SIGHUP, self._reloading.asked.set)

@@ -1,7 +1,9 @@
-"""How long a shutdown is waited for, by shoald and by systemd."""
+"""How long a shutdown is waited for, by shoald and by systemd, and how shoald hears of it."""
 
 import asyncio
 import socket
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -36,3 +38,31 @@ async def test_systemd_is_asked_for_more_time_again_and_again(tmp_path: Path) ->
                 assert (
                     await asyncio.get_running_loop().sock_recv(systemd, 99) == b"EXTEND_TIMEOUT_USEC=60000000"
                 )
+
+
+EARLY = """
+import asyncio, os, signal, subprocess
+from shoal import start
+
+def load(program):
+    os.kill(os.getpid(), signal.SIGPWR)
+    child = subprocess.run(["sh", "-c", f"kill -{signal.SIGPWR.value} $$"])
+    assert child.returncode == -signal.SIGPWR, "a child has the default action"
+    asyncio.run(run())
+    raise SystemExit
+
+async def run():
+    from shoal.daemon.daemon import Daemon
+    from shoal.daemon.settings.config import DaemonConfig
+
+    daemon = Daemon(DaemonConfig())
+    print(daemon._handle_signals().is_set(), daemon._machine_stops)
+
+start.collisions.refuse = load
+start.shoald()
+"""
+
+
+def test_sigpwr_waits_for_a_daemon_that_still_loads() -> None:
+    done = subprocess.run([sys.executable, "-c", EARLY], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (0, "True True\n"), done.stderr
