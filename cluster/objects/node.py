@@ -133,6 +133,10 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """If the node's disk is too full for new tasks, this says what fills it."""
     http_blocked: tuple[tuple[str, str], ...] = ()
     """The node's firewall closes ports of its ingress: each has a sentence, and the command that opens it."""
+    stopping: bool = False
+    """The node's machine stops: the node stops its containers, and starts none."""
+    volumes_closed: bool = False
+    """The node is stopping, and nothing writes to its replicated volumes any more."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""

@@ -33,4 +33,5 @@ def violation(task: Task, node: Node) -> str:
 
 def available(node: Node) -> bool:
     """Return whether the node takes new tasks at all."""
-    return node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
+    up = node.status.state is NodeState.READY and not node.description.stopping
+    return up and node.spec.availability is Availability.ACTIVE

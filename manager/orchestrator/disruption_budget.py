@@ -8,7 +8,7 @@ from cluster.objects import Task
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
 from cluster.volumes.replicated import follows
-from manager.orchestrator.snapshot import ServiceSnapshot, Slot, misplaced
+from manager.orchestrator.snapshot import ServiceSnapshot, Slot, lost_to_shutdown, misplaced
 
 _JUST = 60 * SECOND
 
@@ -52,6 +52,5 @@ def _tried(slot: Slot, task: Task, now: int) -> bool:
 
 def _serves(snapshot: ServiceSnapshot, task: Task) -> bool:
     node = snapshot.nodes.get(task.node_id)
-    return (
-        task.status.state == TaskState.RUNNING and node is not None and node.status.state == NodeState.READY
-    )
+    up = node is not None and node.status.state == NodeState.READY
+    return up and task.status.state == TaskState.RUNNING and not lost_to_shutdown(snapshot, task)

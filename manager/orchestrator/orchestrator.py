@@ -202,4 +202,6 @@ def _well_placed(view: View, old: Task, new: Task, service: Service) -> bool:
     if new.spec_version != service.spec_version:
         return False
     node = view.get(Node, new.node_id)
+    if node is not None and node.description.stopping:
+        return False
     return (node is not None and node.version < old.version) or not misplaced_on(node, new)

@@ -250,7 +250,22 @@ def stopped(snapshot: ServiceSnapshot, task: Task) -> bool:
     if task.status.state < TaskState.ASSIGNED and task.desired_state.stops:
         return True  # its node has never heard of it, and will not start it if it does
     node = snapshot.nodes.get(task.node_id)
-    return node is None or (node.status.state == NodeState.DOWN and not snapshot.waiting.awaited(task))
+    if node is None or lost_to_shutdown(snapshot, task):
+        return True
+    return node.status.state == NodeState.DOWN and not snapshot.waiting.awaited(task)
+
+
+def lost_to_shutdown(snapshot: ServiceSnapshot, task: Task) -> str:
+    """Return why a task is lost before its stopping node is down, or "". It has no data that a successor
+    could collide with, it may run elsewhere, and it would not be awaited."""
+    node = snapshot.nodes.get(task.node_id)
+    if node is None or not node.description.stopping or task.status.state.terminal:
+        return ""
+    container = task.spec.container_spec
+    has_data = any(mount.source for mount in (container.mounts if container else None) or ())
+    if has_data or task.shown_slot is None or snapshot.waiting.delay(node.id) > 0:
+        return ""
+    return f"node {node.description.hostname or node.id} is stopping"
 
 
 def misplaced(snapshot: ServiceSnapshot, task: Task) -> str:
@@ -265,7 +280,7 @@ def misplaced(snapshot: ServiceSnapshot, task: Task) -> str:
     if task.spec.placement != placement and not snapshot.dirty(task):
         spec = msgspec.structs.replace(task.spec, placement=placement)
         task = msgspec.structs.replace(task, spec=spec)
-    return misplaced_on(snapshot.nodes.get(task.node_id), task)
+    return misplaced_on(snapshot.nodes.get(task.node_id), task) or lost_to_shutdown(snapshot, task)
 
 
 def misplaced_on(node: Node | None, task: Task) -> str:

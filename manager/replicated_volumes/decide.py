@@ -18,6 +18,8 @@ from manager.store import View
 
 MAX_ERROR = 500
 """Characters of a node's error that are kept."""
+LAST_COPY_EVERY = 2 * SECOND
+"""No volume has so short an interval, so this makes a new duty, which begins with a copy in every release."""
 
 
 def take(
@@ -171,13 +173,17 @@ def duty(view: View, volume: ReplicatedVolume, node_id: str) -> Duty | None:
             keep,
             source=volume.node_id,
             address=address(nodes, volume.node_id),
-            every=volume.every,
+            every=_copy_interval(nodes.get(volume.node_id), volume),
             labels=volume.labels,
             plain=volume.plain,
         )
     elif node_id in volume.folders and has_its_copies(volume) and not _wanted_at(view, volume, node_id):
         return replace(keep, removed=True)
     return keep if modern and node_id in volume.folders else None
+
+
+def _copy_interval(owner: Node | None, volume: ReplicatedVolume) -> int:
+    return LAST_COPY_EVERY if owner is not None and owner.description.volumes_closed else volume.every
 
 
 def verdict(volume: ReplicatedVolume, node_id: str) -> Verdict:

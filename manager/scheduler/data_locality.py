@@ -42,6 +42,9 @@ def home(table: NodeTable, task: Task, needs: Requirements) -> Home | None:
             and expression.matches(needs.constraints, node)
         )
         return Home(info, f"its data is on node {name}, which is {node.status.state}") if waits else None
+    if node.description.stopping:  # the wait goes on when it is down, for the failover delay
+        waits = node.spec.availability is Availability.ACTIVE and expression.matches(needs.constraints, node)
+        return Home(info, f"its data is on node {name}, which is stopping") if waits else None
     later = refusal(_after_predecessors(info, task), needs)
     if later == DISK and not owner:  # elsewhere it would start with an empty volume
         return Home(info, f"its data is on node {name}, whose disk is too full")

@@ -128,6 +128,8 @@ def _unavailable(node: Node) -> str:
         return f"it is {node.status.state.value}" + (
             f" ({node.status.message})" if node.status.message else ""
         )
+    if node.description.stopping:
+        return "its machine stops"
     return f"its availability is {node.spec.availability.value}"
 
 

@@ -21,7 +21,7 @@ from cluster.objects import (
 from cluster.seams import SECOND
 from cluster.spec import NodeSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState
-from manager.constraint.enforcer import unfit
+from manager.constraint.enforcer import available, unfit
 from manager.controller.plan import Plan
 from manager.orchestrator import cron, node_down, reaper, start_order
 from manager.orchestrator.job import executed
@@ -180,11 +180,7 @@ class World:
             node_id = task.node_id
             if not node_id:
                 fitting = [
-                    node.id
-                    for node in self.view.all(Node)
-                    if node.status.state == NodeState.READY
-                    and node.spec.availability == Availability.ACTIVE
-                    and not unfit(task.spec, node)
+                    node.id for node in self.view.all(Node) if available(node) and not unfit(task.spec, node)
                 ]
                 if not fitting:
                     continue

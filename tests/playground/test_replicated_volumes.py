@@ -161,6 +161,48 @@ def test_a_user_has_the_newest_copy_take_the_place_of_a_lost_node(fragile: Clust
     assert found == list(range(1, len(found) + 1))
 
 
+def test_a_machine_that_stops_leaves_its_last_writes_and_its_other_tasks_to_others(
+    fragile: Cluster, counter: Json
+) -> None:
+    lost = fragile.host_of(counter)
+    others = [host for host in fragile.hosts if host != lost]
+    for host in others:
+        fragile.docker("node", "update", "--availability", "pause", host)
+    closing = "trap 'until [ -e /data/go ]; do sleep 0.1; done; echo closed >/data/end; exit' TERM"
+    rarely = "type=volume,source=rare,target=/data,volume-driver=shoal,volume-opt=every=1h"
+    script = f"{closing}; while :; do sleep 0.1; done"
+    (slow,) = fragile.run("slow", "--mount", rarely, "--stop-grace-period", "2m", "--", "sh", "-c", script)
+    fragile.run("front", "--stop-grace-period", "0s", "--", "sleep", "1d")
+    for host in others:
+        fragile.docker("node", "update", "--availability", "active", host)
+
+    def holders() -> list[str]:
+        told = fragile.inspect("volume", "rare", lost).get("Status") or {}
+        return [key.removeprefix("copy on ") for key, age in told.items() if age.endswith(" old")]
+
+    def elsewhere() -> bool:
+        return any(each["NodeID"] != slow["NodeID"] for each in fragile.tasks_in("front", "running"))
+
+    (holder,) = eventually("there is a copy", holders)
+    go = fragile.inspect("volume", "rare", lost)["Mountpoint"] + "/go"
+    try:
+        fragile.playground.run(lost, ["sh", "-c", "kill -s PWR $(cat /run/shoald.pid)"])
+        eventually("the task without data runs elsewhere", elsewhere)
+        assert [each["ID"] for each in fragile.tasks("slow")] == [slow["ID"]]
+        fragile.playground.run(lost, ["touch", go])
+        fragile.playground.stop_daemon(lost)
+        end = fragile.inspect("volume", "rare", holder)["Mountpoint"] + "/end"
+        eventually(
+            "the copy is whole", lambda: fragile.playground.run(holder, ["cat", end]).stdout == "closed\n"
+        )
+    finally:
+        fragile.playground.kill(lost)
+        fragile.playground.start(lost)
+        fragile.wait_ready(3, others[0])
+        fragile.docker("service", "rm", "slow", "front")
+        eventually("it is removed", lambda: not fragile.attempt("volume", "rm", "-f", "rare").returncode)
+
+
 def successor(cluster: Cluster, old: Json, host: str) -> Json:
     """Wait until another task runs in place of this one; `host` is up."""
 

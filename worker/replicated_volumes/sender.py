@@ -31,8 +31,9 @@ class CopySender:
         self._local, self._ownership, self._leases = local, ownership, leases
         self._moments, self._clock = moments, clock
 
-    async def copy(self, link: Link, name: str, peer: str, order: Order) -> None:
-        """Give a copy; the caller ends the link's part. Raises ShoalError, OSError."""
+    async def copy(self, link: Link, name: str, peer: str, order: Order) -> bool:
+        """Give a copy, and tell whether it is of one moment; the caller ends the link's part. Raises
+        ShoalError, OSError."""
         contents = await self._ownership.present(name)
         if order.purpose == "renew":
             await self._leases.acquire(name)
@@ -47,6 +48,8 @@ class CopySender:
                 await _rsync(link, moment, whole=True)
         else:
             await _rsync(link, await self._moments.live(contents), whole=False)
+            return False
+        return True
 
     async def copy_for_older(self, stream: Stream, name: str, *, still: bool) -> None:
         """Give a copy to a node of the first release with such volumes, or under a leader of it."""

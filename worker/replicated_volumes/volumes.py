@@ -42,6 +42,9 @@ ASK_EVERY = 60 * SECOND
 _PENDING = SECOND
 _ATTEMPTS = 6
 """Of the last copy, while nobody has the volume."""
+LAST_COPY_SECONDS = 4.0
+"""A shutdown waits this long for the last copies. With all else it may take 10 s beyond the grace period."""
+_POLL = SECOND // 10
 
 
 class UserOrders(Protocol):
@@ -98,6 +101,8 @@ class ReplicatedVolumes:
         self._owned: dict[str, int] = {}
         self._remounted: dict[str, set[str]] = {}
         self._serving: set[asyncio.Task[None]] = set()
+        self._lacking: set[tuple[str, str]] = set()
+        """A shutdown waits for these last copies: (volume, node id)."""
 
     @property
     def any(self) -> bool:
@@ -206,6 +211,23 @@ class ReplicatedVolumes:
         """Have the devices of sync volumes stopped when `run` ends, because the machine stops."""
         self._local.machine_stops = True
 
+    async def closed(self) -> list[str]:
+        """Wait until nothing writes to the volumes of which other nodes keep copies; return their names."""
+        names = [each.name for each in self._local.all() if self._leases.holders(each.name)]
+        while any(map(self._local.writing, names)):
+            await self._clock.sleep(_POLL)
+        return names
+
+    async def last_copies(self, names: list[str]) -> None:
+        """Wait a short while for the nodes with copies of these volumes to fetch them once more."""
+        self._lacking = {(name, peer) for name in names for peer in self._leases.holders(name) or ()}
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LAST_COPY_SECONDS):
+                while self._lacking:
+                    await self._clock.sleep(_POLL)
+        for name, peer in sorted(self._lacking):
+            log.warning("volume %s: node %s has not copied the last changes", name, peer)
+
     async def _keep_mirrors(self) -> None:
         await self._local.has_mirrors.wait()
         await self._local.mirrors.run()
@@ -303,10 +325,11 @@ class ReplicatedVolumes:
 
     async def serve(self, stream: Stream, name: str, peer: str) -> None:
         """Carry out the order of another node, and tell it how that went. Raises OSError when it is gone."""
+        last, copied = (name, peer) in self._lacking, False  # one that began earlier may miss writes
         await stream.send(HELLO)
         async with linked(stream, aiter(stream)) as link:
             try:
-                await self._obey(link, name, peer, await link.hear(Order))
+                copied = await self._obey(link, name, peer, await link.hear(Order))
             except (ShoalError, OSError) as error:
                 log.info(
                     "another node's request for a volume failed", extra={"volume": name, "reason": str(error)}
@@ -316,16 +339,18 @@ class ReplicatedVolumes:
                 await link.end()
             with suppress(ShoalError):
                 await link.ended()  # it hangs up when it has read all
+        if last and copied:
+            self._lacking.discard((name, peer))
 
-    async def _obey(self, link: Link, name: str, peer: str, order: Order) -> None:
+    async def _obey(self, link: Link, name: str, peer: str, order: Order) -> bool:
+        """Return whether the peer was given a whole copy."""
         allowed = await self.managers.ask("/allow", Peer(name, peer), Allowed)
         if not (allowed.copy if order.action == "copy" else allowed.manage):
             raise Forbidden(f"volume {name} has moved, or node {peer} has nothing to do with it")
         if not order.sync:
             self._local.check_async(name)
         if order.action == "copy":
-            await self._giving.copy(link, name, peer, order)
-            return
+            return await self._giving.copy(link, name, peer, order)
         from worker.replicated_volumes.local_backups import LocalBackups
 
         backups = LocalBackups(self._local, self._moments, self._clock)
@@ -348,6 +373,7 @@ class ReplicatedVolumes:
             with suppress(ShoalError):
                 await self._fetch()  # the managers list what was set aside before the user looks
             await link.say(done)
+        return False
 
     def _for_sync(self) -> UserOrders:
         if self._sync_orders is None:

@@ -45,6 +45,8 @@ from worker.volumes.inventory import host_volumes, last_uses, volume_stacks, wit
 log = logging.getLogger("shoal.daemon.agent")
 
 LOOK_SECONDS = 10.0
+TELL_SECONDS = 1.0
+"""A shutdown waits no longer than this for a session that takes no message."""
 VOLUMES_INTERVAL_SECONDS = 2.0
 
 
@@ -74,6 +76,7 @@ class AgentRunner:
         self._used_volumes: dict[str, int] = {}
         self._volume_owners: tuple[tuple[str, ...], dict[str, str]] = (), {}
         self._disk_full = ""
+        self._stopping = self._volumes_closed = False
         self.volume_port: NodePort | None = None
         """Other nodes reach this node's replicated volumes at this port."""
         self.teams: Callable[[], frozenset[str]] = frozenset
@@ -245,13 +248,18 @@ class AgentRunner:
     async def halt(self) -> None:
         """Stop all tasks, because the machine stops.
 
-        The session ends as soon as it may, so that the managers place tasks elsewhere. But while a task still
-        writes to a volume, its node must not count as down: a successor would start on the same data.
+        The managers hear of it at once, and replace the tasks without data. The session ends as soon as it
+        may. But while a task still writes to a volume, its node must not count as down: a successor would
+        start on the same data. Nor does a node that is down give the last copies of its volumes.
         """
         if (agent := self._agent) is None:
             return
         agent.halt()
-        await agent.halted(writers=True)
+        self._stopping = True
+        await asyncio.gather(_tell_briefly(agent), agent.halted(writers=True))
+        if names := await self._volumes.closed():
+            self._volumes_closed = True
+            await asyncio.gather(self._volumes.last_copies(names), _tell_briefly(agent))
         for task in self._tasks[1:]:
             task.cancel()
         await agent.halted()
@@ -322,6 +330,8 @@ class AgentRunner:
             host_volumes=self._volume_owners[0],
             volume_stacks=self._volume_owners[1],
             disk_full=self._disk_full,
+            stopping=self._stopping,
+            volumes_closed=self._volumes_closed,
             unbounded_logs=unbounded(self._engine.runtime.defaults.log),
             csi_drivers=self._engine.csi.described,
         )
@@ -357,6 +367,11 @@ class AgentRunner:
             one_offs=self.one_offs,
             keep_log=self._keep_log,
         )
+
+
+async def _tell_briefly(agent: Agent) -> None:
+    with suppress(TimeoutError):
+        await asyncio.wait_for(_tell(agent), TELL_SECONDS)
 
 
 async def _tell(agent: Agent) -> None:

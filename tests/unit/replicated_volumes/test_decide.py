@@ -167,3 +167,13 @@ def test_a_new_volume_does_not_hide_a_local_one_with_data_unless_the_user_said_s
     assert "on a has data: `shoal volume convert data`" in decide.hides_data(world.view, "data", asking)
     world.put(replace(made, allows_empty_volumes=True))
     assert not decide.hides_data(world.view, "data", asking)
+
+
+def test_a_stopping_owner_is_copied_anew_once_nothing_writes(world: World) -> None:
+    volume, owner = replace(on("a", b=1), receivers=("b",), every=5 * SECOND), node("a")
+    usual = decide.duty(world.view, volume, "b")
+    stopping = replace(owner.description, stopping=True)
+    world.put(replace(owner, description=stopping))
+    assert decide.duty(world.view, volume, "b") == usual
+    world.put(replace(owner, description=replace(stopping, volumes_closed=True)))
+    assert decide.duty(world.view, volume, "b") == replace(usual, every=2 * SECOND)
