@@ -13,8 +13,8 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, S
 from contextlib import suppress
 from functools import partial
 from inspect import Parameter, Signature
-from types import UnionType
-from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin
+from types import SimpleNamespace, UnionType
+from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
 
 from shoal.earlier.adapting import named
 
@@ -190,7 +190,8 @@ def _value(text: str) -> object:
 def _evaluated(annotation: object, names: dict[str, Any]) -> object:
     if isinstance(annotation, str):
         with suppress(NameError):  # it is imported for mypy alone
-            return eval(annotation, names)  # noqa: S307 (Shoal's own annotation)
+            holder = SimpleNamespace(__annotations__={"value": annotation})
+            return get_type_hints(holder, names, include_extras=True)["value"]
     return annotation
 
 
