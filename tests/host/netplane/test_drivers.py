@@ -3,6 +3,7 @@
 import functools
 import ipaddress
 import json
+import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -156,7 +157,10 @@ def traces(host: Host) -> tuple[object, ...]:
     return (
         {name: each["mtu"] for name, each in links(host).items()},
         host.run("ip -o addr show | grep -v fe80: | sed 's/valid_lft.*//'"),
-        host.run(rules),
+        {  # nft lists tables, sets and chains by their age
+            name: sorted(re.findall(r"(?ms)^\t\w.*?^\t\}", body))
+            for name, body in re.findall(r"(?ms)^table (\w+ \w+) \{(.*?)^\}", host.run(rules))
+        },
         host.run("ip neigh show nud permanent"),
         host.run("ip route | sed 's/ linkdown//'"),
         host.run(f"ls {host.directory}/run/netns {host.directory}/run/sandboxes"),
