@@ -28,7 +28,7 @@ MARK_MASK, INWARD, OUTWARD = 0x8C000000, 0x84000000, 0x88000000
 """A packet with these bits goes into one of Shoal's networks, or by the host's own routes. Other programs
 (kube-proxy, Tailscale, wg-quick) use lower bits."""
 
-_EARLY, _BEFORE_MAIN, _LAST = 5348, 32765, 32768
+_EARLY, _BEFORE_MAIN, _LAST = 32764, 32765, 32768
 _METRIC = {4: 0, 6: 256}  # as the kernel gives a link's subnet
 
 
@@ -36,7 +36,8 @@ def first_priority(version: int, present: Collection[Rule]) -> int:
     """Return the priority that comes before all of other programs' rules that follow the table `local`.
 
     No fixed one does: a rule without a priority is put before the first. With Shoal's at 0 all such rules
-    would get 0 and keep the order of their arrival, where wg-quick depends on the reverse.
+    would get 0 and keep the order of their arrival, where wg-quick depends on the reverse. Any
+    other that is lower than needed would put them before rules that they follow on a host without Shoal.
     """
     others = [each for each in present if each.version == version and each.table not in (NETWORKS, UNDERLAY)]
     local = min((each.priority for each in others if each.table == LOCAL), default=0)

@@ -325,6 +325,9 @@ def test_containers_come_before_rules_without_a_priority_which_keep_their_order(
     assert "table 51820" in host.run("ip route get 198.51.100.7")
     assert "table 51820" not in host.run("ip route get 10.0.200.9")
     assert "lookup 21320" in host.run("ip -6 rule").splitlines()[1]
+    host.run("ip rule add pref 10001 to 198.51.100.7 table main")  # without Shoal, this comes before them
+    assert "table 51820" not in host.run("ip route get 198.51.100.7")
+    host.run("ip rule del pref 10001")
 
     for ip in ("ip", "ip -6"):
         host.run(f"{ip} rule del table 51820 && {ip} rule del table main suppress_prefixlength 0")
