@@ -247,7 +247,7 @@ async def test_two_teams_do_not_get_one_name_at_the_same_moment(teams: Api, monk
 
 
 async def test_a_deployment_is_told_of_a_size_limit_before_anything_is_made(api: Api) -> None:
-    proposal = {"Services": [service("a_x", {"note": "x" * 100_000})]}
+    proposal = {"Services": [service("a_x", {"note": "x" * 300_000})]}
     assert len((await api.ok("POST", "/shoal/plan?check=true", proposal))["Refusals"]) == 1
 
 
