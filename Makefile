@@ -4,7 +4,7 @@
 # make docker-cli  Docker's client, unpacked into .venv/bin where there is none; no daemon
 # make unit       the pure unit tests; needs neither root nor system packages
 # make unit-pythons  the same on the oldest and the newest Python; or PYTHONS=3.13
-# sudo make test   installs what the tests need too, then runs every one
+# sudo make test   installs what the tests need too, then runs every one; some, as by pytest's -k: SHOAL_TESTS=secrets
 # sudo make test-apps  PostgreSQL, Redis and SQLite under faults, held against what they acknowledged
 # sudo make test-long  the playground's tests that `make test` leaves out for their time
 # make test-roots  the README's first commands in a minimal Debian 12 and 13
@@ -69,7 +69,7 @@ unit-pythons: tools
 	  ./setup/other-python $$version && .venv/tools/python$$version/bin/python $(UNIT) || exit; done
 
 test: setup
-	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)")
 
 test-apps: setup
 	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m playground tests/apps
@@ -82,7 +82,7 @@ test-roots: tools
 
 test-machines: DEBIAN ?= 13 12
 test-machines: tools
-	@$(OWNED) failed=0; for each in $(DEBIAN); do \
+	@$(OWNED) ./setup/tests || exit; failed=0; for each in $(DEBIAN); do \
 	  SHOAL_MACHINES_DEBIAN=$$each $(BIN)/python -m pytest -v -m machines tests/machines || failed=1; done; exit $$failed
 
 check: tools

@@ -1,7 +1,6 @@
 """A minimal Debian in a folder, entered as a container is: with its own root, processes and devices."""
 
 import os
-import shlex
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
@@ -102,7 +101,7 @@ def _environment(tests: str) -> dict[str, str]:
     ways = {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
     if "PIP_CERT" in os.environ:
         ways["PIP_CERT"] = "/etc/pip-certificates.pem"
-    own = {"SHOAL_PLAYGROUND_DIR": str(_playground()), "PYTEST_ADDOPTS": f"-k {shlex.quote(tests)}"}
+    own = {"SHOAL_PLAYGROUND_DIR": str(_playground()), "SHOAL_TESTS": tests}
     return {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "TERM": "dumb"} | own | ways
 
 
