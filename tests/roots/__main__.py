@@ -24,7 +24,7 @@ FIRST = "\n".join(_DEMO)
 SOME_TESTS = (
     "test_secrets or test_system_addresses or test_certificates.py or test_remote_access or test_monitoring"
 )
-"""Some pure and some real tests, with those that use the programs that are unpacked; all tests take an hour."""
+"""Some pure and some real tests, among them those of the unpacked programs. All tests take an hour."""
 BEGINS = "Starting 3 hosts"
 """The demo's first step: before it is the set-up."""
 
