@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from tests.machines.debian import AGENT, INSTALL, MINIMAL, RELEASES, minimal, mirror
+from tests.machines.debian import AGENT, INSTALL, MINIMAL, RELEASES, minimal
 from tests.machines.image import NEEDED, RECOMMENDED, WEB, Image, equipped, shoal_wheel, to_disk, wheels
 from tests.machines.machine import Machine
 from tests.machines.workshop import in_root, kept, run, scratch
@@ -114,7 +114,7 @@ def _system() -> Path:
     with scratch() as folder, scratch() as work:
         tools, root = work / "tools", folder / "root"
         run("cp", "--archive", "--link", str(equipped(DEBIAN)), str(tools))
-        (tools / "sources.list").write_text(f"deb {mirror()} {DEBIAN.suite} main\n")
+        (tools / "sources.list").write_text((settings / "apt/sources.list").read_text())
         in_root(tools, _UNPACK)
         (tools / "arm").rename(root)
         run("cp", "--archive", str(settings), str(root))
