@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import nullcontext
 
 from cluster.objects import Node, Service, Task
-from cluster.states import NodeState
+from cluster.states import NodeState, TaskState
 from manager.constraint.expression import attribute
 from manager.controller.loop import Reading
 from manager.orchestrator.restart import ENDED_BY_ITSELF
@@ -35,14 +35,21 @@ def moves(
     busy |= {old.node_id for new in under_way if (old := view.get(Task, new.moves)) is not None}
     for service in services:
         tasks = view.tasks_of_service(service.id)
-        found = None
+        move = None
         with reading(service):
-            found = None if moving(view, tasks) else better_off(service, tasks, table, now)
-        if found is None or busy & {found[0].node_id, found[1]}:
+            move = None if moving(view, tasks) else better_off(service, tasks, table, now)
+        if move is None or busy & {move[0].node_id, move[1]}:
             yield None
             continue
-        busy |= {found[0].node_id, found[1]}
-        yield service, *found
+        busy |= {move[0].node_id, move[1]}
+        yield service, *move
+
+
+def unsettled(view: View, service: Service) -> bool:
+    """Return whether a service is amid a move, or a node starts a task of it: only one that runs can move."""
+    tasks = view.tasks_of_service(service.id)
+    states = (task.status.state for task in tasks if not task.desired_state.stops)
+    return any(TaskState.ASSIGNED <= state < TaskState.RUNNING for state in states) or moving(view, tasks)
 
 
 def moving(view: View, tasks: Sequence[Task]) -> bool:

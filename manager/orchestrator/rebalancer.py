@@ -15,7 +15,7 @@ from manager.controller.events import node_matters
 from manager.controller.loop import Commits, PeriodicController
 from manager.controller.plan import Plan
 from manager.failover.data_node import keeps_to_data
-from manager.orchestrator.rebalance import moves, moving
+from manager.orchestrator.rebalance import moves, unsettled
 from manager.orchestrator.replicated import is_replicated
 from manager.orchestrator.snapshot import TaskFactory
 from manager.orchestrator.task_move import Move
@@ -51,7 +51,7 @@ class Rebalancer(PeriodicController):
         return _matters(event)
 
     async def reconcile(self) -> int | None:
-        """Begin some moves, and look again while any is under way."""
+        """Begin some moves, and look again until all is at rest: no event may follow."""
         under_way = await self._look()
         return self.clock.monotonic() + max(PACE, self._took * SHARE) if under_way else None
 
@@ -63,20 +63,18 @@ class Rebalancer(PeriodicController):
         return commits + self.watch.pending()
 
     async def _look(self) -> bool:
-        """Move what would be better off elsewhere; whether anything moves now."""
-        begun, view = self.clock.monotonic(), self.store.view()
+        """Move what would be better off elsewhere. Return whether a later look may find more."""
+        begun, view, table = self.clock.monotonic(), self.store.view(), self._table()
         services = [each for each, _ in self.each(self.ready(view.all(Service)), is_rebalanced)]
-        if services and not self._table():
-            return True  # the scheduler of a new leader is still reading
+        # The scheduler has a watch of its own, and may not yet have read the event that led to this look.
+        behind = services and not all(map(table.has, view.all(Node)))
         writes = []
-        for count, found in enumerate(
-            moves(services, view, self._table(), self.clock.monotonic(), self.reading), 1
-        ):
+        for count, move in enumerate(moves(services, view, table, self.clock.monotonic(), self.reading), 1):
             if count % _BREATH == 0:
                 await self.clock.sleep(0)
-            if found is None:
+            if move is None:
                 continue
-            service, task, node_id = found
+            service, task, node_id = move
             here, there = (_name(view.get(Node, id)) for id in (task.node_id, node_id))
             reason = f"node {there} has less to do than {here}"
             factory = self._factory.at(view)
@@ -87,7 +85,7 @@ class Rebalancer(PeriodicController):
             log.info("a task moves", extra={"service": service.spec.name, "task": task.id, "reason": reason})
         self._took = self.clock.monotonic() - begun
         await self.store.batch(writes)
-        return bool(writes or self.each(services, lambda each: moving(view, view.tasks_of_service(each.id))))
+        return bool(writes or behind or self.each(services, lambda each: unsettled(view, each)))
 
 
 def _matters(event: Event) -> bool:

@@ -152,6 +152,10 @@ class NodeTable:
         """Return what is known of a node."""
         return self._nodes.get(node_id)
 
+    def has(self, node: Node) -> bool:
+        """Return whether this version of a node was recorded, or a later one."""
+        return node.id in self._nodes and self._nodes[node.id].node.version >= node.version
+
     @property
     def index(self) -> NodeIndex:
         """Return all nodes by what filters and orders them, as they are now; made when it is first asked

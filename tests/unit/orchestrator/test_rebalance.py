@@ -254,7 +254,7 @@ async def test_slow_disks_of_managers_do_not_hold_up_the_next_move() -> None:
 
     def table() -> NodeTable:
         looks.append(clock.monotonic())
-        return cluster.table()
+        return NodeTable.of(store.view())
 
     objects = [obj for kind in (Node, Service, Task) for obj in cluster.view.all(kind)]
     filled = asyncio.ensure_future(store.batch([partial(Transaction.create, obj=obj) for obj in objects]))
@@ -264,7 +264,47 @@ async def test_slow_disks_of_managers_do_not_hold_up_the_next_move() -> None:
     await clock.advance(10 * SECOND)
     running.cancel()
     assert store.view().count(Task) == 5
-    assert len(looks) > 2
+    assert len(looks) > 1
+
+
+def in_state(task: Task, state: TaskState) -> Task:
+    return replace(task, status=replace(task.status, state=state))
+
+
+@pytest.mark.parametrize("late", ["the scheduler", "the tasks"])
+async def test_a_node_that_is_back_gets_a_task_though_others_are_late(late: str) -> None:
+    cluster = Cluster("a")
+    cluster.service(spec(replicas=2))
+    cluster.work()
+    cluster.node("b")
+    clock = ManualClock()
+    store = Store(clock, Random(1))
+    LocalProposer(store, clock=clock)
+    objects = [obj for kind in (Node, Service, Task) for obj in cluster.view.all(kind)]
+    if late == "the tasks":
+        objects = [in_state(obj, TaskState.STARTING) if isinstance(obj, Task) else obj for obj in objects]
+    await store.batch([partial(Transaction.create, obj=obj) for obj in objects])
+
+    async def make_b(availability: Availability) -> None:
+        node = store.view().get(Node, "b")
+        changed = replace(node, spec=replace(node.spec, availability=availability))
+        await store.batch([partial(Transaction.update, obj=changed)])
+
+    await make_b(Availability.DRAIN)
+    table = NodeTable.of(store.view())
+    running = asyncio.ensure_future(Rebalancer(store, clock, Random(2), lambda: table).run())
+    await clock.advance(10 * SECOND)
+    await make_b(Availability.ACTIVE)
+    if late == "the tasks":
+        table = NodeTable.of(store.view())
+    await clock.advance(10 * SECOND)
+    assert store.view().count(Task) == 2
+    tasks = [in_state(task, TaskState.RUNNING) for task in store.view().all(Task)]
+    await store.batch([partial(Transaction.update, obj=task) for task in tasks])
+    table = NodeTable.of(store.view())
+    await clock.advance(10 * SECOND)
+    running.cancel()
+    assert store.view().count(Task) == 3
 
 
 def test_the_label_is_checked() -> None:
