@@ -1,13 +1,16 @@
 """The network plane of one host, driven by JSON lines, in that host's namespaces (see the `lab` fixture)."""
 
 import asyncio
+import copy
 import gc
 import json
 import os
 import sys
 from collections.abc import Mapping
+from contextlib import nullcontext
 from pathlib import Path
 from threading import get_ident
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -131,6 +134,14 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
             return sorted(plane._withdrawn)
         case "flaws":
             return await plane.flaws()
+        case "hold_repairs":
+            return await plane._work.lock.acquire()
+        case "flaws_before_repairs":  # those that wait for the lock would come first
+            repairer = copy.copy(plane._repairer)
+            repairer._work = SimpleNamespace(lock=nullcontext(), run=plane._work.run)
+            flaws = await repairer.flaws()
+            plane._work.lock.release()
+            return flaws
         case "patient":
             restoring._CALM = 0.0  # or who changes many things in a row is answered ever later
             return None

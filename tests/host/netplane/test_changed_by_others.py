@@ -1,11 +1,7 @@
 """What udev, network managers and admins do to links, done to Shoal's: soon after all is as it was."""
 
-import os
-import signal
 import time
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 from msgspec.structs import replace
@@ -24,17 +20,6 @@ BRIDGE, TUNNEL = device_names(APP)
 PORT = "$(ip -o link | grep -o 'shv[0-9a-f]*' | head -1)"
 
 
-@contextmanager
-def paused(host: Host) -> Iterator[None]:
-    """The daemon sees nothing meanwhile."""
-    assert host._plane is not None
-    os.kill(host._plane.pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        os.kill(host._plane.pid, signal.SIGCONT)
-
-
 def await_same(host: Host, before: tuple[Counter[str], Counter[str]], what: str, *sandboxes: str) -> None:
     """Wait until the kernel holds again what it held."""
     deadline = time.monotonic() + SECONDS
@@ -51,11 +36,10 @@ def check(host: Host, netns: str, changes: list[str]) -> None:
     host.call("patient")
     before = held(host, netns)
     for change in changes:
-        with paused(host):
-            host.run(change)
-            assert held(host, netns) != before, f"{change}: does nothing"
-            host.tell("flaws")
-        assert host.answer(), f"{change}: is not named"
+        host.call("hold_repairs")
+        host.run(change)
+        assert held(host, netns) != before, f"{change}: does nothing"
+        assert host.call("flaws_before_repairs"), f"{change}: is not named"
         await_same(host, before, change, netns)
     assert host.call("flaws") == {}
 
