@@ -4,9 +4,12 @@
 # make docker-cli  Docker's client, unpacked into .venv/bin where there is none; no daemon
 # make unit       the pure unit tests; needs neither root nor system packages
 # make unit-pythons  the same on the oldest and the newest Python; or PYTHONS=3.13
-# sudo make test   installs what the tests need too, then runs every one; some, as by pytest's -k: SHOAL_TESTS=secrets
+# sudo make test   installs what the tests need too; unit and kernel tests, the simulator, a story of each stable feature
+#                  or some of all that CI runs, as by pytest's -k: SHOAL_TESTS=secrets
+# sudo make test-rest  the other tests that CI runs (tests/tiers.toml)
+# sudo make test-all   all three tiers; then other Pythons, minimal systems and machines, if their tools are here
 # sudo make test-apps  PostgreSQL, Redis and SQLite under faults, held against what they acknowledged
-# sudo make test-long  the playground's tests that `make test` leaves out for their time
+# sudo make test-long  the other tests that are marked `long`
 # make test-roots  the README's first commands in a minimal Debian 12 and 13
 # make test-machines   clusters of Debian 13 and 12 machines with kernels of their own; of one release: DEBIAN=13
 # make check       ruff, mypy, import rules, audit of code and dependencies
@@ -31,7 +34,7 @@ UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground 
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)
 
-.PHONY: install deb docker-cli setup tools demo unit unit-pythons test test-apps test-long test-roots test-machines check audit docs screenshots fuzz chaos chaos-engine simulate bench clean
+.PHONY: install deb docker-cli setup tools demo unit pythons unit-pythons test test-rest test-all test-apps test-long test-roots test-machines check audit docs screenshots fuzz chaos chaos-engine simulate bench clean
 
 demo:
 	@echo "Shoal's demo: a cluster of three hosts on this machine"
@@ -63,19 +66,31 @@ unit: JOBS ?= auto
 unit: tools
 	@$(BIN)/python $(UNIT)
 
+pythons: tools
+	@for version in $(PYTHONS); do ./setup/other-python $$version || exit; done
+
 unit-pythons: JOBS ?= auto
-unit-pythons: tools
-	@for version in $(PYTHONS); do \
-	  ./setup/other-python $$version && .venv/tools/python$$version/bin/python $(UNIT) || exit; done
+unit-pythons: pythons
+	@for version in $(PYTHONS); do .venv/tools/python$$version/bin/python $(UNIT) || exit; done
 
 test: setup
-	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)")
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)",--tier 1)
+
+test-rest: setup
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run --tier 2 --beside "$(BESIDE)"
+
+test-all: setup
+	@$(OWNED) ./setup/tests || exit; failed=0; \
+	  $(BIN)/python -m tests.run --tier 1 --tier 2 --tier 3 || failed=1; \
+	  for each in micromamba:unit-pythons debootstrap:test-roots debootstrap:test-machines; do \
+	    if command -v $${each%:*} >/dev/null; then make $${each#*:} || failed=1; \
+	    else echo "Not run: make $${each#*:}, which needs $${each%:*}."; fi; done; exit $$failed
 
 test-apps: setup
 	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m playground tests/apps
 
 test-long: setup
-	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m long tests/playground tests/unit/backup
+	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m long tests/playground tests/host tests/unit/backup
 
 test-roots: tools
 	@$(OWNED) $(BIN)/python -m tests.roots

@@ -1,13 +1,16 @@
 """What holds for every test, whatever runs it."""
 
+import gc
 import os
 import signal
 from collections import Counter
+from collections.abc import Generator
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.suite import durations
+from tests.suite.tiers import Group
 
 # Properties are tested by how many examples, not by how fast, as the machine may be busy.
 settings.register_profile(
@@ -20,18 +23,36 @@ settings.load_profile("shoal")
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector away from modules and collected tests, which live until the run ends."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()
+
+
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Start every test in the clone: an earlier one may have left the process in another folder."""
     os.chdir(item.config.rootpath)
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Where modules run beside each other, start the longest first, so that none is left alone at the end.
 
     Those that use the session's cluster come last, since it takes processor time from its start to the end.
     """
     if hasattr(config, "workerinput"):
-        tests, seconds = Counter(item.path for item in items), durations.read()
+        tests, groups = Counter(item.path for item in items), config.getoption("groups", None) or ""
+        tiers = {Group.parse(group).tier for group in groups.split(",") if group}
+        seconds: dict[str, float] = {}
+        for (tier, module), duration in durations.read().items():
+            if tier in tiers or not tiers:
+                seconds[module] = seconds.get(module, 0.0) + duration.seconds
         sharing = {item.path for item in items if "session_cluster" in getattr(item, "fixturenames", ())}
 
         def rank(item: pytest.Item) -> tuple[bool, float]:

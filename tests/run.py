@@ -1,5 +1,4 @@
-"""Every test, as `sudo make test` runs them: pure ones, those that run alone, those on hosts.
-The simulator runs beside them all, whenever a processor is idle.
+"""Run tiers of tests (tests/tiers.toml) in stages, as `sudo make test` does.
 
 A failure that tests/flaky.txt does not list fails the run, and so does a skip that tests/skips.txt does not
 allow. It ends with an audit: whatever the suite has left on the machine fails it, too.
@@ -7,7 +6,7 @@ allow. It ends with an audit: whatever the suite has left on the machine fails i
 
 import argparse
 import os
-import re
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -15,83 +14,111 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.suite import durations, lists
-from tests.suite.idle import when_idle
+from tests.suite import durations, lists, tiers
+from tests.suite.background import IDLE, in_background
 from tests.suite.lists import Entry
 from tests.suite.outcomes import Outcomes
+from tests.suite.processor import idle_seconds
+from tests.suite.tiers import Group, Kind, Tiers
 from tests.support.leftovers import Leftovers
 
-PARALLEL = ("-n", "4", "--dist", "loadfile", "--no-loadscope-reorder")
-"""Four modules at once: each uses less than half a processor, as it mostly waits. A module's tests share a
-cluster. Their order is tests/conftest.py's."""
-
-
-class Stage(NamedTuple):
-    """Some of the tests. `real`: they run on the machine's own clock, kernel and processes."""
-
-    title: str
-    folders: tuple[str, ...]
-    marked: str
-    options: tuple[str, ...] = ()
-    real: bool = True
-    idle: bool = False
-    """It starts before its turn, on idle processors. Only tests in virtual time can bear that."""
-
-
-def marking(*markers: str) -> tuple[str, ...]:
-    """Return the test modules that use one of these markers; collecting all takes longer than their tests."""
-    used = re.compile(rf"\bmark\.({'|'.join(markers)})\b")
-    return tuple(
-        str(path) for path in sorted(Path("tests").rglob("test_*.py")) if used.search(path.read_text())
-    )
-
-
-STAGES = (
-    Stage(
-        "pure tests",
-        ("tests/unit", "tests/compatibility", "tests/guarantees", "tests/chaos"),
-        "not host and not playground and not realtime",
-        # Else a later stage waits while pytest deletes thousands of temporary folders.
-        ("-n", "2", "--dist", "worksteal", "-o", "tmp_path_retention_policy=failed"),
-        real=False,
-    ),
-    Stage(
-        "tests that run alone",
-        marking("realtime", "alone"),
-        "realtime or alone",
-    ),
-    Stage(
-        "tests on this kernel and on playground hosts",
-        ("tests/playground", "tests/apps", "tests/host", "tests/guarantees", "tests/chaos"),
-        "(host or playground) and not realtime and not alone and not long",
-        PARALLEL,
-    ),
-    Stage(
-        "the rest of the simulator's tests",
-        ("tests/simulator",),
-        "not host and not playground and not realtime",
-        ("-n", "2", "--dist", "worksteal", "--timeout=3600"),  # a test may wait for all other stages
-        real=False,
-        idle=True,
-    ),
-)
+BESIDE = 5
+"""The niceness of pure tests beside real ones: they yield, but don't stand still as their timeouts run."""
 FAILED = 1  # pytest's exit statuses
 NO_TESTS = 5
 SLOWEST = 10
-"""How many modules a stage names with their durations."""
+"""How many modules a stage names with their durations. All are in build/durations."""
+
+
+class Stage(NamedTuple):
+    """One run of pytest, for some groups of one tier."""
+
+    title: str
+    groups: tuple[Group, ...]
+    options: tuple[str, ...] = ()
+    niceness: int = 0
+    """BESIDE: it starts with the stage before it. IDLE: it starts with the run, which only tests in virtual
+    time can bear."""
+    command: tuple[str, ...] = ()
+    """To run in place of pytest."""
+
+    @property
+    def real(self) -> bool:
+        """Tell whether it runs on the machine's own clock, kernel and processes."""
+        return not self.niceness
+
+
+def groups(tier: int, *kinds: Kind) -> tuple[Group, ...]:
+    return tuple(Group(tier, kind) for kind in kinds)
+
+
+def modules_at_once(count: int) -> tuple[str, ...]:
+    """Return options for real tests. A module mostly waits, and its tests share a cluster.
+
+    The modules' order is tests/conftest.py's.
+    """
+    return ("-n", str(count), "--dist", "loadfile", "--no-loadscope-reorder")
+
+
+BOTH_PROCESSORS = ("-n", "2", "--dist", "worksteal")
+STAGES = (
+    Stage("tier 1: tests that run alone", groups(1, Kind.ALONE)),
+    Stage("tier 1: tests on this kernel", groups(1, Kind.KERNEL), modules_at_once(3)),
+    Stage(
+        "tier 1: pure tests",
+        groups(1, Kind.PURE),
+        # Else a later stage waits while pytest deletes thousands of temporary folders.
+        (*BOTH_PROCESSORS, "-o", "tmp_path_retention_policy=failed"),
+        BESIDE,
+    ),
+    Stage("tier 1: stories on playground hosts", groups(1, Kind.PLAYGROUND), modules_at_once(4)),
+    Stage(
+        "tier 1: the simulator",
+        groups(1, Kind.SIMULATOR),
+        (*BOTH_PROCESSORS, "--timeout=3600"),  # a test may wait for all other stages
+        IDLE,
+    ),
+    Stage("tier 2: tests that run alone", groups(2, Kind.ALONE)),
+    Stage(
+        "tier 2: tests on this kernel and on hosts",
+        groups(2, Kind.KERNEL, Kind.PLAYGROUND),
+        modules_at_once(4),
+    ),
+    Stage("tier 2: the simulator", groups(2, Kind.SIMULATOR), (*BOTH_PROCESSORS, "--timeout=3600"), IDLE),
+    Stage("tier 3: experimental features", groups(3, Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE)),
+)
+
+
+def plan(wanted: Sequence[int], possible: set[Group], beside: str = "") -> list[Stage]:
+    """Return the stages of some tiers that may have tests; `beside` is a command to run beside tier 2's."""
+    stages = []
+    for stage in STAGES:
+        if stage.groups[0].tier in wanted and possible.intersection(stage.groups):
+            stages.append(stage)
+            if beside and Group(2, Kind.PLAYGROUND) in stage.groups:
+                stages.append(Stage(beside, (), niceness=BESIDE, command=tuple(shlex.split(beside))))
+    return stages
 
 
 @contextmanager
-def pytest(*words: str, idle: bool = False) -> Iterator[Callable[[], tuple[int, Outcomes]]]:
-    """Yield a function that runs pytest to its end, and returns its exit status and its results."""
+def started(stage: Stage, more: Sequence[str] = ()) -> Iterator[Callable[[], tuple[int, Outcomes]]]:
+    """Yield a function that runs a stage to its end, and returns its exit status and its results."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "outcomes.json")
-        command = [sys.executable, "-m", "pytest", "-q", "-p", "tests.suite.outcomes", f"--outcomes={path}"]
-        command += words
-        with when_idle(command) if idle else nullcontext(partial(subprocess.call, command)) as finish:
+        command = stage.command or (
+            *("env", f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"),  # setup/tests' tools
+            *(sys.executable, "-m", "pytest", "-q", "-m", ""),
+            *("-p", "tests.suite.outcomes", f"--outcomes={path}"),
+            *("-p", "tests.suite.selection", f"--groups={','.join(map(str, stage.groups))}"),
+            *stage.options,
+            *more,
+        )
+        in_turn = nullcontext(partial(subprocess.call, command))
+        with in_background(command, stage.niceness) if stage.niceness else in_turn as finish:
             yield lambda: (finish(), Outcomes.read(path))
 
 
@@ -107,7 +134,7 @@ def judge(
         print(
             "== listed in tests/flaky.txt, and run again:", *sorted(outcomes.failed), sep="\n   ", flush=True
         )
-        with pytest(*sorted(outcomes.failed), "-m", stage.marked) as finish:
+        with started(Stage(stage.title, (), tuple(sorted(outcomes.failed)))) as finish:
             status, again = finish()
         skipped = skipped | again.skipped
     unexpected = lists.unexpected_skips(skipped, skips)
@@ -116,52 +143,63 @@ def judge(
     return FAILED if unexpected else status
 
 
+def report(stage: Stage, outcomes: Outcomes) -> None:
+    """Print the slowest modules, and write all to build/durations."""
+    if stage.groups and outcomes.durations:
+        measured = {(stage.groups[0].tier, module): each for module, each in outcomes.durations.items()}
+        path = durations.MEASURED / f"{'+'.join(map(str, stage.groups))}.txt"
+        durations.write(measured, path)
+        wall, used = map(sum, zip(*measured.values(), strict=True))
+        print(f"== the modules took {wall:.0f} s, and {used:.0f} s of processor time; the first of {path}:")
+        print(durations.table(measured, SLOWEST), end="")
+
+
 def run(
     stages: Sequence[Stage], more: Sequence[str], flaky: Sequence[Entry], skips: Sequence[Entry]
-) -> list[tuple[int, dict[str, float]]]:
-    """Run the stages; return for each its exit status and the seconds of its modules."""
-    results = []
+) -> list[int]:
+    """Run the stages, and return their exit statuses."""
+    statuses = []
     with ExitStack() as stack:
-        prepared = [
-            stack.enter_context(
-                pytest(*each.folders, "-m", each.marked, *each.options, *more, idle=each.idle)
-            )
-            for each in stages
-        ]
-        for stage, finish in zip(stages, prepared, strict=True):
-            begun = time.monotonic()
+        ends = {each: stack.enter_context(started(each, more)) for each in stages if each.niceness == IDLE}
+        for number, stage in enumerate(stages):
+            begun, idle = time.monotonic(), idle_seconds()
             print(f"== {stage.title}", flush=True)
-            status, outcomes = finish()
+            for each in (stage, *takewhile(lambda each: each.niceness == BESIDE, stages[number + 1 :])):
+                if each not in ends:
+                    ends[each] = stack.enter_context(started(each, more))
+            status, outcomes = ends[stage]()
             status = judge(stage, status, outcomes, flaky, skips)
-            if not stage.idle:
-                print("== the slowest modules, in seconds")
-                print(durations.table(outcomes.seconds, SLOWEST), end="")
-            print(f"== {stage.title}: {time.monotonic() - begun:.0f} s, exit status {status}", flush=True)
-            results.append((status, outcomes.seconds))
-    return results
+            report(stage, outcomes)
+            took = f"{time.monotonic() - begun:.0f} s{'' if stage.real else ' more'}"
+            unused = f"{idle_seconds() - idle:.0f} s of processor time unused"
+            print(f"== {stage.title}: {took}, {unused}, exit status {status}", flush=True)
+            statuses.append(status)
+    return statuses
 
 
 def main() -> int:
-    """Run all stages; the exit status is the first failure's."""
+    """Run the stages of the tiers; the exit status is the first failure's."""
     parser = argparse.ArgumentParser(epilog="Other arguments go on to pytest.", allow_abbrev=False)
+    parser.add_argument(
+        "--tier", type=int, choices=(1, 2, 3), action="append", help="default: 1 and 2, as in CI"
+    )
+    parser.add_argument("--beside", default="", metavar="COMMAND", help="pure tests to run beside tier 2")
     parser.add_argument("--record-durations", action="store_true", help="renew tests/durations.txt")
     options, more = parser.parse_known_args()
-    os.environ["PATH"] = (
-        f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"  # setup/tests' tools
-    )
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # several processes import each test: it is compiled once
     flaky, skips = lists.parse(lists.FLAKY.read_text()), lists.parse(lists.SKIPS.read_text())
-    before = Leftovers.find()
-    failed = 0
-    for stage, (status, seconds) in zip(STAGES, run(STAGES, more, flaky, skips), strict=True):
-        if options.record_durations and stage.options == PARALLEL:
-            durations.renew(seconds)
-        failed = failed or (0 if status == NO_TESTS and more else status)
+    possible = set().union(*tiers.modules(Path.cwd(), Tiers.read().listed()).values())
+    before, begun = Leftovers.find(), time.monotonic()
+    statuses = run(plan(options.tier or (1, 2), possible, options.beside), more, flaky, skips)
+    if options.record_durations:
+        durations.renew()
     new = Leftovers.find().beyond(before)
     for what in new:
         print(f"left over: {what}", flush=True)
     print(f"== left-overs: {len(new)}", flush=True)
-    return failed or (1 if new else 0)
+    print(f"== all stages: {time.monotonic() - begun:.0f} s", flush=True)
+    failures = (status for status in statuses if status and not (status == NO_TESTS and more))
+    return next(failures, 1 if new else 0)
 
 
 if __name__ == "__main__":

@@ -1,27 +1,59 @@
-"""Read and write tests/durations.txt: the seconds that each module of real tests takes."""
+"""The times of test modules: those of the last runs in build/durations, and tests/durations.txt.
 
+`python -m tests.suite.durations [FOLDER]` renews tests/durations.txt from the last runs.
+"""
+
+import sys
 from collections.abc import Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 DURATIONS = Path(__file__).parents[1] / "durations.txt"
+MEASURED = Path("build/durations")
 _HEADER = (
-    "# Seconds by module, to start the longest first. `python -m tests.run --record-durations` renews them.\n"
+    "# Seconds, processor seconds, tier, module. The longest start first. See tests/suite/durations.py.\n"
 )
 
 
-def read(path: Path = DURATIONS) -> dict[str, float]:
-    """Return the recorded seconds by module."""
+class Duration(NamedTuple):
+    """What a module's tests take in one tier, with their fixtures."""
+
+    seconds: float = 0.0
+    processor_seconds: float = 0.0
+
+
+Durations = Mapping[tuple[int, str], Duration]
+"""By tier and module."""
+
+
+def read(path: Path = DURATIONS) -> dict[tuple[int, str], Duration]:
+    """Return what `write` has written."""
     lines = (line.split() for line in path.read_text().splitlines() if not line.startswith("#"))
-    return {module: float(seconds) for seconds, module in lines}
+    return {(int(tier), module): Duration(float(wall), float(used)) for wall, used, tier, module in lines}
 
 
-def table(seconds: Mapping[str, float], count: int | None = None) -> str:
+def table(durations: Durations, count: int | None = None) -> str:
     """Return a line for each module, or for the `count` slowest, beginning with the slowest."""
-    modules = sorted(seconds, key=lambda module: (-round(seconds[module]), module))
-    return "".join(f"{seconds[module]:4.0f} {module}\n" for module in modules[:count])
+    rows = sorted(durations.items(), key=lambda row: (-round(row[1].seconds), row[0]))
+    return "".join(
+        f"{wall:4.0f} {used:4.0f} {tier} {module}\n" for (tier, module), (wall, used) in rows[:count]
+    )
 
 
-def renew(seconds: Mapping[str, float], path: Path = DURATIONS) -> None:
-    """Record new durations. Modules that did not run keep theirs, unless they are gone."""
-    kept = {module: each for module, each in read(path).items() if (path.parents[1] / module).exists()}
-    path.write_text(_HEADER + table({**kept, **seconds}))
+def write(durations: Durations, path: Path) -> None:
+    """Write all modules to a file."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(_HEADER + table(durations))
+
+
+def renew(measured: Path = MEASURED, path: Path = DURATIONS) -> None:
+    """Record the real tests' last durations. Modules that did not run keep theirs, unless they are gone."""
+    durations = read(path)
+    for stage in measured.glob("*.txt"):
+        if "kernel" in stage.name or "playground" in stage.name:
+            durations |= read(stage)
+    write({key: each for key, each in durations.items() if (path.parents[1] / key[1]).exists()}, path)
+
+
+if __name__ == "__main__":
+    renew(*map(Path, sys.argv[1:]))

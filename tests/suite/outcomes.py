@@ -1,9 +1,13 @@
 """A pytest plugin that writes a run's failures, skips and durations to the file given by `--outcomes`."""
 
+from collections.abc import Generator
 from pathlib import Path
 
 import msgspec
 import pytest
+
+from tests.suite.durations import Duration
+from tests.suite.processor import Meter
 
 
 class Outcomes(msgspec.Struct):
@@ -13,7 +17,7 @@ class Outcomes(msgspec.Struct):
     """The ids of the tests that failed, also in a fixture."""
     skipped: dict[str, str] = {}
     """The reason of each skip, by the id of the test or module."""
-    seconds: dict[str, float] = {}
+    durations: dict[str, Duration] = {}
     """The duration of each module, with its fixtures."""
 
     @classmethod
@@ -33,8 +37,9 @@ class Recorder:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._note(report)
-        module, seconds = report.nodeid.partition("::")[0], self._outcomes.seconds
-        seconds[module] = seconds.get(module, 0.0) + report.duration
+        module, durations = report.nodeid.partition("::")[0], self._outcomes.durations
+        wall, used = durations.get(module, Duration())
+        durations[module] = Duration(wall + report.duration, used + getattr(report, "processor_seconds", 0.0))
 
     def pytest_sessionfinish(self) -> None:
         self._path.write_bytes(msgspec.json.encode(self._outcomes))
@@ -47,10 +52,35 @@ class Recorder:
             self._outcomes.skipped[report.nodeid] = reason.removeprefix("Skipped: ")
 
 
+class Metering:
+    """Adds to a test's last report the processor time that its process has used since the test before."""
+
+    def __init__(self) -> None:
+        self._meter, self._before = Meter(), 0.0
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
+        with pytest.MonkeyPatch.context() as patch:
+            if any(item.get_closest_marker("playground") for item in session.items):
+                self._meter.watch_playgrounds(patch)
+            self._before = self._meter.seconds()
+            return (yield)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        report = yield
+        if report.when == "teardown":
+            now = self._meter.seconds()
+            vars(report)["processor_seconds"], self._before = now - self._before, now
+        return report
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--outcomes", type=Path, help="write failures, skips and durations to this file")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if (path := config.getoption("outcomes")) and not hasattr(config, "workerinput"):
-        config.pluginmanager.register(Recorder(path))
+    if path := config.getoption("outcomes"):
+        config.pluginmanager.register(Metering())
+        if not hasattr(config, "workerinput"):
+            config.pluginmanager.register(Recorder(path))

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.run import Stage, run
+from tests.run import BESIDE, Stage, run
 from tests.suite import durations, lists
-from tests.suite.idle import when_idle
+from tests.suite.background import IDLE, in_background
+from tests.suite.durations import Duration
 from tests.suite.lists import Entry
+from tests.suite.tiers import Group, Kind
 
 TESTS = Path(__file__).parents[2]
 FAILS_ONCE = """
@@ -28,6 +30,13 @@ import pytest
 def test_skips():
     pytest.skip("no tool")
 """
+WORKS = """
+import time
+
+def test_works():
+    end = time.process_time() + 0.6
+    while time.process_time() < end: pass
+"""
 SKIPS_ALL = 'import pytest\npytest.skip("no tool", allow_module_level=True)'
 
 
@@ -41,8 +50,7 @@ def own_suite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def status(module: str, flaky: str = "", skips: str = "", options: tuple[str, ...] = ()) -> int:
     Path("test_it.py").write_text(module)
-    stage = Stage("tried", ("test_it.py",), "not long", options)
-    return run([stage], (), lists.parse(flaky), lists.parse(skips))[0][0]
+    return run([Stage("tried", (), options)], (), lists.parse(flaky), lists.parse(skips))[0]
 
 
 def test_a_test_that_would_pass_when_run_again_fails_the_run() -> None:
@@ -76,14 +84,42 @@ def test_skips_are_seen_in_workers(module: str, capsys: pytest.CaptureFixture[st
 
 
 def test_an_idle_command_yields_to_others_and_keeps_its_status_and_output(capsys) -> None:
-    with when_idle(["sh", "-c", "chrt --pid $$; exit 3"]) as wait:
+    with in_background(["sh", "-c", "chrt --pid $$; exit 3"], IDLE) as wait:
         assert wait() == 3
     assert "SCHED_IDLE" in capsys.readouterr().out
 
 
+def test_a_stage_runs_beside_the_one_before_it_and_keeps_its_status() -> None:
+    os.mkfifo("both")
+    first = Stage("reads", (), command=("grep", "-q", "here", "both"))
+    second = Stage("writes", (), niceness=BESIDE, command=("sh", "-c", "echo here >both; exit 3"))
+    assert run([first, second], (), [], []) == [0, 3]
+
+
+def test_a_stage_runs_its_groups_only_and_records_their_processor_time() -> None:
+    Path("tests/unit").mkdir(parents=True)
+    Path("tests/tiers.toml").write_text(
+        'later = ["tests/unit/test_a.py::test_later", "tests/unit/test_b.py"]'
+    )
+    Path("tests/unit/test_a.py").write_text(WORKS + "def test_later(): assert False")
+    Path("tests/unit/test_b.py").write_text("raise ImportError")
+    assert run([Stage("tried", (Group(1, Kind.PURE),), ("-p", "xdist.plugin", "-n", "1"))], (), [], []) == [0]
+    ((key, duration),) = durations.read(Path("build/durations/1-pure.txt")).items()
+    assert key == (1, "tests/unit/test_a.py")
+    assert duration.processor_seconds >= 1
+
+
+def test_a_test_that_no_stage_would_collect_fails_the_run(capfd: pytest.CaptureFixture[str]) -> None:
+    Path("tests").mkdir()
+    Path("tests/tiers.toml").touch()
+    Path("tests/test_a.py").write_text("from pytest import mark as m\n@m.host\ndef test_it(): pass")
+    assert run([Stage("tried", (Group(1, Kind.PURE),))], (), [], []) == [pytest.ExitCode.USAGE_ERROR]
+    assert "no tier would run tests/test_a.py::test_it" in capfd.readouterr().err
+
+
 def test_an_idle_command_ends_with_the_run() -> None:
     os.mkfifo("pid")
-    with when_idle(["sh", "-c", "echo $$ >pid; exec sleep 1000"]):
+    with in_background(["sh", "-c", "echo $$ >pid; exec sleep 1000"], IDLE):
         process = Path("/proc", Path("pid").read_text().strip())
         assert process.exists()
     assert not process.exists()
@@ -138,9 +174,13 @@ def test_durations_are_renewed_for_the_modules_that_ran(tmp_path: Path) -> None:
     (tmp_path / "tests").mkdir()
     (tmp_path / "tests/kept.py").touch()
     path = tmp_path / "tests/durations.txt"
-    path.write_text("5 tests/kept.py\n7 tests/gone.py\n")
-    durations.renew({"tests/new.py": 9.2}, path)
-    assert list(durations.read(path).items()) == [("tests/new.py", 9), ("tests/kept.py", 5)]
+    path.write_text("5 1 1 tests/kept.py\n3 1 2 tests/kept.py\n7 1 1 tests/gone.py\n")
+    durations.write({(2, "tests/kept.py"): Duration(9.2, 4)}, tmp_path / "last/2-kernel.txt")
+    durations.renew(tmp_path / "last", path)
+    assert list(durations.read(path).items()) == [
+        ((2, "tests/kept.py"), (9, 4)),
+        ((1, "tests/kept.py"), (5, 1)),
+    ]
 
 
 def test_no_module_of_real_tests_imports_from_another() -> None:

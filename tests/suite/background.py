@@ -1,4 +1,4 @@
-"""Run a command on the processor time that nothing else wants."""
+"""Run a command beside others, with less processor time than they get."""
 
 import os
 import signal
@@ -8,14 +8,18 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+IDLE = 19
+"""At this niceness a command gets only the time that nothing else wants."""
+
 
 @contextmanager
-def when_idle(command: Sequence[str]) -> Iterator[Callable[[], int]]:
+def in_background(command: Sequence[str], niceness: int) -> Iterator[Callable[[], int]]:
     """Start a command, and yield a function that waits for it, prints its output and returns its status."""
+    lowered = ["chrt", "--idle", "0"] if niceness == IDLE else ["nice", "-n", str(niceness)]
     with (
         tempfile.TemporaryFile("w+", errors="replace") as output,
         subprocess.Popen(
-            ["chrt", "--idle", "0", *command],
+            [*lowered, *command],
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
@@ -23,7 +27,7 @@ def when_idle(command: Sequence[str]) -> Iterator[Callable[[], int]]:
         ) as process,
     ):
         with suppress(OSError):  # a kernel with autogroups shares its time between sessions first
-            Path(f"/proc/{process.pid}/autogroup").write_text("19")
+            Path(f"/proc/{process.pid}/autogroup").write_text(str(niceness))
 
         def wait() -> int:
             process.wait()

@@ -1,0 +1,41 @@
+"""A pytest plugin that runs only the tests of the groups given by `--groups`, as in `--groups=1-kernel`."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.suite import tiers
+from tests.suite.tiers import Group, Tiers
+
+
+class Selection:
+    """Keeps pytest from the modules and tests of other groups."""
+
+    def __init__(self, root: Path, groups: set[Group]) -> None:
+        self._groups, self._listed = groups, Tiers.read(root / "tests/tiers.toml").listed()
+        self._modules = tiers.modules(root, self._listed)
+        wanted = [root / module for module, possible in self._modules.items() if possible & groups]
+        self._paths = {*wanted, *(folder for path in wanted for folder in path.parents)}
+
+    def pytest_ignore_collect(self, collection_path: Path) -> bool | None:
+        return None if collection_path in self._paths else True
+
+    def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> None:
+        groups = {item: self._group_of(item) for item in items}
+        config.hook.pytest_deselected(items=[item for item in items if groups[item] not in self._groups])
+        items[:] = [item for item in items if groups[item] in self._groups]
+
+    def _group_of(self, item: pytest.Item) -> Group:
+        group = tiers.group_of(item.nodeid, {marker.name for marker in item.iter_markers()}, self._listed)
+        if group not in self._modules[item.nodeid.partition("::")[0]]:
+            raise pytest.UsageError(f"no tier would run {item.nodeid}: write its marker in its module")
+        return group
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--groups", help="run only these groups of tests, with commas between them")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if groups := config.getoption("groups"):
+        config.pluginmanager.register(Selection(config.rootpath, set(map(Group.parse, groups.split(",")))))

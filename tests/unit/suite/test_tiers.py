@@ -1,0 +1,130 @@
+"""tests/tiers.toml: each promise has a story in `make test`, and every test has one stage."""
+
+import ast
+import re
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from tests.run import STAGES, plan
+from tests.suite import tiers
+from tests.suite.tiers import Group, Kind, Tiers, group_of, markers_in
+
+ROOT = Path(__file__).parents[3]
+TIERS = Tiers.read()
+LISTED = TIERS.listed()
+STATUS = dict(re.findall(r"^\| (.+?) \| (.+?) \|", (ROOT / "docs/reference/stability.md").read_text(), re.M))
+SIMULATED = {"12"}
+"""Guarantees whose real story needs a kernel with DRBD."""
+
+
+def named(name: str) -> dict[str, set[str]]:
+    """Return the tests that a name of the list stands for, each with its markers."""
+    module = name.partition("::")[0]
+    shared: set[str] = set()
+    own = {}
+    for node in ast.parse((ROOT / module).read_text()).body:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name.startswith("test_"):
+            own[f"{module}::{node.name}"] = markers_in(" ".join(map(ast.unparse, node.decorator_list)))
+        elif isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) == "pytestmark":
+            shared = markers_in(ast.unparse(node))
+    return {test: markers | shared for test, markers in own.items() if name in (module, test)}
+
+
+def groups_of(name: str) -> set[Group]:
+    return {group_of(test, markers, LISTED) for test, markers in named(name).items()}
+
+
+def is_story(name: str) -> bool:
+    return any(
+        group.tier == 1 and group.kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE)
+        for group in groups_of(name)
+    )
+
+
+def test_every_name_is_a_test() -> None:
+    gone = [name for name in LISTED if not (ROOT / name.partition("::")[0]).is_file() or not named(name)]
+    assert gone == [], "rename them in tests/tiers.toml"
+
+
+def test_each_stable_feature_has_real_stories() -> None:
+    assert set(TIERS.features) == {row for row, status in STATUS.items() if status == "stable"}
+    for feature, stories in TIERS.features.items():
+        assert stories, feature
+        assert [name for name in stories if not is_story(name)] == []
+
+
+def test_each_guarantee_has_a_real_story_among_its_proofs() -> None:
+    page = (ROOT / "docs/concepts/guarantees.md").read_text()
+    proofs = dict(re.findall(r"^## (\d+)\. .*?\*Proof:\*(.*?)(?=^## |\Z)", page, re.M | re.S))
+    assert set(TIERS.guarantees) == set(re.findall(r"^## (\d+)\. ", page, re.M))
+    for number, stories in TIERS.guarantees.items():
+        proving = set(re.findall(r"`([^`]+)`", proofs[number]))
+        told = [test for name in stories for test in named(name) if set(test.split("::")) <= proving]
+        assert told, number
+        assert number in SIMULATED or any(map(is_story, told)), number
+
+
+def test_ci_leaves_out_only_long_tests_of_experimental_features() -> None:
+    for feature, names in TIERS.outside_ci.items():
+        assert STATUS[feature] == "experimental"
+        assert [
+            test for name in names for test, markers in named(name).items() if "long" not in markers
+        ] == []
+
+
+def test_no_steps_of_one_story_are_in_two_tiers() -> None:
+    """A later step would run the earlier ones again."""
+    modules = {name.partition("::")[0] for name in LISTED if "::" in name}
+    assert [module for module in modules if "mark.story(" in (ROOT / module).read_text()] == []
+
+
+def test_every_module_has_a_stage_and_no_group_has_two() -> None:
+    staged = Counter(group for stage in STAGES for group in stage.groups)
+    assert set(staged.values()) == {1}
+    first = set()
+    for module, groups in tiers.modules(ROOT, LISTED).items():
+        assert groups, f"{module} has no marker"
+        if not module.startswith("tests/machines/"):
+            actual = groups if groups <= staged.keys() else groups_of(module)
+            assert actual <= staged.keys(), module
+        if Group(1, Kind.KERNEL) in groups:
+            first.add((ROOT / module).parent)
+    late = {(ROOT / name.partition("::")[0]).parent for name in TIERS.later if name.startswith("tests/host/")}
+    assert late <= first, "each subject keeps kernel tests in tier 1"
+
+
+@pytest.mark.parametrize(
+    ("test", "markers", "group"),
+    [
+        ("tests/unit/test_a.py::test_a", "", "1-pure"),
+        ("tests/unit/test_a.py::test_a", "realtime", "1-alone"),
+        ("tests/unit/test_a.py::test_a", "long", "2-kernel"),
+        ("tests/simulator/test_a.py::test_a[1]", "", "1-simulator"),
+        ("tests/host/test_a.py::test_a", "host", "1-kernel"),
+        ("tests/host/test_slow.py::test_a", "host", "2-kernel"),
+        ("tests/host/test_slow.py::test_story[a::b]", "host", "1-kernel"),
+        ("tests/playground/test_a.py::test_a", "playground long", "2-playground"),
+        ("tests/playground/test_a.py::test_a", "playground alone", "2-alone"),
+        ("tests/playground/test_a.py::test_new", "playground long", "3-playground"),
+    ],
+)
+def test_a_group_follows_from_markers_and_the_list(test: str, markers: str, group: str) -> None:
+    listed = Tiers(
+        later=["tests/host/test_slow.py"],
+        outside_ci={"new": ["tests/playground/test_a.py::test_new"]},
+        features={"old": ["tests/host/test_slow.py::test_story"]},
+    ).listed()
+    assert group_of(test, markers.split(), listed) == Group.parse(group)
+    assert Group.parse(group) in tiers.possible_groups(test.partition("::")[0], markers.split(), listed)
+
+
+def test_nothing_but_the_simulator_runs_beside_tests_that_run_alone() -> None:
+    stages = plan((1, 2, 3), {group for stage in STAGES for group in stage.groups}, "make unit-pythons")
+    assert [stage.command for stage in stages if stage.command] == [("make", "unit-pythons")]
+    for stage, following in zip(stages, [*stages[1:], None], strict=True):
+        if any(group.kind == Kind.ALONE for group in stage.groups):
+            assert stage.real
+            assert "-n" not in stage.options
+            assert following is None or following.real
