@@ -24,8 +24,8 @@ from cluster.objects import Config, Secret, Service, StoreObject, Task
 from cluster.seams import SystemClock, system_random
 from cluster.spec import ConfigSpec
 from manager import gc_tuning
-from manager.port import ClusterPort
 from manager.raft import Environment, Raft, RaftLimits, RaftTiming, TlsMaterial
+from manager.serving.port import ClusterPort
 from manager.store import Store, Transaction
 
 Answer = dict[str, Any]

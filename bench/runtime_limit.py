@@ -19,8 +19,8 @@ from tests.support.rootfs import make_rootfs
 from worker import syscalls
 from worker.model.container import ContainerConfig
 from worker.runtime import bundle, hybrid, launch, rootfs, spawn
-from worker.runtime.cgroups import detect
 from worker.runtime.oci import OCIRuntime, find_program
+from worker.runtime.resources.cgroups import detect
 from worker.runtime.users import User
 
 PARENT = f"/shoal-bench-{os.getpid()}"

@@ -38,9 +38,9 @@ from cluster.spec import Platform, Resources
 from cluster.states import TaskState
 from manager import gc_tuning
 from manager.certificates import load_identity
-from manager.guard import frugal_tls
 from manager.keys.tls import client_context
 from manager.rpc.join import Post, posting
+from manager.serving.guard import frugal_tls
 from shoal.daemon.swarm.join import join
 from worker.agent.find_leader import Channel
 from worker.agent.session import Session

@@ -13,8 +13,8 @@ import time
 from aiohttp import web
 
 from tests.support.layers import MadeImage, make_image, make_tar, member
-from worker.images.digest import digest_of
-from worker.images.manifest import OCI_MANIFEST
+from worker.images.oci.digest import digest_of
+from worker.images.oci.manifest import OCI_MANIFEST
 
 PORT = 5000
 FILES = 50

@@ -25,8 +25,8 @@ from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.protocol.usage import NodeUsage, TaskUsage
 from cluster.spec import ContainerSpec, ReplicatedMode, ServiceMode, ServiceSpec, TaskSpec
 from cluster.states import NodeState, TaskState
-from manager.dispatcher.observed import Observed
-from manager.dispatcher.usages import Usages
+from manager.dispatcher.queries.observed import Observed
+from manager.dispatcher.queries.usages import Usages
 from manager.overview import Overviews
 from manager.store import Transaction, View
 from tests.support.browser import browser

@@ -38,15 +38,15 @@ from manager.metrics.measured import MeasuredProposer, MeasuredSessions
 from manager.metrics.task_lives import TaskLives
 from manager.notifications.controller import NotificationController
 from manager.one_offs.controller import OneOffController
-from manager.orchestrator.cron import PeriodicJobs
 from manager.orchestrator.failover import TaskFailover
+from manager.orchestrator.jobs.cron import PeriodicJobs
 from manager.orchestrator.node_down import OrphanController
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.orchestrator.reaper import Reaper
 from manager.orchestrator.rebalancer import Rebalancer
-from manager.orchestrator.request_errors import RequestErrors
 from manager.orchestrator.resource_enforcer import ResourceEnforcer
 from manager.orchestrator.start_order import StartOrder
+from manager.orchestrator.updates.request_errors import RequestErrors
 from manager.raft import Raft
 from manager.reader import Leader, Reader
 from manager.replicated_volumes.controller import ReplicationController

@@ -12,9 +12,9 @@ from cluster.telemetry import logs
 from manager import gc_tuning
 from manager.confinement import confine
 from manager.exits import EXIT_REFUSED, exit_reason_file
-from manager.guard import frugal_tls, log_accept_errors_once
 from manager.locking import DaemonPipe
 from manager.manager import Manager
+from manager.serving.guard import frugal_tls, log_accept_errors_once
 from manager.settings import Settings, parse_settings
 
 log = logging.getLogger("shoal.manager")

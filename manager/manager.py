@@ -23,27 +23,24 @@ from cluster.seams import Clock, Random
 from manager.acme import Acme
 from manager.api.answer import answer
 from manager.api.app import MAX_BODY, engine_app
-from manager.api.health import own_health
-from manager.api.leave import leave
-from manager.api.log_settings import change_log
+from manager.api.membership.leave import leave
+from manager.api.monitoring.health import own_health
+from manager.api.monitoring.log_settings import change_log
 from manager.ca.authority import first_identity, found_cluster
 from manager.ca.external import ExternalCAs, https
 from manager.certificates import load_identity, save_identity
 from manager.core import Core
 from manager.dispatcher.relay.streams import Wire
 from manager.exits import write_exit_reason
-from manager.guard import Bounds, Guard
-from manager.handshakes import Handshakes
 from manager.health import ClusterHealth, ManagerHealth, judge
 from manager.keys.locks import lock_of
 from manager.keys.tls import server_context
 from manager.locking import DaemonPipe
 from manager.metrics_endpoint import MetricsAnswer
 from manager.notifications.controller import watch_quorum
-from manager.port import ClusterPort
 from manager.raft import Raft, TlsMaterial
-from manager.raft.disk_reserve import RESERVE
 from manager.raft.environment import Environment, exit_process
+from manager.raft.storage.disk_reserve import RESERVE
 from manager.raft.timing import RaftLimits
 from manager.rpc import trends
 from manager.rpc.health import ask_all
@@ -51,6 +48,9 @@ from manager.rpc.join import Answered, posting
 from manager.rpc.leader import LeaderClient
 from manager.rpc.server import port_app
 from manager.rpc.tunnels import Tunnels
+from manager.serving.guard import Bounds, Guard
+from manager.serving.handshakes import Handshakes
+from manager.serving.port import ClusterPort
 from manager.settings import Settings
 from manager.store.format import unreadable_by
 from manager.tracing.collector import Collector

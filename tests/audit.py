@@ -27,7 +27,7 @@ ALLOWED = {
     ("shoal/stack/document.py", "import yaml"),
     ("shoal/stack/yaml_text.py", "import yaml"),
     # Devices' specifications of the operator's, by a loader made of SafeLoader; lists in YAML, by safe_dump.
-    ("worker/containers/cdi_yaml.py", "import yaml"),
+    ("worker/containers/devices/cdi_yaml.py", "import yaml"),
     ("shoal/cli/inspecting.py", "import yaml"),
     # A secret's command is a shell line by design. It runs as the user, who has typed or confirmed it.
     ("shoal/cli/secret_command.py", "shell=True"),

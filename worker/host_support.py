@@ -5,8 +5,8 @@ import sys
 from collections.abc import Collection
 from pathlib import Path
 
-from worker.runtime import apparmor
 from worker.runtime.defaults import ContainerDefaults
+from worker.runtime.security import apparmor
 
 _V1 = Path("/sys/fs/cgroup")
 _SYSCTL = Path("/proc/sys")

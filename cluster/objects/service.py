@@ -51,7 +51,7 @@ class JobStatus(Record, frozen=True):
 
     job_iteration: int = 0
     last_execution: int = 0
-    # The job had these problems when it was last written; manager.orchestrator.job_outcome has today's.
+    # The job had these problems when it was last written; manager.orchestrator.jobs.job_outcome has today's.
     failure: JobProblem | None = None
     missed: JobProblem | None = None
 

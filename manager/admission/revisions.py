@@ -13,8 +13,7 @@ from cluster.spec.stored_form import with_defaults
 from cluster.states import UpdateState
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.logins import bound, registry_of
-from manager.orchestrator.job import executed, is_job
-from manager.orchestrator.rolling_update import UNDER_WAY
+from manager.orchestrator.jobs.job import executed, is_job
 from manager.orchestrator.rollout import (
     begun,
     continued,
@@ -26,6 +25,7 @@ from manager.orchestrator.rollout import (
     with_rollout,
 )
 from manager.orchestrator.snapshot import update_paused
+from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.store import View
 from manager.task_versions import dirty, same_version
 

@@ -33,8 +33,8 @@ from manager.admission.revisions import picked_up, respecified, rolled_back, sca
 from manager.admission.trials import check_trial, share_warnings, trial_warnings
 from manager.allocator import check_conflicts, check_routes
 from manager.allocator.network_policy import check_enforced
-from manager.orchestrator.job import executed
-from manager.orchestrator.job_outcome import with_problems
+from manager.orchestrator.jobs.job import executed
+from manager.orchestrator.jobs.job_outcome import with_problems
 from manager.orchestrator.rollout import ended, slot_count
 from manager.orchestrator.start_first import check_room
 from manager.orchestrator.start_order import check_circle

@@ -12,7 +12,7 @@ from cluster.seams import Clock, Random
 from cluster.telemetry.tracing import Tracer
 from manager.ca.authority import Authority
 from manager.controller.board import Board
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.store import Store, View
 from manager.trends.day import Day
 

@@ -10,24 +10,20 @@ from aiohttp import web
 from cluster.api.request import check_api_version, flag, refusal
 from cluster.errors import ShoalError, Unavailable
 from cluster.seams import MILLISECOND
-from manager.api import (
-    audit,
-    events,
-    overview,
-    reads,
-    scheduled_backups,
-    swarm,
-    users,
-)
+from manager.api import reads
 from manager.api.access import ACCESS, Access, SelfLeads
 from manager.api.answer import answer
 from manager.api.caller import QUOTA_TURN
 from manager.api.encoded import ENCODED, Encoded
+from manager.api.membership import swarm
+from manager.api.monitoring import events, overview
 from manager.api.routes import FORWARDED, NOT_DONE, ROUTES, Where
+from manager.api.security import audit, users
+from manager.api.storage import scheduled_backups
 from manager.overview import Overviews
 from manager.raft.errors import NotLeader
 from manager.rbac import Visible
-from manager.routing import ignore_versions
+from manager.serving.routing import ignore_versions
 
 log = logging.getLogger("shoal.api")
 

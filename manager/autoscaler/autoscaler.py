@@ -20,10 +20,10 @@ from manager.controller import board
 from manager.controller.loop import Commits, PeriodicController
 from manager.controller.retries import Write
 from manager.dispatcher.activation import ServiceActivity
-from manager.dispatcher.usages import Used
+from manager.dispatcher.queries.usages import Used
 from manager.failover.awaited import on_down_node
-from manager.orchestrator.rolling_update import UNDER_WAY
 from manager.orchestrator.snapshot import update_paused
+from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.rbac import record_own
 from manager.store import Event, Store, Transaction, View
 

@@ -23,12 +23,12 @@ from manager.ca.external import ExternalCAs, https
 from manager.ca.roles import leave_behind
 from manager.ca.root import trusted, wanted_tls
 from manager.keys.locks import Lock, lock_of
-from manager.raft.disk import Disk
 from manager.raft.errors import FailStop
-from manager.raft.journal import Journal, Origin
-from manager.raft.keyring import open_keyring
 from manager.raft.membership import NO_OP
-from manager.raft.snapshot import SnapshotMeta, put_snapshot
+from manager.raft.storage.disk import Disk
+from manager.raft.storage.journal import Journal, Origin
+from manager.raft.storage.keyring import open_keyring
+from manager.raft.storage.snapshot import SnapshotMeta, put_snapshot
 from manager.store import snapshot
 from manager.store.transaction import Transaction
 

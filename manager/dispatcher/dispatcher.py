@@ -33,13 +33,13 @@ from manager.controller.loop import ControlLoop
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.channel import Channel, ChannelClosed, PeerIdentity
 from manager.dispatcher.liveness import SLOWEST, heartbeat_period
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
+from manager.dispatcher.queries.usages import Used
 from manager.dispatcher.registration import is_valid_hello, register
 from manager.dispatcher.relay.passing import Relay
 from manager.dispatcher.relay.relays import ELECTED_WITHIN, Relays, many
 from manager.dispatcher.session import Session
 from manager.dispatcher.term import REMOVED, Term
-from manager.dispatcher.usages import Used
 from manager.store import OVERTAKEN, Store
 
 log = logging.getLogger("shoal.dispatcher")

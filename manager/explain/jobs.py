@@ -7,7 +7,7 @@ from cluster.objects import JobProblem, Service, Task
 from cluster.seams import SECOND
 from manager.explain.runs import cure, how_it_ended
 from manager.explain.words import host, place
-from manager.orchestrator.job_outcome import FAILED, OVERLAP, STOPPED, Problems, silent_hosts
+from manager.orchestrator.jobs.job_outcome import FAILED, OVERLAP, STOPPED, Problems, silent_hosts
 from manager.store import View
 
 

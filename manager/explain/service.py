@@ -28,14 +28,14 @@ from manager.explain.words import host, many, span
 from manager.failover.awaited import on_down_node
 from manager.images.problems import shortages
 from manager.orchestrator.global_ import is_global
-from manager.orchestrator.global_job import NO_NODE, is_global_job, matches_no_node
-from manager.orchestrator.job import completed, is_job, never_ran, of_iteration, present
-from manager.orchestrator.job_outcome import present_run, problems
+from manager.orchestrator.jobs.global_job import NO_NODE, is_global_job, matches_no_node
+from manager.orchestrator.jobs.job import completed, is_job, never_ran, of_iteration, present
+from manager.orchestrator.jobs.job_outcome import present_run, problems
+from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_concurrent, total_completions
 from manager.orchestrator.orchestrator import reconcile
 from manager.orchestrator.replicated import replicas
-from manager.orchestrator.replicated_job import is_replicated_job, max_concurrent, total_completions
-from manager.orchestrator.rolling_update import UNDER_WAY
 from manager.orchestrator.snapshot import Slot, age, update_paused
+from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.replicated_volumes.status import sentences
 from manager.scheduler.why import Nodes
 from manager.store import View

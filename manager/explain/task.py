@@ -15,7 +15,7 @@ from manager.explain.failover import left_data_of, wait_for
 from manager.explain.runs import cure, ended_before, how_it_ended, siblings
 from manager.explain.snapshot import NoChance, snapshot_of
 from manager.explain.words import host, many, place, span
-from manager.orchestrator.global_job import is_global_job
+from manager.orchestrator.jobs.global_job import is_global_job
 from manager.orchestrator.restart import ENDED_BY_ITSELF, TIMEOUT, judge
 from manager.orchestrator.snapshot import ServiceSnapshot, age, stopped
 from manager.orchestrator.start_order import waits_for

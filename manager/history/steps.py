@@ -8,8 +8,8 @@ from collections.abc import Callable
 from cluster.errors import Conflict
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
 from cluster.objects import Service
-from manager.orchestrator.job import is_job
-from manager.orchestrator.job_outcome import open_failure, present_run, silent_hosts
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.jobs.job_outcome import open_failure, present_run, silent_hosts
 from manager.orchestrator.snapshot import iteration
 from manager.store import View
 

@@ -11,7 +11,7 @@ from cluster.pki.root_ca import load
 from cluster.rbac import STACK
 from cluster.states import NodeState, TaskState, UpdateState
 from cluster.telemetry.metrics import Values, alone, gauge
-from manager.orchestrator.job import is_job
+from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.replicated import is_replicated, replicas
 from manager.store import View
 from manager.store.tables import KINDS

@@ -7,8 +7,8 @@ from prometheus_client.metrics_core import Metric
 from cluster.objects import Service
 from cluster.telemetry.metrics import gauge
 from manager.metrics.cluster_state import stack_of
-from manager.orchestrator.job import is_job
-from manager.orchestrator.job_outcome import present_run, problems
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.jobs.job_outcome import present_run, problems
 from manager.store import View
 
 _LABELS = ("service", "stack")

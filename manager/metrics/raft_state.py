@@ -7,8 +7,8 @@ from prometheus_client.metrics_core import Metric
 
 from cluster.seams import SECOND
 from cluster.telemetry.metrics import alone, gauge
-from manager.raft.latency import SyncLatency
 from manager.raft.status import RaftStatus
+from manager.raft.storage.latency import SyncLatency
 
 
 class RaftState(NamedTuple):

@@ -6,12 +6,12 @@ from cluster.objects import Node, Service
 from cluster.states import Availability, NodeState, TaskState
 from manager.constraint.enforcer import unfit
 from manager.controller.plan import Plan
-from manager.orchestrator.canary import Split
 from manager.orchestrator.plan import Create, Desire
 from manager.orchestrator.restart import ENDED_BY_ITSELF, Verdict, replace, supervise
-from manager.orchestrator.rolling_update import progress
 from manager.orchestrator.rollout import as_good
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, group, misplaced
+from manager.orchestrator.updates.canary import Split
+from manager.orchestrator.updates.rolling_update import progress
 from manager.task_versions import task_spec
 
 

@@ -11,13 +11,14 @@ from manager.controller.base import Controller
 from manager.controller.events import node_matters
 from manager.controller.plan import Plan, Step
 from manager.images.needs import served_by
-from manager.orchestrator import global_, global_job, replicated, replicated_job
+from manager.orchestrator import global_, replicated
 from manager.orchestrator.backlog import MIN_BACKLOG, is_limited
-from manager.orchestrator.job import never_ran
+from manager.orchestrator.jobs import global_job, replicated_job
+from manager.orchestrator.jobs.job import never_ran
 from manager.orchestrator.plan import SetRollout
-from manager.orchestrator.rolling_update import UNDER_WAY
 from manager.orchestrator.rollout import recorded
 from manager.orchestrator.snapshot import ServiceSnapshot, TaskFactory, misplaced_on
+from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.store import Event, Store, View
 
 

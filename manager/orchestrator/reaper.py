@@ -17,12 +17,12 @@ from cluster.spec.effective import task_history_limit
 from cluster.states import TaskState
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
-from manager.orchestrator.job import is_job, of_iteration
-from manager.orchestrator.job_outcome import open_failure, present_run
+from manager.orchestrator.jobs.job import is_job, of_iteration
+from manager.orchestrator.jobs.job_outcome import open_failure, present_run
+from manager.orchestrator.jobs.replicated_job import is_replicated_job, total_completions
 from manager.orchestrator.node_down import holds_addresses
 from manager.orchestrator.plan import Delete, Desire
 from manager.orchestrator.replicated import is_replicated, replicas
-from manager.orchestrator.replicated_job import is_replicated_job, total_completions
 from manager.orchestrator.snapshot import Slot, age
 from manager.store import Event, View
 

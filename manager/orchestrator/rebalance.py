@@ -10,9 +10,9 @@ from cluster.states import NodeState, TaskState
 from manager.constraint.expression import attribute
 from manager.controller.loop import Reading
 from manager.orchestrator.restart import ENDED_BY_ITSELF
-from manager.orchestrator.rolling_update import UNDER_WAY
 from manager.orchestrator.snapshot import group, update_paused
 from manager.orchestrator.task_move import moves_under_way
+from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.scheduler.decide import decide, spread_keys
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable

@@ -7,12 +7,12 @@ from cluster.objects import Service
 from cluster.states import TaskState
 from manager.controller.plan import Plan
 from manager.orchestrator.backlog import admit
-from manager.orchestrator.canary import Split
-from manager.orchestrator.disruption_budget import kept_until_replaced
 from manager.orchestrator.plan import Create, Desire
 from manager.orchestrator.restart import supervise
-from manager.orchestrator.rolling_update import progress
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, group
+from manager.orchestrator.updates.canary import Split
+from manager.orchestrator.updates.disruption_budget import kept_until_replaced
+from manager.orchestrator.updates.rolling_update import progress
 
 
 def is_replicated(service: Service) -> bool:

@@ -13,7 +13,7 @@ from cluster.spec import ServiceSpec
 from cluster.states import Availability, TaskState
 from manager.constraint.enforcer import unfit
 from manager.orchestrator.global_ import is_global, refusal
-from manager.orchestrator.job import is_job
+from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.replicated import replicas
 from manager.scheduler.nodes import HostPort, host_ports
 from manager.store import View

@@ -21,10 +21,10 @@ from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.global_ import is_global
-from manager.orchestrator.global_job import NO_NODE, is_global_job, matches_no_node
-from manager.orchestrator.job import completed, is_job, never_ran, of_iteration
+from manager.orchestrator.jobs.global_job import NO_NODE, is_global_job, matches_no_node
+from manager.orchestrator.jobs.job import completed, is_job, never_ran, of_iteration
+from manager.orchestrator.jobs.replicated_job import total_completions
 from manager.orchestrator.replicated import is_replicated, replicas
-from manager.orchestrator.replicated_job import total_completions
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import Slot, group, held, iteration
 from manager.store import Event, Store, Transaction, View

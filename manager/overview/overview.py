@@ -11,7 +11,7 @@ from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskState
 from cluster.validation.specs import mode_word
 from manager.controller.board import AUTOSCALER, Board
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.explain import ServiceExplanation, explain_service
 from manager.explain.certificates import MAX_TOLD, bad_certificates, more_certificates
 from manager.explain.failover import left_data
@@ -22,8 +22,8 @@ from manager.explain.words import host, many, place, sentence
 from manager.failover.awaited import on_down_node
 from manager.floating import standing as floating
 from manager.images.problems import shortages
-from manager.orchestrator.job import is_job, never_ran, of_iteration
-from manager.orchestrator.job_outcome import present_run, problems
+from manager.orchestrator.jobs.job import is_job, never_ran, of_iteration
+from manager.orchestrator.jobs.job_outcome import present_run, problems
 from manager.orchestrator.replicated import replicas
 from manager.overview.backups import backup_problems
 from manager.overview.channels import channel_problems

@@ -8,7 +8,7 @@ from cluster.values.task_output import with_last_line
 from manager.explain import ServiceExplanation, TaskExplanation
 from manager.explain.jobs import job_advice, job_reasons
 from manager.explain.words import many, place, sentence
-from manager.orchestrator.job_outcome import Problems, Run
+from manager.orchestrator.jobs.job_outcome import Problems, Run
 from manager.store import View
 
 _MAX_REASONS, _MAX_ADVICE = 4, 2

@@ -15,7 +15,7 @@ from cluster.spec.stored_form import with_defaults
 from cluster.states import TaskState
 from cluster.values.stack_label import IMAGE
 from manager.images.problems import unavailable
-from manager.orchestrator.job import is_job, never_ran
+from manager.orchestrator.jobs.job import is_job, never_ran
 from manager.planning.binds import doubtful_binds
 from manager.planning.proposal import Applied, Refused
 from manager.planning.quotas import QuotaOutcome, quota_outcomes

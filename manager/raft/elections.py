@@ -8,13 +8,13 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from cluster.seams import Random
-from manager.raft.disk_reserve import DiskReserve
 from manager.raft.hooks import Engine
 from manager.raft.members import Members
 from manager.raft.outbox import Outbox
-from manager.raft.peer import Peer
-from manager.raft.transport import PeerTransport
-from manager.raft.wire import PreVote, RequestPreVote
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.transport import PeerTransport
+from manager.raft.peers.wire import PreVote, RequestPreVote
+from manager.raft.storage.disk_reserve import DiskReserve
 
 LOST_AFTER = 4
 """A node is lost after this many maximum election timeouts without a leader."""

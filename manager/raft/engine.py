@@ -12,21 +12,21 @@ from cluster.errors import Unavailable
 from cluster.seams import MILLISECOND, SECOND
 from manager.keys.locks import UNLOCKED, Lock
 from manager.raft.delivery import Delivery, StateMachine, Waiter
-from manager.raft.disk_reserve import DiskReserve
 from manager.raft.environment import Environment
 from manager.raft.errors import FailStop, NotLeader, OutcomeUnknown, Overloaded, TooLarge
-from manager.raft.fence import Fence, LeftBehind
-from manager.raft.hand_over import HAND_OVER, HAND_OVER_TRIES
-from manager.raft.journal import Journal, Origin
-from manager.raft.keyring import open_keyring
-from manager.raft.latency import SyncLatency, TimedDisk
-from manager.raft.network import Network, TlsMaterial, TlsNetwork
+from manager.raft.leading.hand_over import HAND_OVER, HAND_OVER_TRIES
 from manager.raft.node import RaftNode
-from manager.raft.peer import Peer
-from manager.raft.snapshot import Snapshots
+from manager.raft.peers.network import Network, TlsMaterial, TlsNetwork
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.transport import PeerTransport
 from manager.raft.status import RaftStatus
+from manager.raft.storage.disk_reserve import DiskReserve
+from manager.raft.storage.fence import Fence, LeftBehind
+from manager.raft.storage.journal import Journal, Origin
+from manager.raft.storage.keyring import open_keyring
+from manager.raft.storage.latency import SyncLatency, TimedDisk
+from manager.raft.storage.snapshot import Snapshots
 from manager.raft.thread import RaftThread
-from manager.raft.transport import PeerTransport
 
 LeadershipWatcher = Callable[[bool, int], None]
 """This callback gets (leads, term)."""

@@ -8,7 +8,7 @@ from typing import NoReturn
 
 from cluster.seams import Clock, Random, SystemClock, system_random
 from manager.exits import EXIT_FAIL_STOP
-from manager.raft.disk import Disk, SystemDisk
+from manager.raft.storage.disk import Disk, SystemDisk
 from manager.raft.timing import RaftLimits, RaftTiming
 
 log = logging.getLogger("shoal.raft")

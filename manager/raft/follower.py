@@ -7,13 +7,13 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from cluster.seams import Clock
-from manager.raft.disk_reserve import DiskReserve
 from manager.raft.hooks import Engine
 from manager.raft.members import Members
 from manager.raft.membership import parse_change
 from manager.raft.outbox import Outbox
-from manager.raft.peer import Peer
-from manager.raft.wire import AppendEntries, Progress
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.wire import AppendEntries, Progress
+from manager.raft.storage.disk_reserve import DiskReserve
 
 
 class Follower:

@@ -3,11 +3,11 @@
 import logging
 
 from manager.raft.elections import Elections
-from manager.raft.fence import Fence, LeftBehind
 from manager.raft.hooks import Engine
 from manager.raft.members import Members
 from manager.raft.membership import Change, parse_change
-from manager.raft.transport import PeerTransport
+from manager.raft.peers.transport import PeerTransport
+from manager.raft.storage.fence import Fence, LeftBehind
 
 log = logging.getLogger("shoal.raft")
 

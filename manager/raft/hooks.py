@@ -15,11 +15,11 @@ import pysyncobj.syncobj as engine_module
 from pysyncobj import SyncObj, SyncObjConf
 
 from cluster.seams import SECOND, Clock, SystemClock
-from manager.raft.journal import Journal
-from manager.raft.peer import Peer
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.transport import PeerTransport
+from manager.raft.peers.wire import AnyMessage
+from manager.raft.storage.journal import Journal
 from manager.raft.timing import RaftLimits, RaftTiming
-from manager.raft.transport import PeerTransport
-from manager.raft.wire import AnyMessage
 
 PINNED_VERSION = "0.3.17"
 FOLLOWER, CANDIDATE, LEADER = 0, 1, 2

@@ -8,16 +8,16 @@ from collections.abc import Iterator
 
 from cluster.seams import SECOND, Clock
 from manager.raft.delivery import Delivery, Restore
-from manager.raft.disk_reserve import means_full
 from manager.raft.errors import RaftCorrupt
 from manager.raft.follower import Follower
 from manager.raft.hooks import Engine
 from manager.raft.members import Members
 from manager.raft.outbox import Outbox
-from manager.raft.peer import Peer
-from manager.raft.snapshot import SnapshotMeta, Snapshots
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.wire import Progress, SnapshotChunk
+from manager.raft.storage.disk_reserve import means_full
+from manager.raft.storage.snapshot import SnapshotMeta, Snapshots
 from manager.raft.timing import RaftLimits
-from manager.raft.wire import Progress, SnapshotChunk
 
 log = logging.getLogger("shoal.raft")
 

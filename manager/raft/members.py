@@ -3,13 +3,13 @@
 from collections.abc import Callable
 from typing import NoReturn
 
-from manager.raft.fence import LeftBehind
 from manager.raft.hooks import Engine
-from manager.raft.journal import Entry
 from manager.raft.membership import Change, parse_change
-from manager.raft.peer import Peer
-from manager.raft.snapshot import SnapshotMeta, Snapshots
-from manager.raft.transport import PeerTransport
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.transport import PeerTransport
+from manager.raft.storage.fence import LeftBehind
+from manager.raft.storage.journal import Entry
+from manager.raft.storage.snapshot import SnapshotMeta, Snapshots
 
 
 class Members:

@@ -6,7 +6,7 @@ from typing import Literal
 import msgspec
 
 from manager.raft.delivery import Waiter
-from manager.raft.peer import Peer
+from manager.raft.peers.peer import Peer
 
 REGULAR, NO_OP, MEMBER = b"\0", b"\1", b"\2"
 """These are the first bytes of log entries, as pysyncobj numbers them."""

@@ -17,31 +17,24 @@ from cluster.errors import Conflict
 from manager.keys.locks import Lock
 from manager.raft.alarm import Alarm, Scheduler
 from manager.raft.delivery import Delivery, Passed, Waiter
-from manager.raft.disk_reserve import DiskReserve
 from manager.raft.elections import Elections
 from manager.raft.environment import Environment
 from manager.raft.errors import FailStop, RaftCorrupt
-from manager.raft.fence import Fence
 from manager.raft.follower import Follower
 from manager.raft.forced_clusters import ForcedClusters
-from manager.raft.hand_over import HandOver
 from manager.raft.hooks import LEADER, Engine, check_hooks, engine_settings, use_clock
 from manager.raft.installing import Base
-from manager.raft.journal import Journal
-from manager.raft.keyring import Keyring
-from manager.raft.member_changes import MemberChanges
+from manager.raft.leading.hand_over import HandOver
+from manager.raft.leading.member_changes import MemberChanges
+from manager.raft.leading.proposals import Proposals
+from manager.raft.leading.replication import Replication
+from manager.raft.leading.stepping_aside import SteppingAside
 from manager.raft.members import Members
 from manager.raft.membership import NO_OP
 from manager.raft.outbox import Outbox
-from manager.raft.peer import Peer
-from manager.raft.proposals import Proposals
-from manager.raft.reads import Answer
-from manager.raft.replication import Replication
-from manager.raft.reporting import Reporting
-from manager.raft.snapshot import Snapshots
-from manager.raft.stepping_aside import SteppingAside
-from manager.raft.transport import PeerTransport
-from manager.raft.wire import (
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.transport import PeerTransport
+from manager.raft.peers.wire import (
     AnyMessage,
     AppendEntries,
     ConfirmLeader,
@@ -56,6 +49,13 @@ from manager.raft.wire import (
     TimeoutNow,
     Vote,
 )
+from manager.raft.reads import Answer
+from manager.raft.reporting import Reporting
+from manager.raft.storage.disk_reserve import DiskReserve
+from manager.raft.storage.fence import Fence
+from manager.raft.storage.journal import Journal
+from manager.raft.storage.keyring import Keyring
+from manager.raft.storage.snapshot import Snapshots
 
 log = logging.getLogger("shoal.raft")
 

@@ -2,13 +2,13 @@
 
 from cluster.seams import Clock
 from manager.raft.delivery import Call, Delivery
-from manager.raft.disk_reserve import DiskReserve
 from manager.raft.freshness import Freshness
 from manager.raft.hooks import Engine
-from manager.raft.peer import Peer
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.transport import PeerTransport
+from manager.raft.peers.wire import Heartbeat, Message, Progress
 from manager.raft.reads import ReadIndex
-from manager.raft.transport import PeerTransport
-from manager.raft.wire import Heartbeat, Message, Progress
+from manager.raft.storage.disk_reserve import DiskReserve
 
 
 class Outbox:

@@ -8,8 +8,8 @@ the noted index sees every write that was acknowledged before it asked.
 from collections.abc import Callable
 
 from cluster.seams import MILLISECOND, Clock
-from manager.raft.peer import Peer
-from manager.raft.wire import ConfirmLeader, LeaderConfirmed, Message
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.wire import ConfirmLeader, LeaderConfirmed, Message
 
 Answer = Callable[[int | None], None]
 """This callback gets the read index, or None if this node stopped leading."""

@@ -2,13 +2,13 @@
 
 from cluster.seams import SECOND
 from manager.raft.alarm import NEVER
-from manager.raft.disk_reserve import DiskReserve
 from manager.raft.elections import Elections
 from manager.raft.hooks import Engine
+from manager.raft.leading.replication import Replication
 from manager.raft.members import Members
-from manager.raft.replication import Replication
-from manager.raft.snapshot import Snapshots
 from manager.raft.status import PeerStatus, RaftStatus
+from manager.raft.storage.disk_reserve import DiskReserve
+from manager.raft.storage.snapshot import Snapshots
 from manager.raft.timing import RaftTiming
 
 STATUS_AGE = 0.02

@@ -10,7 +10,7 @@ from cluster.objects import ManagerStatus, Node
 from cluster.seams import Clock
 from cluster.states import Role
 from manager.api.access import Managers
-from manager.api.quorum import check_quorum_without
+from manager.api.membership.quorum import check_quorum_without
 from manager.raft.errors import NotLeader
 from manager.store import Store, Transaction, View
 from manager.store.format import check_may_manage

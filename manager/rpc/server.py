@@ -11,31 +11,19 @@ from cluster.objects import Node
 from cluster.pki.identity import Peer
 from cluster.protocol.join import JoinRequest, RenewRequest, RootCertificate
 from cluster.seams import MILLISECOND, SECOND
-from manager.api import users
 from manager.api.access import ACCESS, Access
 from manager.api.answer import answer
 from manager.api.app import MAX_BODY, Handler, engine_app, errors, not_done, on_the_leader
+from manager.api.security import users
 from manager.ca.authority import Authority
 from manager.dispatcher.channel import Sessions
 from manager.dispatcher.relay.relays import Relays
-from manager.rpc import (
-    attachments,
-    diagnosis,
-    floating,
-    health,
-    images,
-    layers,
-    live_migration,
-    logs,
-    relay,
-    replicated_volumes,
-    trends,
-    volumes,
-)
+from manager.rpc import attachments, diagnosis, floating, health, images, layers, logs, relay, trends
 from manager.rpc.leader import Barrier
 from manager.rpc.membership import Membership, admit_manager, dismiss_manager
 from manager.rpc.peers import OutOfDate, certificate_of, identity, require_manager, require_node
 from manager.rpc.session import MAX_FRAME, WebSocketChannel
+from manager.rpc.storage import live_migration, replicated_volumes, volumes
 from manager.store import View
 
 _FORWARD = "/forward"

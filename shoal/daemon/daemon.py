@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack
 
 from cluster.seams import SystemClock, system_random
 from cluster.telemetry.tracing import Tracer
-from manager.guard import Bounds, Guard, log_accept_errors_once
+from manager.serving.guard import Bounds, Guard, log_accept_errors_once
 from manager.tracing.collector import Collector
 from shoal.daemon import power
 from shoal.daemon.agent.attachments import Attachments

@@ -21,8 +21,8 @@ from worker.container_logs import ContainerLogs
 from worker.csi import CSIVolumes
 from worker.docker_root import DockerRoot
 from worker.engine import Engine, EngineSettings
+from worker.images.distribution.transport import HttpTransport
 from worker.images.store import ImageStore
-from worker.images.transport import HttpTransport
 from worker.node import Machine, shoal_version
 from worker.publishing import publish_events
 from worker.runtime.oci import OCIRuntime

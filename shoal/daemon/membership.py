@@ -26,7 +26,7 @@ from manager.keys.locks import UNLOCKED, Lock, lock_tls_key
 from manager.keys.sealing import WrongKey
 from manager.keys.tls import load_chain
 from manager.raft.errors import RaftCorrupt
-from manager.raft.keyring import KEYRING, KeyringFile, parse_keyring
+from manager.raft.storage.keyring import KEYRING, KeyringFile, parse_keyring
 
 LOCKED = (
     "Swarm is encrypted and needs to be unlocked before it can be used. Please use "

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from shoal.demo.packages import download, unpack
 from worker.images.build import write_archive
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 from worker.node import architecture
 
 CACHE = Path("/var/cache/shoal")

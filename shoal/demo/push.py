@@ -7,8 +7,8 @@ from pathlib import Path
 from cluster.errors import ShoalError
 from cluster.seams import SystemClock
 from cluster.values.reference import Reference
-from worker.images.push import push_archive
-from worker.images.transport import HttpTransport
+from worker.images.distribution.transport import HttpTransport
+from worker.images.transfer.push import push_archive
 
 
 async def push(archive: Path, ref: str) -> str:

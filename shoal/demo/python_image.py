@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 from worker.images.build import install_program, write_archive
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 from worker.node import architecture
 
 PORT = 80

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from shoal.demo.packages import download, unpack
 from worker.images.build import write_archive
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 from worker.node import architecture
 
 PACKAGES = ("nginx", "nginx-core|nginx")

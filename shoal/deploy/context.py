@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster.api.builds import MAX_BYTES, MAX_FILES, Entry
 from cluster.errors import Conflict, InvalidArgument
 from cluster.values import text_file
-from worker.build.patterns import Ignored, components
+from worker.build.syntax.patterns import Ignored, components
 
 IGNORE = ".dockerignore"
 _CHUNK = 256 << 10

@@ -29,7 +29,7 @@ from shoal.doctor.host_traffic import traffic_obstacles
 from shoal.doctor.kernel import TRIALS
 from shoal.doctor.machine import CAPABILITIES, Machine, ManagerProcess, Obstacle, Place
 from worker import host_support
-from worker.runtime import cgroups, controllers
+from worker.runtime.resources import cgroups, controllers
 from worker.sync_volumes.needs import lacking
 
 _TIME_ERROR = 5  # adjtimex(2): nothing keeps the clock right

@@ -17,7 +17,7 @@ from worker import health as checks
 from worker import syscalls
 from worker.containers import mounts, settings
 from worker.containers.lifecycle import Lifecycle
-from worker.images.upper import Upper, write_upper
+from worker.images.tar.upper import Upper, write_upper
 from worker.model.container import (
     ContainerConfig,
     Health,
@@ -27,13 +27,14 @@ from worker.model.container import (
     LogConfig,
     ResourceLimits,
 )
-from worker.runtime import bundle, exec_process, seccomp, seccomp_profile
+from worker.runtime import bundle, exec_process
+from worker.runtime.commands.execute import Executor
 from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.directory import ContainerPaths
-from worker.runtime.execute import Executor
 from worker.runtime.launch import Launcher
 from worker.runtime.lookup import ContainerLookup
 from worker.runtime.oci import OCIRuntime
+from worker.runtime.security import seccomp, seccomp_profile
 from worker.runtime.spawn import Programs
 
 _SYS_FSOPEN, _SYS_FSCONFIG, _SYS_FSMOUNT = 430, 431, 432  # on every architecture

@@ -15,11 +15,12 @@ from cluster.states import TaskState
 from cluster.telemetry.tracing import Tracer
 from shoal.earlier.volumes import no_managers, watchdog
 from worker import host_support
+from worker.agent.execution.node_access import Access
+from worker.agent.execution.task_executor import TaskExecutor
 from worker.agent.metering import UsageResponder
-from worker.agent.node_access import Access
 from worker.agent.state import WITHHELD, Assigned
-from worker.agent.task_executor import TaskExecutor
-from worker.api import container_json, disk_usage
+from worker.api import disk_usage
+from worker.api.container import container_json
 from worker.build.builder import Builder
 from worker.containers.containers import Containers
 from worker.containers.one_offs import OneOffs

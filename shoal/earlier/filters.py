@@ -5,7 +5,8 @@ from typing import Any
 
 from cluster.api.filters import Filters
 from shoal.daemon.api import network_filters
-from worker.api import container_filters, events
+from worker.api import events
+from worker.api.container import container_filters
 
 Wanted = dict[str, list[str]]
 

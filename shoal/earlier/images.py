@@ -8,33 +8,33 @@ from typing import Any
 import msgspec
 
 from cluster.seams import SystemClock
-from worker.api.build_lines import Lines, StageLines
-from worker.build.context_cache import CachedContext
-from worker.build.fetching import is_remote
+from worker.api.image.build_lines import Lines, StageLines
 from worker.build.options import BuildOptions, Fetch
-from worker.build.stages import Stage
+from worker.build.sources.context_cache import CachedContext
+from worker.build.sources.fetching import is_remote
+from worker.build.syntax.stages import Stage
 from worker.buildkit.progress import Progress, StageProgress
-from worker.images import download as downloading
-from worker.images import importing
 from worker.images.archives import Archives
+from worker.images.archiving import importing
+from worker.images.archiving.save import tar_header, tar_padding
 from worker.images.changes import exec_form
 from worker.images.cluster_copies import ClusterCopies
-from worker.images.config import encode_config
-from worker.images.credential_helpers import CredentialHelpers
-from worker.images.digest import digest_of
+from worker.images.distribution.credential_helpers import CredentialHelpers
 from worker.images.factory import new_name
 from worker.images.index import ImageIndex
-from worker.images.layout import ExportedImage, blob_name, documents
-from worker.images.manifest import Descriptor
 from worker.images.model import Image
+from worker.images.oci.config import encode_config
+from worker.images.oci.digest import digest_of
+from worker.images.oci.layout import ExportedImage, blob_name, documents
+from worker.images.oci.manifest import Descriptor
 from worker.images.origin import Origin
-from worker.images.peers import PartialLayer, Sources
-from worker.images.pull import ResolvedManifest
 from worker.images.remover import ImageRemover
-from worker.images.save import tar_header, tar_padding
 from worker.images.store import ImageStore
-from worker.images.transfers import Transfers
-from worker.images.unpack import Limits
+from worker.images.tar.unpack import Limits
+from worker.images.transfer import download as downloading
+from worker.images.transfer.peers import PartialLayer, Sources
+from worker.images.transfer.pull import ResolvedManifest
+from worker.images.transfer.transfers import Transfers
 
 # --- the store's parts --------------------------------------------------------------------------------------
 

@@ -17,7 +17,7 @@ from manager.admission.payloads import check_payload
 from manager.admission.services import _replica_warnings
 from manager.api.access import Access
 from manager.controller.board import AUTOSCALER, CERTIFICATES, Board
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.explain import http
 from manager.explain import service as explaining
 from manager.overview.overview import Overviews

@@ -10,11 +10,12 @@ from cluster.spec.effective import task_history_limit
 from manager.controller.base import Controller
 from manager.controller.loop import ControlLoop
 from manager.controller.plan import Plan
-from manager.orchestrator import canary, orchestrator
+from manager.orchestrator import orchestrator
 from manager.orchestrator.global_ import is_global
-from manager.orchestrator.job import is_job
+from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.replicated import is_replicated
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
+from manager.orchestrator.updates import canary
 from manager.store import View
 
 

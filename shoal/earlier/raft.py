@@ -4,13 +4,13 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.seams import Clock, Random
-from manager.raft.disk import Disk
 from manager.raft.engine import Raft
 from manager.raft.environment import Environment
 from manager.raft.members import Members
 from manager.raft.membership import Change, Learner
 from manager.raft.node import RaftNode
-from manager.raft.peer import Peer
+from manager.raft.peers.peer import Peer
+from manager.raft.storage.disk import Disk
 from manager.raft.timing import RaftLimits, RaftTiming
 
 

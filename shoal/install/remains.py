@@ -23,7 +23,7 @@ from shoal.daemon.settings.config import DaemonConfig
 from shoal.playground import cgroups
 from worker import syscalls
 from worker.docker_root import DockerRoot
-from worker.runtime.copy_up import MIRROR
+from worker.runtime.mounts.copy_up import MIRROR
 
 _LINKS = re.compile(r"sh[bdopvwx][0-9a-f]{10}[0-9a-fp]*|shs[0-9a-f]{6}(?:e[0-9]{1,5}|v)")
 """Names that netplane makes up: the kind, and a digest of the network or sandbox."""

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from cluster.errors import ShoalError
-from worker.runtime import controllers
-from worker.runtime.cgroups import thaw
-from worker.runtime.controllers import LEAF, ROOT
+from worker.runtime.resources import controllers
+from worker.runtime.resources.cgroups import thaw
+from worker.runtime.resources.controllers import LEAF, ROOT
 
 _REMOVE_SECONDS = 60.0
 """A killed process needs the processor once more to end, and a busy machine lets it wait."""

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from cluster.libc import check, libc
 from shoal.playground import cgroups
-from worker.runtime.controllers import ROOT
+from worker.runtime.resources.controllers import ROOT
 
 # <sched.h>
 CLONE_NEWNS = 0x00020000

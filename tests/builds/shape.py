@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from tests.support.images import DEFAULT_CONFIG, build_image
-from worker.images.config import HistoryEntry
+from worker.images.oci.config import HistoryEntry
 
 HERE = Path(__file__).parent
 RECORDED = HERE / "dockerd.json"

@@ -5,7 +5,7 @@ from typing import Any
 
 from cluster.spec import HealthConfig
 from tests.support.images import DEFAULT_CONFIG, build_image
-from worker.images.config import HistoryEntry, ImageConfig
+from worker.images.oci.config import HistoryEntry, ImageConfig
 
 _MADE: dict[str, Any] = {
     "created": "2024-01-01T00:00:00Z",

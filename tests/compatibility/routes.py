@@ -6,7 +6,7 @@ from typing import Any, cast
 from aiohttp import web
 
 from manager.api.app import engine_app
-from manager.guard import Bounds, Guard
+from manager.serving.guard import Bounds, Guard
 from shoal.daemon.api import app as daemon_api
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.settings.config import DaemonConfig

@@ -19,16 +19,16 @@ from cluster.api.operations import OPERATIONS
 from cluster.api.support import HONOURED, Table, no_effect, refused, warned
 from cluster.errors import InvalidArgument
 from cluster.spec.base import UNKNOWN_FIELDS
-from manager.api.volumes import VolumeUpdate
+from manager.api.storage.volumes import VolumeUpdate
 from shoal.daemon.api.networks import ConnectRequest, DisconnectRequest
 from shoal.daemon.api.support import HEADER, MAX_WARNINGS, add_warning_headers, supported_only
 from shoal.daemon.swarm.requests import InitRequest, JoinRequest, UnlockRequest
 from tests.compare.script import stories
 from tests.compatibility.checklist import HERE, ROOT
 from tests.compatibility.routes import node_app, routes_of
-from worker.api.auth import Login
-from worker.api.container_exec import StartRequest
+from worker.api.container.container_exec import StartRequest
 from worker.api.http import add_route, answer, errors_middleware
+from worker.api.image.auth import Login
 from worker.containers.execs import ExecRequest
 from worker.containers.request import CreateRequest, Settings, UpdateRequest
 

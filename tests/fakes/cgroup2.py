@@ -7,7 +7,7 @@ import errno
 from collections.abc import Iterable
 from pathlib import Path
 
-from worker.runtime.controllers import Hierarchy
+from worker.runtime.resources.controllers import Hierarchy
 
 _THREADED = {"cpu", "cpuset", "perf_event", "pids"}
 _FILE = {

@@ -17,9 +17,9 @@ from netplane.model import Attachment, HostPort, LinkedPort, LocalNetwork, Mode,
 from netplane.networks.defaults import NodeDefaults
 from tests.fakes.runtime import FakeRuntime
 from worker.engine import Engine
-from worker.images.config import ImageConfig
 from worker.images.errors import NoSuchImage
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
 from worker.node import Machine
 from worker.runtime.checkpoint import CheckpointMetadata
 from worker.volumes.store import VolumeStore

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from manager.port import ClusterPort
 from manager.raft import Environment, NotLeader, OutcomeUnknown, Raft, RaftLimits, TlsMaterial
+from manager.serving.port import ClusterPort
 
 CLUSTER = "testcluster"
 

@@ -15,17 +15,17 @@ from pysyncobj.transport import Transport
 from cluster.seams import MILLISECOND, SECOND
 from manager.keys.locks import Lock
 from manager.raft.delivery import Delivery
-from manager.raft.disk_reserve import DiskReserve
 from manager.raft.environment import Environment
 from manager.raft.errors import FailStop
-from manager.raft.fence import Fence
-from manager.raft.journal import Journal, Origin
-from manager.raft.keyring import open_keyring
 from manager.raft.node import RaftNode
-from manager.raft.peer import Peer
-from manager.raft.snapshot import Snapshots
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.wire import FrameReader, encode
+from manager.raft.storage.disk_reserve import DiskReserve
+from manager.raft.storage.fence import Fence
+from manager.raft.storage.journal import Journal, Origin
+from manager.raft.storage.keyring import open_keyring
+from manager.raft.storage.snapshot import Snapshots
 from manager.raft.timing import RaftLimits
-from manager.raft.wire import FrameReader, encode
 
 
 class PowerLoss(OSError):
@@ -176,7 +176,7 @@ class SimTransport(Transport):
         return sum(map(len, self.world.links[self.node_id, node.id]))
 
     def send(self, node: Peer, message) -> bool:
-        from manager.raft.transport import _from_engine
+        from manager.raft.peers.transport import _from_engine
 
         if frozenset((self.node_id, node.id)) not in self.world.connected:
             return False

@@ -11,10 +11,10 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from tests.support.layers import MadeImage
-from worker.images.digest import digest_of
+from worker.images.distribution.transport import Body
 from worker.images.errors import RegistryError, TLSFailure, TransportError
-from worker.images.manifest import OCI_MANIFEST
-from worker.images.transport import Body
+from worker.images.oci.digest import digest_of
+from worker.images.oci.manifest import OCI_MANIFEST
 
 _MANIFEST = re.compile(r"/v2/(?P<name>.+)/manifests/(?P<selector>[^/]+)\Z")
 _TAGS = re.compile(r"/v2/(?P<name>.+)/tags/list\Z")

@@ -26,9 +26,9 @@ from worker.model.container import (
     HealthStatus,
 )
 from worker.model.id_map import IdMap
-from worker.runtime.controllers import LIMITS, Controllers
 from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.launch import ContainerStartFailed, after_failed_start, check_mounts
+from worker.runtime.resources.controllers import LIMITS, Controllers
 from worker.runtime.runtime import Change
 from worker.runtime.table import ContainerTable, Entry
 from worker.runtime.user_namespaces import UserNamespace

@@ -23,8 +23,9 @@ from cluster.spec import NodeSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState
 from manager.constraint.enforcer import available, unfit
 from manager.controller.plan import Plan
-from manager.orchestrator import cron, node_down, reaper, start_order
-from manager.orchestrator.job import executed
+from manager.orchestrator import node_down, reaper, start_order
+from manager.orchestrator.jobs import cron
+from manager.orchestrator.jobs.job import executed
 from manager.orchestrator.orchestrator import reconcile
 from manager.orchestrator.plan import Desire
 from manager.orchestrator.resource_enforcer import overcommitted

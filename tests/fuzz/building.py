@@ -11,13 +11,13 @@ import msgspec
 
 from cluster.api.builds import FILE_HEADER, Entry, Order
 from cluster.seams import SystemClock
-from worker.build import dockerfile, stages
 from worker.build.files import local_sources
-from worker.build.stack_files import StackFiles, check_listings
+from worker.build.sources.stack_files import StackFiles, check_listings
+from worker.build.syntax import dockerfile, stages
 from worker.buildkit.filesync import DATA, FINISH, STAT, Receiver
 from worker.buildkit.messages import wire
 from worker.images.changes import Words
-from worker.images.manifest import Platform
+from worker.images.oci.manifest import Platform
 
 _MACHINE = Platform("amd64", "linux")
 _FOLDER, _LINK = 1 << 31, 1 << 27

@@ -43,8 +43,8 @@ from cluster.values.reference import Reference
 from manager.backup.file import MAGIC, Header, Scrypt, read_header
 from manager.keys.sealing import Damaged, WrongKey, seal, unseal
 from manager.notifications.mail import read_account
-from manager.port import client_hello_protocols
-from manager.raft import wire as raft
+from manager.raft.peers import wire as raft
+from manager.serving.port import client_hello_protocols
 from netplane.kernel import announcing, sysctl_files
 from netplane.names.dns import wire as dns
 from netplane.names.dns.answers import answers
@@ -61,14 +61,14 @@ from shoal.stack.stack import Source, load
 from tests.fakes.docker_manager import STORE, changes, journal
 from tests.fuzz import building
 from tests.support.layers import compress, directory, hardlink, make_tar, member, symlink
-from worker.containers import cdi
-from worker.images.archive import Archive
-from worker.images.auth import RegistryAuth, parse_challenges
-from worker.images.config import ImageConfig, decode_config, encode_config, image_config
-from worker.images.decompress import decompressed
+from worker.containers.devices import cdi
+from worker.images.archiving.archive import Archive
+from worker.images.distribution.auth import RegistryAuth, parse_challenges
 from worker.images.errors import InvalidImage
-from worker.images.manifest import Index, Platform, choose, decode_document
-from worker.images.tarstream import TarReader
+from worker.images.oci.config import ImageConfig, decode_config, encode_config, image_config
+from worker.images.oci.manifest import Index, Platform, choose, decode_document
+from worker.images.tar.decompress import decompressed
+from worker.images.tar.tarstream import TarReader
 from worker.logs.format import Joiner, parse_line
 
 NOW = 1_700_000_000 * SECOND

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from tests.support.images import build_image
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 
 
 def image(folder: Path, name: str, *command: str) -> Path:

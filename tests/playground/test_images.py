@@ -12,7 +12,7 @@ from shoal.playground.layout import CLIENT
 from tests.support.cluster import Cluster, eventually
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, PASSWORD, USER, push
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 
 pytestmark = pytest.mark.playground
 

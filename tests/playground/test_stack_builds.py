@@ -15,7 +15,7 @@ from shoal.stack.builds import Build
 from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, PASSWORD, USER, push, start
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 
 pytestmark = pytest.mark.playground
 

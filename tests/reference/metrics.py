@@ -22,8 +22,8 @@ from manager.metrics.jobs import job_metrics
 from manager.metrics.measured import session_count
 from manager.metrics.raft_state import RaftState, raft_state
 from manager.metrics.volumes import volume_metrics
-from manager.raft.latency import SyncLatency
 from manager.raft.status import RaftStatus
+from manager.raft.storage.latency import SyncLatency
 from manager.store import Transaction, View
 from netplane.model import Requested
 from shoal.daemon.metrics import node

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from cluster.objects import Network, Service, StoreObject, Task
 from cluster.seams import SECOND
 from cluster.states import TaskState
-from manager.orchestrator.replicated_job import is_replicated_job, max_concurrent
+from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_concurrent
 from manager.store import View
 from tests.simulator.devices import misses
 from tests.simulator.hooks import misreported

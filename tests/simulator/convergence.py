@@ -6,10 +6,10 @@ from cluster.objects import Node, Service, Task
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskState, UpdateState
 from manager.keys.locks import lock_of
-from manager.orchestrator.job import is_job, of_iteration
+from manager.orchestrator.jobs.job import is_job, of_iteration
+from manager.orchestrator.jobs.replicated_job import is_replicated_job, total_completions
 from manager.orchestrator.node_down import holds_addresses
 from manager.orchestrator.replicated import is_replicated, replicas
-from manager.orchestrator.replicated_job import is_replicated_job, total_completions
 from manager.orchestrator.rollout import as_good
 from manager.store import View
 from manager.task_versions import dirty

@@ -99,7 +99,7 @@ class ProcessDisk:
                     return
                 raise OSError(errno.ENOSPC, "No space left on device (injected)", str(path))
 
-    # --- manager.raft.disk.Disk -----------------------------------------------------------------------
+    # --- manager.raft.storage.disk.Disk ---------------------------------------------------------------------
 
     def make_directory(self, path: Path) -> None:
         self.touch("mkdir", path, writes=False)

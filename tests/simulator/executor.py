@@ -13,9 +13,9 @@ from tests.simulator.machine import GRACE, Container, Machine, behaviour_of, ima
 from tests.simulator.moves import addresses
 from tests.simulator.readiness import is_ready
 from tests.simulator.runtime import SimRuntime
-from worker.agent.cluster_volumes import ClusterVolumes
+from worker.agent.execution.cluster_volumes import ClusterVolumes
+from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.executor import ContainerPresence, Ended, Started, TaskFailed, TaskRejected
-from worker.agent.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.model.task_ids import container_id
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes

@@ -15,9 +15,9 @@ from cluster.volumes.replicated import DRIVER, FOLDER, IMAGE, Duty
 from tests.simulator.loop import PROCESS
 from tests.simulator.runtime import File
 from worker.model.task_ids import container_id
-from worker.replicated_volumes.pipes import CopyFailed, Stream
+from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
 from worker.replicated_volumes.state import State
-from worker.runtime.copy_up import MIRROR
+from worker.runtime.mounts.copy_up import MIRROR
 
 if TYPE_CHECKING:
     from tests.simulator.machine import Container, Machine
@@ -270,18 +270,18 @@ def lacking() -> str:
 
 
 def has_reflinks(folder: Folder) -> bool:
-    """Stands in for worker.replicated_volumes.snapshot.possible: the file system of every second node has
+    """Stands in for `snapshot.possible`: the file system of every second node has
     them."""
     return folder.machine.number % 2 == 0
 
 
 async def make_reflinks(data: Tree, place: Tree) -> None:
-    """Stands in for worker.replicated_volumes.snapshot.make."""
+    """Stands in for worker.replicated_volumes.copying.snapshot.make."""
     place.write(await data.read())
 
 
 async def btrfs(command: Sequence[str], stream: Stream) -> None:
-    """Stands in for worker.replicated_volumes.pipes.pipe, with `btrfs send` or `btrfs receive`."""
+    """Stands in for worker.replicated_volumes.copying.pipes.pipe, with `btrfs send` or `btrfs receive`."""
     volume, _, name = command[-1].partition("/")
     folder = _here().folders.get(volume)
     if command[1] == "send":

@@ -12,7 +12,7 @@ from cluster.extensions.container import label
 from cluster.objects import Task
 from cluster.seams import SECOND
 from cluster.states import TaskState
-from worker.agent.hooks import hooks_of
+from worker.agent.execution.hooks import hooks_of
 from worker.model.container import ExecResult
 
 if TYPE_CHECKING:

@@ -105,7 +105,7 @@ SWITCHING = 101
 
 
 class Socket:
-    """One end of a WebSocket, as `worker.replicated_volumes.rsync.Stream`."""
+    """One end of a WebSocket, as `worker.replicated_volumes.copying.rsync.Stream`."""
 
     def __init__(self, end: End) -> None:
         self._end = end

@@ -21,8 +21,8 @@ from manager.raft import Environment, Raft
 from manager.replicated_volumes.transfers import Transfers
 from manager.rpc.peers import identity
 from manager.rpc.relay import take_sessions
-from manager.rpc.replicated_volumes import SESSIONS, TRANSFERS
 from manager.rpc.server import port_app
+from manager.rpc.storage.replicated_volumes import SESSIONS, TRANSFERS
 from manager.settings import Founding
 from tests.simulator.http import Caller, Server, SimLeaderClient, peer_of_der, to_der
 from tests.simulator.loop import PROCESS, Killed, Process

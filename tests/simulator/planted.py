@@ -8,15 +8,15 @@ import manager.core
 import manager.csi.decide
 import manager.dispatcher.assignments
 import manager.dispatcher.term
-import manager.orchestrator.cron
+import manager.orchestrator.jobs.cron
+import manager.orchestrator.jobs.replicated_job
 import manager.orchestrator.node_down
 import manager.orchestrator.plan
-import manager.orchestrator.replicated_job
 import manager.orchestrator.start_order
 import manager.replicated_volumes.decide
 import manager.replicated_volumes.failover
 import manager.replicated_volumes.operations
-import manager.rpc.live_migration
+import manager.rpc.storage.live_migration
 import manager.scheduler.scheduler
 import manager.store.events
 import manager.store.transaction
@@ -34,7 +34,7 @@ from manager.api.access import Managers
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.withdrawals import Withdrawals
 from manager.failover.awaited import Waiting
-from manager.orchestrator import request_errors
+from manager.orchestrator.updates import request_errors
 from tests.simulator.faults import OUTAGE
 from tests.simulator.operator import Operator
 from tests.simulator.planting import Plant, rewritten
@@ -110,7 +110,7 @@ PLANTS: dict[str, Plant] = {
     ),
     "work is done again": Plant(
         lambda: [
-            (manager.orchestrator.replicated_job, "completed", lambda slot: False),
+            (manager.orchestrator.jobs.replicated_job, "completed", lambda slot: False),
             (manager.orchestrator.plan.Create, "overtaken", lambda self, tx: False),
         ],
         parts=frozenset(["jobs"]),
@@ -125,12 +125,14 @@ PLANTS: dict[str, Plant] = {
         parts=frozenset(["stacks"]),
     ),
     "a time of a schedule runs again": Plant(
-        lambda: [rewritten(manager.orchestrator.cron, "decide", "max(last, service.updated_at)", "0")],
+        lambda: [rewritten(manager.orchestrator.jobs.cron, "decide", "max(last, service.updated_at)", "0")],
         busy=60.0,
         parts=frozenset(["periodic"]),
     ),
     "times of a schedule are lost": Plant(
-        lambda: [rewritten(manager.orchestrator.cron, "decide", "plan.wake(following, following - now)", "")],
+        lambda: [
+            rewritten(manager.orchestrator.jobs.cron, "decide", "plan.wake(following, following - now)", "")
+        ],
         busy=20.0,
         parts=frozenset(["periodic"]),
     ),
@@ -226,7 +228,9 @@ PLANTS: dict[str, Plant] = {
         parts=frozenset(["local"]),
     ),
     "a task that has moved goes on": Plant(
-        lambda: [rewritten(manager.rpc.live_migration, "standing", "stays=over and not ran", "stays=True")],
+        lambda: [
+            rewritten(manager.rpc.storage.live_migration, "standing", "stays=over and not ran", "stays=True")
+        ],
         parts=frozenset(["moves"]),
     ),
     "commands after the start are not waited for": Plant(

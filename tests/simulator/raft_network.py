@@ -9,14 +9,14 @@ import msgspec
 from cluster.protocol.messages import AgentMessage, Assignments, ManagerMessage
 from manager.dispatcher.channel import ChannelClosed
 from manager.dispatcher.relay.streams import StreamClosed
-from manager.raft.network import Identity, LinkHandler, TlsMaterial
+from manager.raft.peers.network import Identity, LinkHandler, TlsMaterial
 from tests.simulator.loop import Process
 from tests.simulator.network import Certificate, End, SimNetwork
 from worker.agent.find_leader import SessionClosed
 
 
 class _Link:
-    """Implements manager.raft.network.Link."""
+    """Implements manager.raft.peers.network.Link."""
 
     def __init__(self, end: End, identity: Identity, handler: LinkHandler) -> None:
         self._end, self.identity, self._handler = end, identity, handler
@@ -58,7 +58,7 @@ class AcceptedSocket:
 
 
 class RaftNetwork:
-    """Implements manager.raft.network.Network."""
+    """Implements manager.raft.peers.network.Network."""
 
     def __init__(self, network: SimNetwork, process: Process, host: str, me: Certificate) -> None:
         self._network, self._process, self._host, self._me = network, process, host, me

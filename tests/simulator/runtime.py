@@ -116,7 +116,7 @@ def frozen(group: Path) -> bool:
 
 
 def thaw(group: Path) -> None:
-    """Stands in for worker.runtime.cgroups.thaw."""
+    """Stands in for worker.runtime.resources.cgroups.thaw."""
     for container in _members(group):
         container.machine.thaw(container)
 

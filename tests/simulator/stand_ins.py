@@ -10,7 +10,8 @@ from manager.acme import controller
 from manager.ca import authority, rotation
 from manager.dispatcher import registration
 from manager.dispatcher.relay import relays
-from manager.rpc import live_migration, peers, relay, replicated_volumes
+from manager.rpc import peers, relay
+from manager.rpc.storage import live_migration, replicated_volumes
 from shoal.daemon.agent import volume_port
 from shoal.daemon.manager import client
 from tests.fakes.drbd import seam
@@ -18,19 +19,9 @@ from tests.simulator import door, folders, http, runtime, streams
 from tests.simulator.loop import PROCESS
 from tests.simulator.root_ca import Roots
 from tests.simulator.story import Story, StoryHandler
-from worker.replicated_volumes import (
-    disk,
-    freezer,
-    local,
-    point_in_time,
-    receiver,
-    rsync,
-    sender,
-    snapshot,
-    stamps,
-    volumes,
-)
+from worker.replicated_volumes import disk, freezer, local, point_in_time, receiver, sender, volumes
 from worker.replicated_volumes import live_migration as memory
+from worker.replicated_volumes.copying import rsync, snapshot, stamps
 
 
 def _nothing(*_: object) -> None:

@@ -17,7 +17,7 @@ from shoal.daemon.agent.volume_managers import _DIRECT_TIMEOUT_SECONDS, VolumeMa
 from tests.simulator.http import Caller, Request, Socket
 from tests.simulator.loop import Process
 from tests.simulator.volume_port import SERVICE
-from worker.replicated_volumes.pipes import CopyFailed
+from worker.replicated_volumes.copying.pipes import CopyFailed
 
 if TYPE_CHECKING:
     from tests.simulator.node import SimNode

@@ -19,7 +19,7 @@ from grpclib.server import Server, Stream
 
 from worker import syscalls
 from worker.csi.messages import wire
-from worker.runtime.mountinfo import is_mount_point
+from worker.runtime.mounts.mountinfo import is_mount_point
 
 Answer = Callable[[Any], Awaitable[Any] | Any]
 SINGLE_NODE = (1, 2)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from worker.images.build import install_program, write_archive
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 
 _LIBRARIES = Path("/lib/x86_64-linux-gnu")
 _DIRECTORIES = (

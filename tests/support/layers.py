@@ -11,9 +11,9 @@ from dataclasses import dataclass
 import msgspec
 import zstandard
 
-from worker.images.config import ImageConfig, encode_config
-from worker.images.digest import digest_of
-from worker.images.manifest import OCI_CONFIG, OCI_MANIFEST
+from worker.images.oci.config import ImageConfig, encode_config
+from worker.images.oci.digest import digest_of
+from worker.images.oci.manifest import OCI_CONFIG, OCI_MANIFEST
 
 
 def member(name: str, content: bytes | None = None, **fields: object) -> tuple[tarfile.TarInfo, bytes]:

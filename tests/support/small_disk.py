@@ -20,8 +20,8 @@ from shoal.playground.layout import CLIENT
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.images import busybox_rootfs
 from tests.support.layers import MadeImage, make_image, make_tar, member
-from worker.images.digest import digest_of
-from worker.images.manifest import OCI_MANIFEST
+from worker.images.oci.digest import digest_of
+from worker.images.oci.manifest import OCI_MANIFEST
 
 HOST, REPOSITORY = "host1", f"{ADDRESS}/app"
 _URL = "http://127.0.0.1:5000/v2/"

@@ -11,7 +11,8 @@ from cluster.errors import InvalidArgument
 from cluster.seams import SystemClock
 from cluster.values.quantities import whole
 from cluster.values.timestamps import log_time, parse_timestamp
-from worker.api import (
+from worker.api import old_clients, old_fields
+from worker.api.container import (
     container_attach,
     container_attach_ws,
     container_checkpoints,
@@ -19,11 +20,9 @@ from worker.api import (
     container_files,
     container_lifecycle,
     container_stats,
-    old_clients,
-    old_fields,
 )
-from worker.api.container_filters import KNOWN_FILTERS, ConfigAndState, matcher
-from worker.api.container_json import container_summary, health_summary, inspect_json
+from worker.api.container.container_filters import KNOWN_FILTERS, ConfigAndState, matcher
+from worker.api.container.container_json import container_summary, health_summary, inspect_json
 from worker.api.disk_usage import container_sizes
 from worker.api.http import add_route, answer, frame
 from worker.containers import links

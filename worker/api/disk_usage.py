@@ -11,7 +11,7 @@ from cluster.api.rules import NODE_VIEWER, OPERATOR
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.seams import Clock
 from cluster.values.timestamps import parse_moment, rfc3339
-from worker.api.container_json import container_summary, health_summary
+from worker.api.container.container_json import container_summary, health_summary
 from worker.api.http import add_route, answer
 from worker.api.volumes import volume_json
 from worker.build.builder import Builder

@@ -14,7 +14,7 @@ from cluster.values.timestamps import rfc3339
 from cluster.values.version import engine_version
 from worker import host_support, node
 from worker.api.http import API_VERSION, MIN_API_VERSION
-from worker.containers import cdi
+from worker.containers.devices import cdi
 from worker.engine import Engine
 from worker.programs import Program, Programs
 from worker.runtime.spawn import OCIProgram

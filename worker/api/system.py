@@ -11,7 +11,7 @@ from cluster.api.rules import PUBLIC, VIEWER
 from worker.api import old_fields
 from worker.api.http import add_route, answer
 from worker.api.info import info_json, version_json
-from worker.containers import cdi
+from worker.containers.devices import cdi
 from worker.engine import Engine
 from worker.programs import programs
 

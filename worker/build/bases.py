@@ -10,12 +10,12 @@ from cluster.values.cluster_images import is_cluster_image, is_of_stack, pinned
 from cluster.values.reference import Reference
 from worker.build.options import BuildOptions, Reports
 from worker.images.errors import NoSuchImage
-from worker.images.manifest import Platform, host_platform, satisfies
 from worker.images.model import Image
+from worker.images.oci.manifest import Platform, host_platform, satisfies
 from worker.images.private import may_use
 from worker.images.progress import Progress
 from worker.images.store import ImageStore
-from worker.images.tag_checks import digests_in, follows_registry
+from worker.images.transfer.tag_checks import digests_in, follows_registry
 
 _LIKE_AN_ID = re.compile(r"[0-9a-f]{1,11}")
 

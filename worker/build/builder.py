@@ -14,32 +14,33 @@ from cluster.errors import ShoalError
 from cluster.seams import Clock
 from cluster.values.reference import Reference
 from worker import node
-from worker.build import dockerfile, history, plan, stages
+from worker.build import history, plan
 from worker.build.bases import Bases, unambiguous
 from worker.build.cache import Cache
 from worker.build.cache import key as cache_key
 from worker.build.commands import Commands
-from worker.build.context_cache import ContextCache
-from worker.build.fetching import Fetcher
-from worker.build.file_dates import BuildQueue
 from worker.build.files import Files, Tree
 from worker.build.mounting import MountProvider
 from worker.build.options import BuildOptions, Report, Reports
 from worker.build.plan import Folder, Origin, Plan
 from worker.build.pruning import EntryFilter
 from worker.build.settings import Settings
-from worker.build.stack_files import StackFiles
+from worker.build.sources.context_cache import ContextCache
+from worker.build.sources.fetching import Fetcher
+from worker.build.sources.file_dates import BuildQueue
+from worker.build.sources.stack_files import StackFiles
 from worker.build.stage import StageBuild
 from worker.build.state import State, now
+from worker.build.syntax import dockerfile, stages
 from worker.build.workspace import Workspaces
 from worker.containers.containers import Containers
 from worker.engine import Engine
 from worker.images.changes import variables
-from worker.images.config import ImageConfig
 from worker.images.errors import NoSuchImage
-from worker.images.manifest import Platform
 from worker.images.model import Image, ImageUser
-from worker.images.upper import Upper
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.manifest import Platform
+from worker.images.tar.upper import Upper
 
 log = logging.getLogger("shoal.build")
 

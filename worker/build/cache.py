@@ -14,9 +14,9 @@ import msgspec
 from cluster.errors import NotFound
 from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock
-from worker.images.config import ImageConfig
 from worker.images.errors import NoSuchImage
 from worker.images.model import Image, Users
+from worker.images.oci.config import ImageConfig
 from worker.images.store import ImageStore
 
 log = logging.getLogger("shoal.build")

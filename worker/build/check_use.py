@@ -11,11 +11,11 @@ from posixpath import normpath
 
 from cluster.errors import InvalidArgument
 from cluster.values.reference import Reference
-from worker.build import stages
-from worker.build.dockerfile import Dockerfile, Instruction, inline, raw_words
-from worker.build.fetching import is_remote
-from worker.build.patterns import NOTHING, Ignored, has_wildcards
-from worker.build.stages import SCRATCH, Stage
+from worker.build.sources.fetching import is_remote
+from worker.build.syntax import stages
+from worker.build.syntax.dockerfile import Dockerfile, Instruction, inline, raw_words
+from worker.build.syntax.patterns import NOTHING, Ignored, has_wildcards
+from worker.build.syntax.stages import SCRATCH, Stage
 from worker.images.changes import Words, exec_form
 from worker.images.dockerfile_words import expanded
 

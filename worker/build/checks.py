@@ -12,8 +12,8 @@ import msgspec
 
 from cluster.errors import InvalidArgument
 from worker.build.check_use import CheckContext, Findings, use
-from worker.build.dockerfile import Dockerfile, Instruction, raw_words
-from worker.build.stages import SCRATCH
+from worker.build.syntax.dockerfile import Dockerfile, Instruction, raw_words
+from worker.build.syntax.stages import SCRATCH
 from worker.images.changes import exec_form
 
 _DIRECTIVE = re.compile(r"#\s*(syntax|escape|check)\s*=\s*(.+?)\s*\Z", re.IGNORECASE)

@@ -12,11 +12,11 @@ from msgspec.structs import replace
 from cluster.cancellation import cancel_and_wait, whole
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.rbac import STACK
-from worker.build.dockerfile import Heredoc, Instruction, inline
 from worker.build.files import Tree
 from worker.build.mounting import SCRIPTS, MountProvider
 from worker.build.options import BuildOptions, CommandFailed, Report
-from worker.build.run_mounts import RunMount
+from worker.build.syntax.dockerfile import Heredoc, Instruction, inline
+from worker.build.syntax.run_mounts import RunMount
 from worker.build.workspace import in_thread
 from worker.containers.containers import Containers
 from worker.containers.request import CreateRequest, LogSettings

@@ -15,14 +15,14 @@ from typing import IO
 
 from cluster.errors import InvalidArgument
 from worker.build.linking import LARGE, Links
-from worker.build.modes import Mode
-from worker.build.patterns import NOTHING, Ignored
+from worker.build.syntax.modes import Mode
+from worker.build.syntax.patterns import NOTHING, Ignored
 from worker.build.tree import PIVOT, resolved
 from worker.containers import archive
-from worker.images import attributes
-from worker.images.decompress import decompressed
 from worker.images.errors import InvalidImage
-from worker.images.tarstream import TarReader
+from worker.images.tar import attributes
+from worker.images.tar.decompress import decompressed
+from worker.images.tar.tarstream import TarReader
 from worker.runtime.rootfs import Root, change_mode
 
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY

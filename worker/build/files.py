@@ -12,17 +12,17 @@ from pathlib import Path
 from cluster.errors import InvalidArgument
 from worker.build import copying, tree
 from worker.build.copying import CopyOptions
-from worker.build.dockerfile import Instruction, inline, raw_words
-from worker.build.fetching import Fetcher, is_remote
 from worker.build.linking import Links
-from worker.build.modes import of_folders, parse
-from worker.build.patterns import NOTHING, Ignored
-from worker.build.redaction import redacted
+from worker.build.sources.fetching import Fetcher, is_remote
+from worker.build.sources.redaction import redacted
+from worker.build.syntax.dockerfile import Instruction, inline, raw_words
+from worker.build.syntax.modes import of_folders, parse
+from worker.build.syntax.patterns import NOTHING, Ignored
 from worker.build.workspace import Workspaces
 from worker.images.changes import Words, exec_form
 from worker.images.dockerfile_words import expanded
 from worker.images.model import Image
-from worker.images.upper import Upper
+from worker.images.tar.upper import Upper
 from worker.runtime.rootfs import Root, opened
 from worker.runtime.users import resolve_user
 

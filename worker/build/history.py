@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.values.quantities import duration_text
-from worker.build.dockerfile import Instruction
 from worker.build.state import State
+from worker.build.syntax.dockerfile import Instruction
 from worker.images.changes import Words, exec_form, ports
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 
 EPOCH = "SOURCE_DATE_EPOCH"
 _MAX_EPOCH = 253402300799

@@ -17,13 +17,13 @@ from cluster.errors import InvalidArgument
 from cluster.spec import Mount, TmpfsOptions
 from worker.build import tree
 from worker.build.cache_mounts import CacheMounts, CacheUse, cache_name
-from worker.build.dockerfile import Heredoc
 from worker.build.files import Tree
 from worker.build.options import BuildClient
-from worker.build.run_mounts import RunMount
+from worker.build.syntax.dockerfile import Heredoc
+from worker.build.syntax.run_mounts import RunMount
 from worker.build.workspace import Workspaces, in_thread, inside
-from worker.containers.changes import RUNTIME_PATHS
-from worker.images.upper import hides_all
+from worker.containers.inspection.changes import RUNTIME_PATHS
+from worker.images.tar.upper import hides_all
 from worker.runtime.rootfs import copy_up, opened
 from worker.runtime.user_namespaces import UserNamespace
 

@@ -9,13 +9,13 @@ from typing import Protocol
 
 from cluster.errors import ShoalError
 from cluster.objects.cluster_image import BaseImage
-from worker.build.context_cache import CachedContext
-from worker.build.dockerfile import Instruction
-from worker.build.stages import Stage
+from worker.build.sources.context_cache import CachedContext
+from worker.build.syntax.dockerfile import Instruction
+from worker.build.syntax.stages import Stage
 from worker.containers.request import HostConfig
-from worker.images.auth import RegistryAuth
-from worker.images.manifest import Platform
+from worker.images.distribution.auth import RegistryAuth
 from worker.images.model import Image
+from worker.images.oci.manifest import Platform
 from worker.images.private import PrivateTo
 from worker.images.progress import Progress
 

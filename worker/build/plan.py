@@ -14,18 +14,18 @@ from msgspec.structs import replace as changed
 from cluster.errors import InvalidArgument
 from cluster.values.reference import Reference
 from worker.build import support
-from worker.build.dockerfile import DockerfileError, Instruction, trigger
 from worker.build.files import local_sources
 from worker.build.options import BuildOptions
-from worker.build.patterns import has_wildcards
-from worker.build.run_mounts import mounts_of, sources
 from worker.build.settings import Settings
-from worker.build.stages import SCRATCH, Source, Stage, Stages
 from worker.build.state import State, based_on, inherited, scratch
+from worker.build.syntax.dockerfile import DockerfileError, Instruction, trigger
+from worker.build.syntax.patterns import has_wildcards
+from worker.build.syntax.run_mounts import mounts_of, sources
+from worker.build.syntax.stages import SCRATCH, Source, Stage, Stages
 from worker.build.tree import clean
 from worker.images.changes import Words
-from worker.images.manifest import Platform, parse_platform
 from worker.images.model import Image
+from worker.images.oci.manifest import Platform, parse_platform
 
 
 @dataclass(frozen=True)

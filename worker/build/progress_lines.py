@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from typing import Any
 
 from cluster.errors import ShoalError
-from worker.build.dockerfile import Instruction
-from worker.build.stages import Stage
+from worker.build.syntax.dockerfile import Instruction
+from worker.build.syntax.stages import Stage
 from worker.images.progress import Progress
 
 _LAST_LINES, _LAST_BYTES, _WIDTH = 20, 8 << 10, 100

@@ -7,9 +7,9 @@ from msgspec.structs import replace as changed
 
 from cluster.errors import InvalidArgument
 from worker.build import history
-from worker.build.dockerfile import Instruction
-from worker.build.stages import declare
 from worker.build.state import State
+from worker.build.syntax.dockerfile import Instruction
+from worker.build.syntax.stages import declare
 from worker.images.changes import CHANGES, Words, exec_form
 from worker.images.changes import changed as configured
 

@@ -13,18 +13,18 @@ from cluster.errors import InvalidArgument, ShoalError
 from worker.build import commands, history
 from worker.build.cache import key
 from worker.build.commands import Commands
-from worker.build.dockerfile import DockerfileError, Instruction
 from worker.build.files import Files, Tree
 from worker.build.options import BuildOptions, Report
 from worker.build.plan import Origin, StagePlan
-from worker.build.redaction import redacted
-from worker.build.run_mounts import RunMount, mounts_of
 from worker.build.settings import Settings
+from worker.build.sources.redaction import redacted
 from worker.build.state import State, inherited
+from worker.build.syntax.dockerfile import DockerfileError, Instruction
+from worker.build.syntax.run_mounts import RunMount, mounts_of
 from worker.build.workspace import in_threads
 from worker.images.changes import Words
 from worker.images.changes import changed as configured
-from worker.images.upper import Upper
+from worker.images.tar.upper import Upper
 
 
 class Build(Protocol):

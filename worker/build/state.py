@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 from msgspec.structs import replace as changed
 
 from worker.images.changes import variables, with_env
-from worker.images.config import HistoryEntry, ImageConfig
-from worker.images.manifest import Platform
 from worker.images.model import Image
+from worker.images.oci.config import HistoryEntry, ImageConfig
+from worker.images.oci.manifest import Platform
 from worker.model.container import DEFAULT_PATH
 
 COMMENT = "buildkit.dockerfile.v0"

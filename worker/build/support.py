@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 
 from cluster.api.support import REFUSE_UNKNOWN, Support, Table, honoured, no_effect, refused, warned
-from worker.build.dockerfile import Instruction
+from worker.build.syntax.dockerfile import Instruction
 
 _OWN_BUILDER = "use a builder of its own (docker buildx create)"
 _NO_ATTESTATIONS = warned("Shoal makes no attestations")

@@ -13,8 +13,8 @@ from itertools import takewhile
 from posixpath import basename, join, normpath
 
 from cluster.errors import InvalidArgument
-from worker.build.patterns import NOTHING, Ignored, components, has_wildcards
-from worker.images import attributes
+from worker.build.syntax.patterns import NOTHING, Ignored, components, has_wildcards
+from worker.images.tar import attributes
 from worker.runtime.rootfs import Root
 
 PIVOT = "/./"

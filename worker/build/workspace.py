@@ -13,7 +13,7 @@ from typing import TypeVar
 from cluster.cancellation import whole
 from cluster.errors import InvalidArgument
 from worker import syscalls
-from worker.runtime import idmapped
+from worker.runtime.mounts import idmapped
 from worker.runtime.rootfs import opened, private_directory, remove_tree
 from worker.runtime.user_namespaces import UserNamespace
 from worker.volumes.store import size_of

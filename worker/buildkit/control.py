@@ -14,12 +14,13 @@ from grpclib.exceptions import GRPCError
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.seams import Clock
 from worker import node
-from worker.build import remote, support
+from worker.build import support
 from worker.build.builder import Builder
 from worker.build.cache import Entry
 from worker.build.history import epoch
 from worker.build.options import INLINE, CommandFailed
 from worker.build.pruning import by_conditions
+from worker.build.sources import remote
 from worker.buildkit import gateway_reads, solve_request
 from worker.buildkit.connection import Service
 from worker.buildkit.export import TO_CLIENT, check, export

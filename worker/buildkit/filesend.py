@@ -16,8 +16,8 @@ from cluster.errors import InvalidArgument
 from worker.buildkit import filemode
 from worker.buildkit.filesync import DATA, ERROR, FINISH, REQUEST, STAT
 from worker.buildkit.messages import wire
-from worker.images import attributes
-from worker.images.tarstream import XATTR
+from worker.images.tar import attributes
+from worker.images.tar.tarstream import XATTR
 
 _PIECE = 256 << 10
 _AT_ONCE = 500

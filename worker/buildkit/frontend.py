@@ -13,20 +13,22 @@ import msgspec
 from cluster.errors import InvalidArgument, NotFound, NotImplementedHere
 from cluster.values import quantities
 from worker import node
-from worker.build import context, dockerfile, remote, support
+from worker.build import support
 from worker.build.check_use import CheckContext
 from worker.build.checks import check
-from worker.build.context_cache import CachedContext, ContextCache
-from worker.build.fetching import Fetcher, is_git
 from worker.build.options import BuildClient, BuildOptions, Fetch
-from worker.build.patterns import NOTHING, Ignored
+from worker.build.sources import context, remote
+from worker.build.sources.context_cache import CachedContext, ContextCache
+from worker.build.sources.fetching import Fetcher, is_git
+from worker.build.syntax import dockerfile
+from worker.build.syntax.patterns import NOTHING, Ignored
 from worker.build.workspace import in_thread, inside
 from worker.buildkit import subrequests
 from worker.buildkit.progress import Progress, Vertex
 from worker.buildkit.sessions import Session, folder_name
 from worker.containers.request import HostConfig, UlimitSetting
-from worker.images.manifest import Platform, parse_platform
 from worker.images.model import Image
+from worker.images.oci.manifest import Platform, parse_platform
 
 _CONTEXT, _DOCKERFILE = "context", "dockerfile"
 """Clients use these names for the two directories."""

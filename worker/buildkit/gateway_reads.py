@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.errors import NotImplementedHere
-from worker.build import context
+from worker.build.sources import context
 from worker.build.workspace import inside
 from worker.buildkit import filemode
 from worker.buildkit.messages import wire

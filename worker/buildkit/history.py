@@ -12,7 +12,7 @@ from typing import IO, Any
 
 import zstandard
 
-from worker.build.redaction import redacted
+from worker.build.sources.redaction import redacted
 from worker.buildkit.messages import wire
 from worker.runtime.rootfs import private_directory
 

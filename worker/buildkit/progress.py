@@ -10,8 +10,8 @@ from cluster.errors import ShoalError
 from cluster.seams import Clock
 from cluster.values.reference import Reference, is_image
 from worker.build.checks import RULES, Finding
-from worker.build.dockerfile import Instruction
-from worker.build.stages import SCRATCH, Stage
+from worker.build.syntax.dockerfile import Instruction
+from worker.build.syntax.stages import SCRATCH, Stage
 from worker.buildkit.messages import at, wire
 
 _SHOWN = ("RUN", "COPY", "ADD", "WORKDIR")

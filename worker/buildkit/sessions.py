@@ -20,16 +20,16 @@ from h2.exceptions import StreamClosedError
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import InvalidArgument, Unavailable
-from worker.build.context_cache import CachedContext
 from worker.build.options import BuildClient
+from worker.build.sources.context_cache import CachedContext
 from worker.build.workspace import in_thread
 from worker.buildkit.connection import Client, TunnelClient
 from worker.buildkit.filesend import send
 from worker.buildkit.filesync import Receiver, asked
 from worker.buildkit.messages import wire
 from worker.http.hijack import Hijacked
-from worker.images.auth import RegistryAuth
-from worker.images.piped import piped
+from worker.images.distribution.auth import RegistryAuth
+from worker.images.tar.piped import piped
 
 log = logging.getLogger("shoal.build")
 

@@ -11,14 +11,14 @@ import msgspec
 
 from cluster.errors import NotImplementedHere
 from worker import node
-from worker.build import dockerfile, stages
 from worker.build.check_use import CheckContext
 from worker.build.checks import RULES, check
-from worker.build.dockerfile import Dockerfile, Instruction, raw_words
-from worker.build.run_mounts import mounts_of
-from worker.build.stages import Stage, Stages
+from worker.build.syntax import dockerfile, stages
+from worker.build.syntax.dockerfile import Dockerfile, Instruction, raw_words
+from worker.build.syntax.run_mounts import mounts_of
+from worker.build.syntax.stages import Stage, Stages
 from worker.images.changes import Words
-from worker.images.manifest import Platform
+from worker.images.oci.manifest import Platform
 
 Json = dict[str, Any]
 

@@ -14,9 +14,9 @@ from pathlib import PurePosixPath
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
 from worker import syscalls
-from worker.images import attributes
-from worker.images.rootdir import split
-from worker.images.tarstream import Entry, Kind, TarReader
+from worker.images.tar import attributes
+from worker.images.tar.rootdir import split
+from worker.images.tar.tarstream import Entry, Kind, TarReader
 from worker.runtime.rootfs import Root, change_mode
 
 Write = Callable[[bytes], object]

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from worker.containers.request import Settings
-from worker.images.config import HistoryEntry, ImageConfig
+from worker.images.oci.config import HistoryEntry, ImageConfig
 
 
 def changed_config(

@@ -18,11 +18,11 @@ from worker.containers.names import check_name
 from worker.containers.record import Record, record_of, with_record
 from worker.containers.request import CreateRequest, HostConfig, Settings, UpdateRequest
 from worker.containers.restart import check_policy
-from worker.images.config import ImageConfig
-from worker.images.manifest import Platform, parse_platform, provides
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.manifest import Platform, parse_platform, provides
 from worker.model.container import ContainerConfig, ContainerState, ContainerStatus
-from worker.runtime import limits
+from worker.runtime.resources import limits
 from worker.runtime.stopping import KILL
 
 

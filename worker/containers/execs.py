@@ -11,8 +11,8 @@ from cluster.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from cluster.ids import new_container_id
 from cluster.seams import SECOND, Clock, Random
 from worker.model.container import ContainerConfig, ContainerState, ContainerStatus
+from worker.runtime.commands.session import Session
 from worker.runtime.oci import OCIRuntime
-from worker.runtime.session import Session
 
 RETENTION = 300 * SECOND
 """An exec can be inspected for this long after its end."""

@@ -21,9 +21,10 @@ from msgspec.structs import replace
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
 from cluster.seams import Clock, Random
-from worker.containers import device_requests, links
+from worker.containers import links
 from worker.containers.attach import Attachments
 from worker.containers.attachable import Attachable, NoCluster
+from worker.containers.devices import device_requests
 from worker.containers.execs import Execs
 from worker.containers.lookup import ConfigAndState, find
 from worker.containers.networks import Networks
@@ -34,11 +35,11 @@ from worker.model.container import ContainerConfig, ContainerState, ContainerSta
 from worker.model.edits import Edits
 from worker.runtime.checkpoint import made_of
 from worker.runtime.launch import ContainerStartFailed
+from worker.runtime.mounts.view import JustExited
 from worker.runtime.rootfs import Root
 from worker.runtime.runtime import Change
 from worker.runtime.spawn import in_dockers_words
 from worker.runtime.stopping import parse_signal
-from worker.runtime.view import JustExited
 
 log = logging.getLogger("shoal.containers")
 

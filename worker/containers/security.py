@@ -9,7 +9,7 @@ from cluster.api.support import HONOURED, Table, honoured, no_effect, refused, w
 from cluster.errors import InvalidArgument
 from cluster.values.booleans import TRUE, yes_or_no
 from worker.model.container import SeccompMode
-from worker.runtime.apparmor import UNCONFINED
+from worker.runtime.security.apparmor import UNCONFINED
 
 SECURITY_OPTIONS = Table(
     "security option",

@@ -23,8 +23,8 @@ from worker.containers.request import (
     words,
 )
 from worker.health import effective_check
-from worker.images.config import ImageConfig
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
 from worker.logs.rotation import bounded
 from worker.model.container import (
     DEFAULT_PATH,
@@ -37,9 +37,9 @@ from worker.model.container import (
     Rlimit,
 )
 from worker.model.id_map import IdMap
-from worker.runtime import apparmor
 from worker.runtime.bundle import MASKED_PATHS, READONLY_PATHS
 from worker.runtime.defaults import BUILTIN_RUNTIMES, ContainerDefaults
+from worker.runtime.security import apparmor
 
 IPC_MODES = ("", "none", "private", "shareable", "host")
 _RATES = ("read_bps", "write_bps", "read_iops", "write_iops")

@@ -8,7 +8,7 @@ from worker.csi.controller import capability, read_only
 from worker.csi.driver import NODE, Driver
 from worker.csi.errors import DriverError
 from worker.csi.messages import wire
-from worker.runtime.mountinfo import is_mount_point
+from worker.runtime.mounts.mountinfo import is_mount_point
 
 
 class MountPaths:

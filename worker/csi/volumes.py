@@ -10,7 +10,7 @@ from cluster.objects import CSIDriver
 from cluster.protocol.csi import Attachment, Order, Outcome, Verb
 from cluster.seams import SECOND, Clock
 from worker.csi.errors import DriverError
-from worker.runtime.mountinfo import mounted_within
+from worker.runtime.mounts.mountinfo import mounted_within
 
 if TYPE_CHECKING:  # gRPC and protobuf are imported with the first driver: most nodes have none
     from worker.csi.driver import Driver

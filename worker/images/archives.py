@@ -2,17 +2,17 @@
 
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
-from worker.images.config import ImageConfig
-from worker.images.digest import digest_of
+from worker.images.archiving.importing import archive_of_files
+from worker.images.archiving.load import Loader
+from worker.images.archiving.save import write_images
 from worker.images.factory import new_name
-from worker.images.importing import archive_of_files
 from worker.images.index import ImageIndex
-from worker.images.load import Loader
-from worker.images.manifest import Platform
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.digest import digest_of
+from worker.images.oci.manifest import Platform
 from worker.images.private import PrivateTo
 from worker.images.progress import Progress, ignore
-from worker.images.save import write_images
 
 
 class Archives:

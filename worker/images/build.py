@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import IO
 
 from cluster.values.reference import Reference
-from worker.images import attributes
-from worker.images.config import ImageConfig, encode_config
-from worker.images.digest import digest_of
-from worker.images.layout import ExportedImage, blob_name, documents
+from worker.images.oci.config import ImageConfig, encode_config
+from worker.images.oci.digest import digest_of
+from worker.images.oci.layout import ExportedImage, blob_name, documents
+from worker.images.tar import attributes
 
 _COPY_BYTES = 1 << 20
 

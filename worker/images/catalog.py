@@ -10,9 +10,9 @@ from cluster.errors import InvalidArgument, ShoalError
 from cluster.protocol.codec import UNREADABLE
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import Reference, is_digest
-from worker.images.digest import hex_of
 from worker.images.errors import NoSuchImage
 from worker.images.layers import write_durably
+from worker.images.oci.digest import hex_of
 from worker.images.origin import Origin
 from worker.images.private import PrivateTo, joined
 

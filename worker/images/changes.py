@@ -15,8 +15,8 @@ from cluster.errors import InvalidArgument
 from cluster.spec import HealthConfig
 from cluster.values import quantities
 from cluster.values.ports import container_port
-from worker.images.config import ImageConfig
 from worker.images.dockerfile_words import BACKSLASH, expanded, split_pairs, split_words
+from worker.images.oci.config import ImageConfig
 
 SHELL = ("/bin/sh", "-c")
 _FIRST_PAIR = re.compile(r"""(?:"[^"=]*+"|'[^'=]*+'|\\\s|[^\s=])*+=""")

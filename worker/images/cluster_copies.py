@@ -17,17 +17,17 @@ from cluster.protocol.images import Contents
 from cluster.values.cluster_images import is_cluster_image, reference_of
 from cluster.values.reference import Reference
 from worker.images.background import SharedWork
-from worker.images.config import decode_config
-from worker.images.digest import digest_of
 from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.holders import Holder, Holders
 from worker.images.index import ImageIndex
 from worker.images.layer_stream import receive, send
 from worker.images.layers import write_durably
-from worker.images.layout import manifest_descriptor
-from worker.images.manifest import Descriptor
 from worker.images.model import Image, ResolvedDescriptor
-from worker.images.unpack import Limits
+from worker.images.oci.config import decode_config
+from worker.images.oci.digest import digest_of
+from worker.images.oci.layout import manifest_descriptor
+from worker.images.oci.manifest import Descriptor
+from worker.images.tar.unpack import Limits
 
 _log = logging.getLogger("shoal.images")
 _LAYERS_AT_ONCE = 3

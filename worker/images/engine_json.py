@@ -9,9 +9,9 @@ import msgspec
 
 from cluster.errors import ShoalError
 from cluster.values.reference import Reference
-from worker.images.config import ConfigDocument, ContainerDefaults
-from worker.images.manifest import Descriptor, Platform
 from worker.images.model import Image, Removal, ResolvedDescriptor
+from worker.images.oci.config import ConfigDocument, ContainerDefaults
+from worker.images.oci.manifest import Descriptor, Platform
 from worker.images.origin import Statement
 from worker.images.query import created_seconds
 

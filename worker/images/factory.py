@@ -4,14 +4,14 @@ from contextlib import ExitStack
 
 from cluster.errors import InvalidArgument
 from cluster.values.reference import Reference
+from worker.images.archiving.load import Loader
 from worker.images.catalog import check_name
-from worker.images.config import ImageConfig, decode_config, encode_config
-from worker.images.digest import digest_of
 from worker.images.index import ImageIndex
-from worker.images.load import Loader
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig, decode_config, encode_config
+from worker.images.oci.digest import digest_of
 from worker.images.private import PrivateTo
-from worker.images.upper import Upper
+from worker.images.tar.upper import Upper
 
 
 class ImageFactory:

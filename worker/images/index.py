@@ -27,17 +27,17 @@ from cluster.seams import Clock
 from cluster.values.reference import Reference, familiar
 from worker.images.background import Threads
 from worker.images.catalog import Catalog, ImageRecord, check_name
-from worker.images.config import ConfigDocument, decode_config, image_config
-from worker.images.digest import digest_of, hex_of
+from worker.images.distribution.registry import verify
 from worker.images.errors import InvalidImage, NoSuchImage
 from worker.images.layers import LayerStore, sweep_documents, write_durably
-from worker.images.layout import ExportedImage, manifest_descriptor
-from worker.images.manifest import Descriptor
 from worker.images.model import Image
+from worker.images.oci.config import ConfigDocument, decode_config, image_config
+from worker.images.oci.digest import digest_of, hex_of
+from worker.images.oci.layout import ExportedImage, manifest_descriptor
+from worker.images.oci.manifest import Descriptor
 from worker.images.origin import Origin, Statements
 from worker.images.private import PrivateTo
 from worker.images.query import select
-from worker.images.registry import verify
 from worker.runtime.rootfs import private_directory
 
 Notice = Callable[[str, str, Mapping[str, str]], None]

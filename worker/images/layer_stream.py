@@ -14,7 +14,7 @@ from worker.images.background import Stopped
 from worker.images.errors import DigestMismatch
 from worker.images.index import ImageIndex
 from worker.images.layers import Layer, LayerStore
-from worker.images.unpack import Limits, unpack_layer
+from worker.images.tar.unpack import Limits, unpack_layer
 
 _PIECE = 1 << 20
 _LEVEL = 1

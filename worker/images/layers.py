@@ -28,10 +28,10 @@ import msgspec
 
 from cluster.files import replace_synced, sync_directory
 from cluster.protocol.codec import UNREADABLE
-from worker.images.decompress import decompressed
-from worker.images.digest import hex_of
 from worker.images.errors import InvalidImage
-from worker.images.tar_split import whole
+from worker.images.oci.digest import hex_of
+from worker.images.tar.decompress import decompressed
+from worker.images.tar.tar_split import whole
 
 _log = logging.getLogger("shoal.images")
 _KEY_BYTES = 13

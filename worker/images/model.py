@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from worker.images.config import ImageConfig
-from worker.images.manifest import Descriptor, Platform
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.manifest import Descriptor, Platform
 from worker.images.origin import Origin
 from worker.images.private import PrivateTo
 

@@ -11,11 +11,11 @@ from pathlib import Path
 import msgspec
 
 from cluster.errors import ShoalError
-from worker.images.config import MAX_CONFIG_BYTES
-from worker.images.digest import hex_of
+from worker.images.distribution.registry import RegistryClient
 from worker.images.layers import sweep_documents, write_durably
-from worker.images.manifest import Descriptor, Document, Index, Manifest, decode_document
-from worker.images.registry import RegistryClient
+from worker.images.oci.config import MAX_CONFIG_BYTES
+from worker.images.oci.digest import hex_of
+from worker.images.oci.manifest import Descriptor, Document, Index, Manifest, decode_document
 
 _log = logging.getLogger("shoal.images")
 _REFERENCE_TYPE = "vnd.docker.reference.type"

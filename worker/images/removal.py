@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from cluster.errors import Conflict, InvalidArgument
 from cluster.values.reference import Reference
 from worker.images.catalog import Catalog, ImageRecord
-from worker.images.digest import short
 from worker.images.model import ImageUser
+from worker.images.oci.digest import short
 
 
 @dataclass(frozen=True, slots=True)

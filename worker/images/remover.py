@@ -9,10 +9,10 @@ from cluster.errors import Conflict
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import familiar
 from worker.images.cluster_copies import ClusterCopies
-from worker.images.digest import short
 from worker.images.errors import NoSuchImage
 from worker.images.index import ImageIndex, nothing
 from worker.images.model import Image, ImageUser, Removal, Users, nobody
+from worker.images.oci.digest import short
 from worker.images.removal import RemovalPlan, plan_everything, plan_removal, plan_unused_tags
 
 

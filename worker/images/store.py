@@ -11,20 +11,20 @@ from pathlib import Path
 
 from cluster.seams import Clock, Random, system_random
 from worker.images.archives import Archives
+from worker.images.archiving.load import Loader
 from worker.images.cluster_copies import ClusterCopies
-from worker.images.credential_helpers import CredentialHelpers
-from worker.images.endpoints import Endpoints, host_of
+from worker.images.distribution.credential_helpers import CredentialHelpers
+from worker.images.distribution.endpoints import Endpoints, host_of
+from worker.images.distribution.registry import ATTEMPTS
+from worker.images.distribution.transport import RegistryTransport
 from worker.images.factory import ImageFactory
 from worker.images.index import ImageIndex, Notice
-from worker.images.load import Loader
-from worker.images.peers import LayerPeers
-from worker.images.pull import Puller, Resolver
-from worker.images.registry import ATTEMPTS
 from worker.images.remover import ImageRemover
-from worker.images.tag_checks import TagChecks
-from worker.images.transfers import Transfers
-from worker.images.transport import RegistryTransport
-from worker.images.unpack import Limits
+from worker.images.tar.unpack import Limits
+from worker.images.transfer.peers import LayerPeers
+from worker.images.transfer.pull import Puller, Resolver
+from worker.images.transfer.tag_checks import TagChecks
+from worker.images.transfer.transfers import Transfers
 
 
 async def system_resolver(domain: str) -> Sequence[str]:

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from cluster.errors import InvalidArgument
-from worker.replicated_volumes.link import Link
-from worker.replicated_volumes.pipes import CopyFailed, pipe
+from worker.replicated_volumes.copying.link import Link
+from worker.replicated_volumes.copying.pipes import CopyFailed, pipe
 from worker.runtime.spawn import find_program
 
 _KEPT = ("--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*")

@@ -20,9 +20,10 @@ from cluster.objects import SetAside
 from cluster.protocol.codec import UNREADABLE
 from cluster.seams import SECOND
 from cluster.volumes.replicated import FOLDER, IMAGE
-from worker.replicated_volumes import disk, stamps
-from worker.replicated_volumes.pipes import CopyFailed
-from worker.replicated_volumes.stamps import Stamps, touch_changed
+from worker.replicated_volumes import disk
+from worker.replicated_volumes.copying import stamps
+from worker.replicated_volumes.copying.pipes import CopyFailed
+from worker.replicated_volumes.copying.stamps import Stamps, touch_changed
 from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE, DATA, EARLIER, INCOMING, Storage
 from worker.runtime.rootfs import remove_tree

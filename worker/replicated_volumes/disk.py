@@ -11,9 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from worker import syscalls
-from worker.replicated_volumes.pipes import CopyFailed
+from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.runtime import spawn
-from worker.runtime.mountinfo import is_mount_point
+from worker.runtime.mounts.mountinfo import is_mount_point
 from worker.runtime.spawn import ENVIRONMENT, find, find_program
 
 MIN_SIZE, MAX_SIZE = 512 << 20, 15 << 40

@@ -13,7 +13,7 @@ from pathlib import Path
 from cluster.errors import Unavailable
 from cluster.seams import SECOND, Clock
 from worker.replicated_volumes.watchdog import Watchdog
-from worker.runtime.cgroups import thaw
+from worker.runtime.resources.cgroups import thaw
 
 MAX_FREEZE_SECONDS = 10.0
 """Containers are frozen at most this long for a copy of a plain folder."""

@@ -31,11 +31,11 @@ from worker.model.container import ContainerConfig, ContainerStatus, MountKind
 from worker.model.task_ids import container_id
 from worker.node import memory
 from worker.replicated_volumes.connections import Connections, Network
-from worker.replicated_volumes.rsync import CopyFailed, Stream, give, take
+from worker.replicated_volumes.copying.rsync import CopyFailed, Stream, give, take
 from worker.runtime import restore
-from worker.runtime.cgroups import thaw
 from worker.runtime.checkpoint import made_of
 from worker.runtime.oci import OCIRuntime
+from worker.runtime.resources.cgroups import thaw
 from worker.runtime.rootfs import private_directory
 from worker.runtime.spawn import find_program
 from worker.runtime.stopping import KILL

@@ -8,9 +8,9 @@ from cluster.seams import Clock
 from cluster.volumes.backup import Held, VolumeSource
 from worker.replicated_volumes import archive
 from worker.replicated_volumes.contents import Contents, new_set_aside
-from worker.replicated_volumes.link import Done, Link, Order
+from worker.replicated_volumes.copying.link import Done, Link, Order
+from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.local import LocalVolumes, blocking, minding_room
-from worker.replicated_volumes.pipes import CopyFailed
 from worker.replicated_volumes.point_in_time import PointInTimeViews
 from worker.runtime.rootfs import remove_tree
 from worker.syscalls import exchange, sync_file_system

@@ -6,7 +6,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from cluster.volumes.leases import Holder, Promise
-from worker.replicated_volumes.pipes import Stream
+from worker.replicated_volumes.copying.pipes import Stream
 
 T = TypeVar("T")
 Nothing = dict[str, object]

@@ -9,7 +9,7 @@ from cluster.seams import Clock
 from cluster.volumes.replicated import DRIVER, IMAGE, Replace, Replaced, options
 from worker.replicated_volumes import archive, disk
 from worker.replicated_volumes.contents import Contents, new_set_aside
-from worker.replicated_volumes.link import Done, Link, Order
+from worker.replicated_volumes.copying.link import Done, Link, Order
 from worker.replicated_volumes.local import LocalVolumes, blocking, minding_room
 from worker.replicated_volumes.managers import Managers
 from worker.replicated_volumes.ownership import Ownership

@@ -9,12 +9,13 @@ from typing import NamedTuple
 
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import IMAGE
-from worker.replicated_volumes import freezer, patching, rsync, snapshot, stamps
+from worker.replicated_volumes import freezer
 from worker.replicated_volumes.contents import Contents
+from worker.replicated_volumes.copying import patching, rsync, snapshot, stamps
+from worker.replicated_volumes.copying.pipes import CopyFailed
+from worker.replicated_volumes.copying.stamps import Stamps
 from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.local import LocalVolumes, blocking
-from worker.replicated_volumes.pipes import CopyFailed
-from worker.replicated_volumes.stamps import Stamps
 from worker.replicated_volumes.writers import Writers
 from worker.syscalls import sync_file_system
 

@@ -10,14 +10,14 @@ from cluster.cancellation import whole
 from cluster.errors import ShoalError
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import IMAGE, Named, OlderManagers, Verdict, Wanted
-from worker.replicated_volumes import rsync
 from worker.replicated_volumes.contents import Contents, new_set_aside
+from worker.replicated_volumes.copying import rsync
+from worker.replicated_volumes.copying.link import HELLO, Link, Offer, Order, Purpose, linked
+from worker.replicated_volumes.copying.pipes import CopyFailed, Stream, pipe
+from worker.replicated_volumes.copying.stamps import Stamps
 from worker.replicated_volumes.grace import Grace
-from worker.replicated_volumes.link import HELLO, Link, Offer, Order, Purpose, linked
 from worker.replicated_volumes.local import LocalVolumes, blocking, minding_room
 from worker.replicated_volumes.managers import Managers
-from worker.replicated_volumes.pipes import CopyFailed, Stream, pipe
-from worker.replicated_volumes.stamps import Stamps
 from worker.replicated_volumes.state import State, replaceable
 from worker.runtime.spawn import find_program
 

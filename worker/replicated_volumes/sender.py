@@ -5,13 +5,13 @@ import msgspec
 from cluster.errors import Conflict
 from cluster.seams import Clock
 from cluster.volumes.replicated import IMAGE
-from worker.replicated_volumes import rsync
 from worker.replicated_volumes.contents import Contents
+from worker.replicated_volumes.copying import rsync
+from worker.replicated_volumes.copying.link import Link, Offer, Order
+from worker.replicated_volumes.copying.pipes import PIECE, Stream, pipe
 from worker.replicated_volumes.leases import VolumeLeases
-from worker.replicated_volumes.link import Link, Offer, Order
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.ownership import Ownership
-from worker.replicated_volumes.pipes import PIECE, Stream, pipe
 from worker.replicated_volumes.point_in_time import PointInTime, PointInTimeViews
 from worker.replicated_volumes.writers import CheckedStream
 from worker.runtime.spawn import find_program

@@ -16,7 +16,7 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.volumes.replicated import FOLDER, IMAGE
 from worker import syscalls
 from worker.replicated_volumes import disk
-from worker.replicated_volumes.pipes import CopyFailed
+from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.state import State, believed
 from worker.runtime.rootfs import remove_tree
 from worker.runtime.spawn import ENVIRONMENT

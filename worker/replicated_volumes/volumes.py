@@ -12,17 +12,17 @@ from cluster.objects import Task
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import DRIVER, Allowed, Answer, Named, Peer, Status, Use, Wanted, volumes_of
 from worker.model.task_ids import container_id
+from worker.replicated_volumes.copying.link import HELLO, Done, Link, Order, linked
+from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
 from worker.replicated_volumes.disk import spare
 from worker.replicated_volumes.duties import RETRY, VolumeDuties, next_copy
 from worker.replicated_volumes.freezer import Freezer, let_go
 from worker.replicated_volumes.leases import VolumeLeases
-from worker.replicated_volumes.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers, Nothing
 from worker.replicated_volumes.mirrors import Mirrors
 from worker.replicated_volumes.orders import Orders
 from worker.replicated_volumes.ownership import Ownership
-from worker.replicated_volumes.pipes import CopyFailed, Stream
 from worker.replicated_volumes.point_in_time import PointInTimeViews
 from worker.replicated_volumes.receiver import CopyReceiver, Source
 from worker.replicated_volumes.sender import CopySender

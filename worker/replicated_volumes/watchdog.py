@@ -13,7 +13,7 @@ from typing import Literal, Protocol
 
 from cluster.errors import Unavailable
 from worker.replicated_volumes import watchdog_process
-from worker.runtime.cgroups import thaw
+from worker.runtime.resources.cgroups import thaw
 
 log = logging.getLogger("shoal.volumes")
 

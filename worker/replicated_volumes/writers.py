@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from cluster.errors import NotFound
 from worker.model.container import ContainerStatus
-from worker.replicated_volumes.rsync import CopyFailed, Stream
+from worker.replicated_volumes.copying.rsync import CopyFailed, Stream
 from worker.runtime.oci import OCIRuntime
 from worker.volumes.store import VolumeStore
 

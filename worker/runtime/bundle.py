@@ -24,8 +24,9 @@ from worker.model.container import (
     SeccompMode,
 )
 from worker.model.id_map import Range
-from worker.runtime import apparmor, bpf, capabilities, devices, selinux
-from worker.runtime.seccomp import seccomp_section
+from worker.runtime.resources import devices
+from worker.runtime.security import apparmor, bpf, capabilities, selinux
+from worker.runtime.security.seccomp import seccomp_section
 from worker.runtime.users import User
 
 INIT_TARGET = "/sbin/docker-init"

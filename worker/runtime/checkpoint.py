@@ -19,9 +19,10 @@ import msgspec
 from cluster.errors import NotFound, NotImplementedHere, ShoalError
 from cluster.protocol.codec import UNREADABLE
 from worker.model.container import ContainerConfig
-from worker.runtime import mountinfo, rootfs, spawn
+from worker.runtime import rootfs, spawn
 from worker.runtime.directory import ContainerPaths
-from worker.runtime.mountinfo import MountEntry
+from worker.runtime.mounts import mountinfo
+from worker.runtime.mounts.mountinfo import MountEntry
 
 FILES = "files.tar"
 _MADE_OF = "made-of.json"

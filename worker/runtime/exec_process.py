@@ -5,8 +5,9 @@ from collections.abc import Sequence
 import msgspec
 
 from worker.model.container import ContainerConfig
-from worker.runtime import apparmor, capabilities, rootfs
+from worker.runtime import rootfs
 from worker.runtime.directory import ContainerPaths
+from worker.runtime.security import apparmor, capabilities
 from worker.runtime.users import User, resolve_user
 
 

@@ -18,27 +18,16 @@ from cluster.system.programs import Ability, require
 from worker import syscalls
 from worker.logs.attributes import tag_or_id
 from worker.model.container import ContainerConfig, ContainerState, MountKind, ProcessIdentity, ResourceLimits
-from worker.runtime import (
-    apparmor,
-    block_io,
-    bundle,
-    capabilities,
-    directory,
-    idmapped,
-    init_layer,
-    limits,
-    mounting,
-    restore,
-    rootfs,
-    selinux,
-    spawn,
-)
-from worker.runtime.cgroups import Cgroups, parent_path
-from worker.runtime.copy_up import fill_volumes
+from worker.runtime import bundle, directory, restore, rootfs, spawn
 from worker.runtime.defaults import BUILTIN_RUNTIMES
 from worker.runtime.directory import ContainerPaths, Layout, write_spec
-from worker.runtime.mountinfo import mounted_within
+from worker.runtime.mounts import idmapped, init_layer, mounting
+from worker.runtime.mounts.copy_up import fill_volumes
+from worker.runtime.mounts.mountinfo import mounted_within
 from worker.runtime.process import identify, send_signal
+from worker.runtime.resources import block_io, limits
+from worker.runtime.resources.cgroups import Cgroups, parent_path
+from worker.runtime.security import apparmor, capabilities, selinux
 from worker.runtime.spawn import OCIProgram, Programs, RuntimeFailed
 from worker.runtime.user_namespaces import UserNamespace
 from worker.runtime.users import User

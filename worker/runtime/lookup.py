@@ -6,14 +6,14 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 from worker.model.container import ContainerConfig, ContainerState
-from worker.runtime.cgroups import Cgroups
 from worker.runtime.directory import Layout
 from worker.runtime.exec_process import exec_credentials
 from worker.runtime.launch import Launcher
+from worker.runtime.mounts.view import opened_root
+from worker.runtime.resources.cgroups import Cgroups
 from worker.runtime.rootfs import Credentials, Root
 from worker.runtime.runtime import Change
 from worker.runtime.table import ContainerTable
-from worker.runtime.view import opened_root
 
 
 class ContainerLookup:

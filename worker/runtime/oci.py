@@ -29,24 +29,25 @@ from worker.model.container import (
     HealthStatus,
 )
 from worker.model.id_map import IdMap
-from worker.runtime import checkpoint, idmapped, launch, mounting, restore, rootfs
-from worker.runtime.cgroups import Cgroups, detect
-from worker.runtime.controllers import LIMITS, Controllers
+from worker.runtime import checkpoint, launch, restore, rootfs
+from worker.runtime.commands.execs import Execs
 from worker.runtime.defaults import BUILTIN_RUNTIMES, ContainerDefaults
 from worker.runtime.directory import Layout
-from worker.runtime.execs import Execs
 from worker.runtime.exit_watch import UNKNOWN_EXIT_CODE, BeforeExit, ExitWatcher
 from worker.runtime.exits import read_exit_code, watch_exits
-from worker.runtime.filesystems import VolumeUnavailable
 from worker.runtime.launch import ContainerStartFailed, Launched, Launcher
 from worker.runtime.logs import RuntimeLogs
+from worker.runtime.mounts import idmapped, mounting
+from worker.runtime.mounts.filesystems import VolumeUnavailable
+from worker.runtime.mounts.view import clear_views
 from worker.runtime.process import open_process, send_signal
 from worker.runtime.recorder import Recorder
+from worker.runtime.resources.cgroups import Cgroups, detect
+from worker.runtime.resources.controllers import LIMITS, Controllers
 from worker.runtime.spawn import Programs, find, find_program, must_run, thread_pool
 from worker.runtime.stopping import KILL, ends_within, parse_signal
 from worker.runtime.table import Entry, Observer
 from worker.runtime.user_namespaces import UserNamespace
-from worker.runtime.view import clear_views
 
 log = logging.getLogger("shoal.runtime")
 

@@ -13,9 +13,9 @@ from cluster.cancellation import whole
 from cluster.errors import InvalidArgument
 from worker.model.container import ContainerConfig, ContainerState, without_data
 from worker.runtime import directory
-from worker.runtime.copy_up import fill_new_volumes
 from worker.runtime.directory import Layout
 from worker.runtime.launch import Launcher
+from worker.runtime.mounts.copy_up import fill_new_volumes
 from worker.runtime.spawn import RuntimeFailed
 from worker.runtime.table import ContainerTable, Entry
 

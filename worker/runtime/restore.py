@@ -14,12 +14,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from worker import syscalls
-from worker.runtime import mounting, spawn
-from worker.runtime.cgroups import Cgroups
+from worker.runtime import spawn
 from worker.runtime.checkpoint import criu_errors, made_of
-from worker.runtime.controllers import ROOT
 from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.directory import ContainerPaths, write_spec
+from worker.runtime.mounts import mounting
+from worker.runtime.resources.cgroups import Cgroups
+from worker.runtime.resources.controllers import ROOT
 from worker.runtime.spawn import OCIProgram
 
 _CONFIGURATION = "org.criu.config"

@@ -10,7 +10,7 @@ import functools
 import os
 from pathlib import Path
 
-from worker.runtime import selinux
+from worker.runtime.security import selinux
 
 _NAME = "crun"
 _EXECUTABLE = 0x10  # MFD_EXEC, which Linux knows from 6.3 on

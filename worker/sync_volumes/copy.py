@@ -13,7 +13,7 @@ from cluster.seams import Clock
 from cluster.volumes.sync import FORMER_COPY, Order
 from worker.replicated_volumes.contents import new_set_aside
 from worker.replicated_volumes.local import LocalVolumes
-from worker.runtime.copy_up import MIRROR
+from worker.runtime.mounts.copy_up import MIRROR
 from worker.sync_volumes import slots
 from worker.sync_volumes.drbd import BadMetadata, Drbd
 from worker.sync_volumes.health import Health, fault

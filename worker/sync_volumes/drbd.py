@@ -18,7 +18,7 @@ from cluster.objects.replicated_volume import SetAside
 from cluster.volumes.sync import nearly_full
 from worker import syscalls
 from worker.replicated_volumes import disk
-from worker.runtime.mountinfo import is_mount_point
+from worker.runtime.mounts.mountinfo import is_mount_point
 from worker.sync_volumes import devices, ext4, needs, status
 from worker.sync_volumes.monitor import MONITOR
 from worker.sync_volumes.programs import DrbdFailed, run, setup

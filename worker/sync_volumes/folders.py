@@ -15,8 +15,9 @@ from cluster.objects import SetAside
 from cluster.volumes.replicated import IMAGE
 from cluster.volumes.sync import FORMER_COPY
 from worker import syscalls
-from worker.replicated_volumes import disk, rsync
+from worker.replicated_volumes import disk
 from worker.replicated_volumes.contents import Contents, new_set_aside
+from worker.replicated_volumes.copying import rsync
 from worker.replicated_volumes.local import blocking
 from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE, DATA
@@ -24,7 +25,7 @@ from worker.runtime.rootfs import remove_tree
 from worker.volumes.store import STAGED, size_of, write_durably
 
 _FILLING = "refilled-from"
-"""This is not `worker.runtime.copy_up`'s mark, for which a starting shoald empties the volume."""
+"""This is not `worker.runtime.mounts.copy_up`'s mark, for which a starting shoald empties the volume."""
 
 
 @asynccontextmanager

@@ -20,7 +20,7 @@ from cluster.volumes.sync import Order
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE
-from worker.runtime.copy_up import MIRROR
+from worker.runtime.mounts.copy_up import MIRROR
 from worker.runtime.rootfs import remove_tree
 from worker.sync_volumes import folders, set_aside, steps
 from worker.sync_volumes.copy import Copy

@@ -10,9 +10,10 @@ from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import size_option
 from cluster.volumes.sync import Refill, Refilling
-from worker.replicated_volumes import archive, rsync
+from worker.replicated_volumes import archive
 from worker.replicated_volumes.contents import Contents, new_set_aside
-from worker.replicated_volumes.link import Done, Link, Order
+from worker.replicated_volumes.copying import rsync
+from worker.replicated_volumes.copying.link import Done, Link, Order
 from worker.replicated_volumes.local import LocalVolumes, blocking, minding_room
 from worker.replicated_volumes.managers import Managers
 from worker.replicated_volumes.ownership import Ownership

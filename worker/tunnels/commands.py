@@ -10,7 +10,7 @@ from typing import Protocol
 from cluster.cancellation import cancel_and_wait, whole
 from cluster.errors import Forbidden, ShoalError
 from cluster.protocol.frames import Frame, Kind
-from worker.runtime.session import STDERR, Session
+from worker.runtime.commands.session import STDERR, Session
 from worker.tunnels.channels import Channel
 from worker.tunnels.entered import Entered
 

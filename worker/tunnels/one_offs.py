@@ -8,7 +8,7 @@ from cluster.errors import FailedPrecondition
 from cluster.objects import Task
 from cluster.protocol.frames import Kind
 from worker.containers.one_offs import OneOffs, Streams
-from worker.runtime.session import STDERR
+from worker.runtime.commands.session import STDERR
 from worker.tunnels.channels import Channel
 from worker.tunnels.commands import NO_START, Report, listen, obey
 from worker.tunnels.entered import Entered

@@ -9,7 +9,7 @@ from cluster.errors import InvalidArgument, NotFound
 from cluster.spec import BindOptions, Mount
 from worker.images.model import Image
 from worker.model.container import MountKind, MountPoint
-from worker.runtime.mountinfo import mount_of
+from worker.runtime.mounts.mountinfo import mount_of
 from worker.syscalls import release_at_least
 from worker.volumes.store import VolumeStore
 

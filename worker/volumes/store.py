@@ -16,9 +16,9 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock, Random
 from cluster.volumes import replicated
 from cluster.volumes.local_options import check_local_options
-from worker.runtime.copy_up import MIRROR, undo_filling
-from worker.runtime.filesystems import unmount_volume
-from worker.runtime.mountinfo import mounted_within
+from worker.runtime.mounts.copy_up import MIRROR, undo_filling
+from worker.runtime.mounts.filesystems import unmount_volume
+from worker.runtime.mounts.mountinfo import mounted_within
 from worker.runtime.rootfs import private_directory, remove_tree
 
 log = logging.getLogger("shoal.volumes")

@@ -1,4 +1,4 @@
-"""Distributes image layers peer to peer between a cluster's nodes (`worker.images.peers`).
+"""Distributes image layers peer to peer between a cluster's nodes (`worker.images.transfer.peers`).
 
 The managers say who gets a layer from whom, and each node gives one only to those who were sent to it. The
 connection is TLS with the certificates of both nodes.
@@ -22,10 +22,10 @@ from manager.keys.tls import client_context
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.membership import Membership, MembershipStore
+from worker.images.distribution.transport import HttpResponse, Response, translated
 from worker.images.errors import TransportError
-from worker.images.peers import LayerPeer
 from worker.images.store import ImageStore
-from worker.images.transport import HttpResponse, Response, translated
+from worker.images.transfer.peers import LayerPeer
 
 log = logging.getLogger("shoal.daemon.agent.layer_sharing")
 

@@ -24,13 +24,13 @@ from shoal.daemon.agent.task_logs import TaskLogs
 from shoal.daemon.agent.task_volumes import TaskVolumes
 from shoal.daemon.membership import Membership, MembershipStore
 from worker.agent.agent import Agent, NodeEvents
+from worker.agent.execution.task_executor import TaskExecutor
 from worker.agent.find_leader import SessionClosed
 from worker.agent.session import Session
 from worker.agent.state import AgentState
-from worker.agent.task_executor import TaskExecutor
 from worker.agent.transport import TLSConnector
 from worker.agent.users import Users
-from worker.containers import cdi
+from worker.containers.devices import cdi
 from worker.containers.one_offs import OneOffs
 from worker.engine import Engine
 from worker.logs.archive import KeptLog, LogArchive

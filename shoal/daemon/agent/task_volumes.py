@@ -24,7 +24,7 @@ TIMEOUT = 60 * SECOND
 
 
 class TaskVolumes:
-    """This class mounts tasks' volumes. It implements `worker.agent.cluster_volumes.ClusterVolumes`."""
+    """Mounts the volumes of tasks, as `worker.agent.execution.cluster_volumes.ClusterVolumes`."""
 
     def __init__(self, csi: CSIVolumes, store: MembershipStore, clock: Clock) -> None:
         self._csi = csi

@@ -179,7 +179,7 @@ class VolumeManagers:
 
 
 class Frames:
-    """This adapter makes a WebSocket a `worker.replicated_volumes.pipes.Stream`."""
+    """This adapter makes a WebSocket a `worker.replicated_volumes.copying.pipes.Stream`."""
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse | web.WebSocketResponse) -> None:
         self._socket = socket

@@ -4,8 +4,8 @@ from aiohttp import web
 
 from cluster.seams import Clock
 from cluster.telemetry.tracing import Tracer
-from manager.guard import Guard
-from manager.routing import ignore_versions
+from manager.serving.guard import Guard
+from manager.serving.routing import ignore_versions
 from shoal.daemon.agent import diagnosis
 from shoal.daemon.api import backup, builds, cluster, overview, page, restore, trace, tunnel
 from shoal.daemon.api import volumes as volume_api
@@ -20,20 +20,11 @@ from shoal.daemon.metrics.counts import Counts
 from shoal.daemon.metrics.requests import CountedRequests
 from shoal.daemon.request_traces import TracedRequests
 from shoal.daemon.swarm.parts import SwarmParts
-from worker.api import (
-    auth,
-    build,
-    buildkit,
-    container_commit,
-    containers,
-    disk_usage,
-    images,
-    system,
-    unsupported,
-    volumes,
-)
+from worker.api import containers, disk_usage, system, unsupported, volumes
+from worker.api.container import container_commit
 from worker.api.csrf import own_pages_only
 from worker.api.http import add_common_headers, errors_middleware
+from worker.api.image import auth, build, buildkit, images
 from worker.api.shielded import ShieldedRequests
 from worker.build.builder import Builder
 from worker.containers.containers import Containers

@@ -4,7 +4,7 @@ from aiohttp import web
 from aiohttp.typedefs import Middleware
 
 from cluster.api.request import api_version, split_version
-from manager.guard import Guard
+from manager.serving.guard import Guard
 from worker.api.csrf import check_json, is_browser
 from worker.api.http import Handler
 

@@ -17,10 +17,10 @@ from aiohttp import web
 
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.pki import tls_files
-from manager.guard import Guard
+from manager.serving.guard import Guard
 from shoal.daemon.api.socket_holder import holder
 from shoal.daemon.settings.config import DaemonConfig, Listener, listeners
-from worker.api.buildkit import SERVICE
+from worker.api.image.buildkit import SERVICE
 
 if TYPE_CHECKING:
     from worker.api.http2 import Http2

@@ -16,7 +16,7 @@ from cluster.seams import Clock
 from cluster.spec import GlobalMode, ServiceMode, ServiceSpec
 from cluster.states import NodeState, Role
 from cluster.values.ports import host_and_port
-from manager.dispatcher.usages import Usages
+from manager.dispatcher.queries.usages import Usages
 from manager.overview import Overview
 from manager.store import Transaction, View
 from shoal.daemon.agent.runner import AgentRunner
@@ -41,7 +41,7 @@ class OwnOverview:
     async def make(self, membership: Membership, service: str) -> bytes:
         """Return the overview as JSON, with the tasks of `service` (a name or id). Raises NotFound."""
         from manager.admission.lookup import find_service
-        from manager.dispatcher.observed import Observed
+        from manager.dispatcher.queries.observed import Observed
         from manager.overview import Overviews
 
         usage = await asyncio.to_thread(count, self._engine, self._clock)

@@ -18,9 +18,9 @@ from cluster.volumes.replicated import Locate, Located, options
 from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
 from worker.api.caller import ASKS
 from worker.api.http import add_route, answer
-from worker.replicated_volumes.link import BROKEN, HELLO, Done, Link, Order, linked
+from worker.replicated_volumes.copying.link import BROKEN, HELLO, Done, Link, Order, linked
+from worker.replicated_volumes.copying.pipes import PIECE
 from worker.replicated_volumes.managers import Managers
-from worker.replicated_volumes.pipes import PIECE
 from worker.volumes.store import check_name
 
 

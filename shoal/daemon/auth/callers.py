@@ -30,7 +30,7 @@ from shoal.daemon.settings.config import Listener
 from worker.api.caller import ASKS
 from worker.api.http import Handler, failure
 from worker.api.shielded import ends_with_client
-from worker.images.ssrf import outside_only
+from worker.images.distribution.ssrf import outside_only
 
 _CREDENTIALS = struct.Struct("3i")  # pid, uid, gid: unix(7), SO_PEERCRED
 _NAMING_SECONDS = 1.0

@@ -11,8 +11,8 @@ from cluster.volumes.backup import Held, Host, Survey, VolumeSource, VolumeTarge
 from cluster.volumes.replicated import DRIVER, Locate, Located, Named
 from shoal.daemon.swarm.parts import SwarmParts
 from worker.api.caller import ASKS
-from worker.replicated_volumes.link import HELLO, Done, Link, Order, linked
-from worker.replicated_volumes.pipes import PIECE
+from worker.replicated_volumes.copying.link import HELLO, Done, Link, Order, linked
+from worker.replicated_volumes.copying.pipes import PIECE
 
 __all__ = ["VolumeSource", "VolumeTarget", "held_volumes", "list_volumes", "read_volume", "write_volume"]
 

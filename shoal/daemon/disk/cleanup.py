@@ -18,10 +18,10 @@ from shoal.daemon.agent.runner import AgentRunner
 from shoal.daemon.disk.contents import described, described_inodes, kept_images, measure
 from shoal.daemon.disk.watch import inodes_of, scarcer, space_of
 from shoal.daemon.manager.client import Managers
-from worker.agent.task_images import credential
-from worker.api.images import image_users
+from worker.agent.execution.task_images import credential
+from worker.api.image.images import image_users
 from worker.build.builder import Builder
-from worker.images.auth import RegistryAuth
+from worker.images.distribution.auth import RegistryAuth
 from worker.images.model import Image
 from worker.model.task_ids import task_id_of
 from worker.volumes.mounts import anonymous_targets

@@ -19,17 +19,17 @@ from worker.build import support
 from worker.build.bases import by_digest
 from worker.build.builder import Builder
 from worker.build.cache import key as cache_key
-from worker.build.context_cache import CachedContext
-from worker.build.fetching import is_remote
 from worker.build.options import BuildClient, BuildOptions, Fetch, Owner
 from worker.build.plan import Plan
 from worker.build.progress_lines import ProgressLines
-from worker.build.stack_files import check_listings
+from worker.build.sources.context_cache import CachedContext
+from worker.build.sources.fetching import is_remote
+from worker.build.sources.stack_files import check_listings
 from worker.build.workspace import in_thread, in_threads
 from worker.containers.request import HostConfig
-from worker.images.auth import RegistryAuth
-from worker.images.manifest import host_platform, parse_platform, platform_of, provides, satisfies
+from worker.images.distribution.auth import RegistryAuth
 from worker.images.model import Image
+from worker.images.oci.manifest import host_platform, parse_platform, platform_of, provides, satisfies
 
 Tell = Callable[[str], object]
 

@@ -18,8 +18,8 @@ from shoal.daemon.manager.client import UNKNOWN_ROUTE
 from shoal.daemon.manager.proxy import ManagerProxy, RemoteError
 from shoal.daemon.membership import Membership
 from worker.api.caller import ASKS
-from worker.images import manifest
 from worker.images.model import ResolvedDescriptor
+from worker.images.oci import manifest
 from worker.images.store import ImageStore
 
 _FIRST_PAUSE, _MAX_PAUSE = 20 * MILLISECOND, 250 * MILLISECOND

@@ -16,7 +16,7 @@ from prometheus_client.metrics_core import Metric
 from cluster.seams import SECOND
 from cluster.telemetry.metrics import alone, counter, gauge
 from shoal.daemon.metrics.containers import Used
-from worker.containers import stats
+from worker.containers.inspection import stats
 from worker.engine import Engine
 from worker.model.container import ContainerConfig, ResourceLimits
 

@@ -7,7 +7,7 @@ from prometheus_client.metrics_core import Metric
 
 from cluster.telemetry.metrics import counter, gauge
 from shoal.daemon.metrics.belonging import service_of, stack_of, task_of
-from worker.containers import stats
+from worker.containers.inspection import stats
 from worker.containers.networks import CONTAINER
 from worker.containers.record import record_of
 from worker.engine import Engine

@@ -15,7 +15,7 @@ from cluster.rbac import role_named
 from cluster.validation.user import check_user
 from netplane.networks.pool import Pool
 from shoal.daemon.settings.values import GROUP
-from worker.containers import cdi
+from worker.containers.devices import cdi
 from worker.model.container import DEFAULT_SHM_SIZE, Rlimit
 from worker.runtime.defaults import Seccomp
 from worker.runtime.spawn import OCIProgram

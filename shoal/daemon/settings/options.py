@@ -25,7 +25,7 @@ from shoal.daemon.settings.kinds import (
     Texts,
     one_of,
 )
-from worker.images.credential_helpers import parse_grants, parse_helpers
+from worker.images.distribution.credential_helpers import parse_grants, parse_helpers
 
 
 @dataclass(frozen=True)

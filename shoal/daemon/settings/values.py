@@ -24,11 +24,11 @@ from cluster.values.quantities import size
 from netplane.networks.pool import Pool
 from shoal.daemon.settings.kinds import number, shown
 from shoal.daemon.settings.manager_account import manager_account
-from worker.images.endpoints import Endpoints
+from worker.images.distribution.endpoints import Endpoints
 from worker.model.container import Rlimit, SeccompMode
 from worker.node import VOLUME_DRIVERS
-from worker.runtime import seccomp_profile
 from worker.runtime.defaults import Seccomp
+from worker.runtime.security import seccomp_profile
 from worker.runtime.spawn import OCIProgram
 
 GROUP = "docker"

@@ -27,7 +27,7 @@ from shoal.daemon.settings.manager_account import manager_account
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.node import SwarmNode
 from worker.agent.state import JOURNAL
-from worker.api.images import image_users
+from worker.api.image.images import image_users
 from worker.engine import Engine
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.local import LocalVolumes

@@ -22,7 +22,7 @@ from cluster.spec.naming import engine_name
 from cluster.states import Role
 from manager.backup.file import Contents, read_backup
 from manager.keys.locks import lock_of
-from manager.raft.disk import SystemDisk
+from manager.raft.storage.disk import SystemDisk
 from shoal.daemon.membership import Membership, MembershipStore
 from shoal.daemon.swarm.requests import Addresses
 

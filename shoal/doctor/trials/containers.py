@@ -11,10 +11,11 @@ from shoal.doctor.trials import ON_OVERLAY
 from shoal.doctor.trials.leftovers import NAME, place_of
 from worker import syscalls
 from worker.model.container import ContainerConfig, LogConfig, MountKind, MountPoint, ResourceLimits
-from worker.runtime import cgroups, controllers, directory, hybrid, rootfs, spawn
+from worker.runtime import directory, hybrid, rootfs, spawn
 from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.directory import Layout
 from worker.runtime.launch import Launcher, inspect_host
+from worker.runtime.resources import cgroups, controllers
 
 _TIMEOUT_SECONDS = 5.0
 _MIB = 1 << 20

@@ -5,7 +5,7 @@ import shutil
 import time
 from pathlib import Path
 
-from worker.runtime import cgroups
+from worker.runtime.resources import cgroups
 
 NAME = "shoal-doctor-"
 """The names of trials' folders and cgroups begin with this prefix."""

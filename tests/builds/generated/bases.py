@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from tests.builds.generated.case import Entry, write_entries
 from worker.images.build import install_program, write_archive
-from worker.images.config import HistoryEntry, ImageConfig
+from worker.images.oci.config import HistoryEntry, ImageConfig
 
 PLAIN, SERVER, TRIGGERS = "generated-plain", "generated-server", "generated-triggers"
 

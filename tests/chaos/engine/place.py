@@ -16,7 +16,7 @@ from tests.support.cluster import Cluster, playground
 from tests.support.images import busybox_rootfs
 from tests.support.remains import end_daemon
 from worker.images.build import write_archive
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 
 HOST = "host1"
 DISK = "384m"

@@ -13,9 +13,9 @@ HELPERS = """
 import os, sys
 from pathlib import Path
 from cluster.seams import system_random
-from manager.raft.disk import SystemDisk
-from manager.raft.journal import Journal, Origin
-from manager.raft.keyring import open_keyring
+from manager.raft.storage.disk import SystemDisk
+from manager.raft.storage.journal import Journal, Origin
+from manager.raft.storage.keyring import open_keyring
 
 directory, disk = Path(sys.argv[1]), SystemDisk()
 

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from tests.support.layers import MadeImage, make_tar, member
-from worker.images.digest import digest_of, hex_of
+from worker.images.oci.digest import digest_of, hex_of
 
 
 async def stream(content: bytes, size: int = 7000) -> AsyncIterator[bytes]:

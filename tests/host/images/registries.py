@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from tests.support.layers import MadeImage
-from worker.images.digest import digest_of
-from worker.images.manifest import OCI_MANIFEST
+from worker.images.oci.digest import digest_of
+from worker.images.oci.manifest import OCI_MANIFEST
 
 HTPASSWD = "alice:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n"
 """The user alice with the password `secret` (bcrypt)."""

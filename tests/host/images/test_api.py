@@ -19,12 +19,12 @@ from tests.fakes.registry import FakeRegistry, FakeResponse
 from tests.host.images.archives import docker_archive
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import MadeImage, make_image, make_tar, member
-from worker.api import images
 from worker.api.http import errors_middleware
-from worker.images.config import ImageConfig
-from worker.images.digest import digest_of, hex_of
-from worker.images.manifest import OCI_CONFIG, OCI_INDEX, OCI_MANIFEST
-from worker.images.search import split_term
+from worker.api.image import images
+from worker.images.distribution.search import split_term
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.digest import digest_of, hex_of
+from worker.images.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_MANIFEST
 from worker.images.store import ImageStore
 
 pytestmark = pytest.mark.host

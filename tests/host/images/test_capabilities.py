@@ -10,8 +10,8 @@ import pytest
 
 from worker.containers import archive
 from worker.containers.archive import Extraction
-from worker.images.unpack import unpack_layer
-from worker.images.upper import Upper, write_upper
+from worker.images.tar.unpack import unpack_layer
+from worker.images.tar.upper import Upper, write_upper
 from worker.runtime import rootfs
 
 pytestmark = pytest.mark.host

@@ -17,8 +17,7 @@ from cluster.values.reference import Reference
 from tests.fakes.registry import FakeRegistry, FakeResponse, Request
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import MadeImage, make_image, make_tar, member
-from worker.images.auth import RegistryAuth
-from worker.images.digest import digest_of
+from worker.images.distribution.auth import RegistryAuth
 from worker.images.errors import (
     DigestMismatch,
     InvalidImage,
@@ -26,6 +25,7 @@ from worker.images.errors import (
     RegistryUnauthorized,
     TransportError,
 )
+from worker.images.oci.digest import digest_of
 from worker.images.store import ImageStore
 
 pytestmark = pytest.mark.host

@@ -20,9 +20,9 @@ from tests.host.images.archives import docker_archive, stream
 from tests.support.images import build_image
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import MadeImage, directory, make_image, make_tar, member, symlink
-from worker.images.config import ImageConfig
-from worker.images.digest import digest_of, hex_of
 from worker.images.errors import DigestMismatch, InvalidImage
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.digest import digest_of, hex_of
 from worker.images.store import ImageStore
 
 pytestmark = pytest.mark.host

@@ -12,9 +12,9 @@ from tests.fakes.registry import FakeRegistry
 from tests.host.images.archives import docker_archive
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import make_image, make_tar, member
-from worker.images.config import ImageConfig
-from worker.images.manifest import Manifest, decode_document
 from worker.images.model import Image, ImageUser
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.manifest import Manifest, decode_document
 from worker.images.store import ImageStore
 
 pytestmark = pytest.mark.host

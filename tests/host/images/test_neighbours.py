@@ -12,11 +12,11 @@ from manager.layer_sources import LayerSources
 from tests.fakes.registry import FakeRegistry, FakeResponse, Request
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import MadeImage, make_image, make_tar, member
-from worker.images.digest import digest_of
+from worker.images.distribution.transport import Response
 from worker.images.errors import DigestMismatch, TransportError
-from worker.images.peers import LayerPeer
+from worker.images.oci.digest import digest_of
 from worker.images.store import ImageStore
-from worker.images.transport import Response
+from worker.images.transfer.peers import LayerPeer
 
 pytestmark = pytest.mark.host
 NAME = "127.0.0.1:5000/app:1"

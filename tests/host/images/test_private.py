@@ -17,9 +17,9 @@ from tests.fakes.registry import FakeRegistry, FakeResponse
 from tests.host.images.archives import docker_archive
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import make_image, make_tar, member
+from worker.agent.execution.task_images import TaskImages
 from worker.agent.executor import TaskRejected
-from worker.agent.task_images import TaskImages
-from worker.images.auth import RegistryAuth
+from worker.images.distribution.auth import RegistryAuth
 from worker.images.store import ImageStore
 
 pytestmark = pytest.mark.host

@@ -13,10 +13,10 @@ from tests.host.images.archives import docker_archive
 from tests.host.images.registries import RealRegistry, real_registry, upload
 from tests.support.images import build_image
 from tests.support.layers import make_image, make_tar, member
-from worker.images import push_stored
-from worker.images.digest import digest_of
+from worker.images.distribution.transport import HttpTransport
+from worker.images.oci.digest import digest_of
 from worker.images.store import ImageStore
-from worker.images.transport import HttpTransport
+from worker.images.transfer import push_stored
 
 pytestmark = pytest.mark.host
 

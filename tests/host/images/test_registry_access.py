@@ -12,8 +12,9 @@ from tests.host.images.registries import HTPASSWD, real_registry
 from tests.support.images import build_image
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import make_image, make_tar, member
-from worker.images.auth import RegistryAuth
-from worker.images.endpoints import Endpoints
+from worker.images.distribution.auth import RegistryAuth
+from worker.images.distribution.endpoints import Endpoints
+from worker.images.distribution.transport import HttpTransport
 from worker.images.errors import (
     AccessDenied,
     ManifestUnknown,
@@ -21,10 +22,9 @@ from worker.images.errors import (
     RegistryUnauthorized,
     TLSFailure,
 )
-from worker.images.manifest import DOCKER_MANIFEST
-from worker.images.push import push_archive
+from worker.images.oci.manifest import DOCKER_MANIFEST
 from worker.images.store import ImageStore
-from worker.images.transport import HttpTransport
+from worker.images.transfer.push import push_archive
 
 pytestmark = pytest.mark.host
 ALICE = RegistryAuth(username="alice", password="secret")

@@ -15,14 +15,14 @@ from tests.fakes.registry import FakeRegistry
 from tests.host.images.registries import real_registry, upload, upload_manifest
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import MadeImage, make_image, make_tar, member
-from worker.images.config import ImageConfig
-from worker.images.digest import digest_of
-from worker.images.endpoints import Endpoint
+from worker.images.distribution.endpoints import Endpoint
+from worker.images.distribution.registry import RegistryClient
+from worker.images.distribution.transport import HttpTransport, RegistryTransport
 from worker.images.errors import ManifestUnknown
-from worker.images.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, host_platform
-from worker.images.registry import RegistryClient
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.digest import digest_of
+from worker.images.oci.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, host_platform
 from worker.images.store import ImageStore
-from worker.images.transport import HttpTransport, RegistryTransport
 
 pytestmark = pytest.mark.host
 

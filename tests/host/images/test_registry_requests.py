@@ -9,9 +9,9 @@ from cluster.errors import ShoalError
 from tests.fakes.registry import FakeRegistry, FakeResponse, Registries, Request
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import make_image, make_tar, member
-from worker.images.auth import RegistryAuth
-from worker.images.digest import digest_of
+from worker.images.distribution.auth import RegistryAuth
 from worker.images.errors import AccessDenied, ManifestUnknown, RegistryError
+from worker.images.oci.digest import digest_of
 from worker.images.store import ImageStore
 
 pytestmark = pytest.mark.host

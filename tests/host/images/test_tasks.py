@@ -20,12 +20,13 @@ from tests.fakes.registry import FakeRegistry, FakeResponse, Registries
 from tests.host.images.archives import docker_archive
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import MadeImage, make_image, make_tar, member
+from worker.agent.execution.task_images import TaskImages
 from worker.agent.executor import TaskRejected
-from worker.agent.task_images import TaskImages
-from worker.images import credential_helpers, tag_checks
-from worker.images.config import ImageConfig
+from worker.images.distribution import credential_helpers
 from worker.images.errors import RegistryUnauthorized
+from worker.images.oci.config import ImageConfig
 from worker.images.store import ImageStore
+from worker.images.transfer import tag_checks
 
 pytestmark = pytest.mark.host
 HOST = "registry.test"

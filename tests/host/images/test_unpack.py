@@ -11,9 +11,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from tests.support.layers import compress, directory, hardlink, make_tar, member, symlink
-from worker.images.digest import digest_of
 from worker.images.errors import DigestMismatch, InvalidImage
-from worker.images.unpack import Limits, unpack_layer
+from worker.images.oci.digest import digest_of
+from worker.images.tar.unpack import Limits, unpack_layer
 
 pytestmark = pytest.mark.host
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from tests.support.layers import compress, make_tar, member
 from worker.images.errors import InvalidImage
-from worker.images.unpack import Limits, unpack_layer
+from worker.images.tar.unpack import Limits, unpack_layer
 
 pytestmark = pytest.mark.host
 

@@ -15,7 +15,7 @@ import msgspec
 from cluster.seams import SystemClock
 from cluster.volumes.leases import Grant, Leases
 from cluster.volumes.replicated import Allowed, Mounted, Replaced, Verdict, Wanted
-from worker.replicated_volumes.link import HELLO, Done, Order, linked
+from worker.replicated_volumes.copying.link import HELLO, Done, Order, linked
 from worker.replicated_volumes.receiver import Source
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.replicated_volumes.watchdog import ProcessWatchdog

@@ -8,7 +8,7 @@ from cluster.errors import ShoalError
 from cluster.volumes.backup import Host, Survey, VolumeSource, VolumeTarget
 from shoal.daemon.backup.volumes import list_volumes, read_volume, write_volume
 from tests.host.replicated_volumes.nodes import fill, tree
-from worker.replicated_volumes.link import Done
+from worker.replicated_volumes.copying.link import Done
 
 pytestmark = pytest.mark.host
 TARGET = VolumeTarget(name="db", hostname="a")

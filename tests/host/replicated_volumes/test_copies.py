@@ -12,7 +12,7 @@ import pytest
 from cluster.volumes.replicated import Verdict
 from tests.host.replicated_volumes.nodes import NAME, fill, tree
 from worker.replicated_volumes import disk
-from worker.replicated_volumes.pipes import CopyFailed
+from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.state import State
 
 pytestmark = [pytest.mark.host, pytest.mark.skipif(bool(disk.lacking()), reason="no disk images here")]

@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from worker import syscalls
-from worker.replicated_volumes.pipes import CopyFailed
+from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.storage import copy_files
 
 pytestmark = pytest.mark.host

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from worker.replicated_volumes import snapshot
+from worker.replicated_volumes.copying import snapshot
 
 pytestmark = pytest.mark.host
 

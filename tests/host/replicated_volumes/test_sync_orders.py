@@ -22,7 +22,8 @@ from tests.fakes.world import World
 from tests.host.replicated_volumes.nodes import NAME, fill, tree
 from tests.unit.replicated_volumes.sync_volumes import capable
 from worker import syscalls
-from worker.replicated_volumes import disk, freezer, rsync
+from worker.replicated_volumes import disk, freezer
+from worker.replicated_volumes.copying import rsync
 from worker.replicated_volumes.freezer import Freezer
 from worker.sync_volumes import devices, folders, orders
 from worker.sync_volumes.home import Home

@@ -16,8 +16,8 @@ from tests.support.runtime_conformance import MakeConfig
 from worker import syscalls
 from worker.model.container import ContainerConfig
 from worker.runtime import hybrid
-from worker.runtime.cgroups import detect
 from worker.runtime.oci import OCIRuntime
+from worker.runtime.resources.cgroups import detect
 
 PARENT = f"/shoal-tests/{os.getpid()}"
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from worker.runtime.cgroups import Cgroups
-from worker.runtime.controllers import ROOT, Hierarchy, delegate
+from worker.runtime.resources.cgroups import Cgroups
+from worker.runtime.resources.controllers import ROOT, Hierarchy, delegate
 
 pytestmark = pytest.mark.host
 
@@ -20,7 +20,7 @@ INSIDE = """
 import json, os, sys
 from pathlib import Path
 from worker import syscalls
-from worker.runtime.controllers import Hierarchy, delegate
+from worker.runtime.resources.controllers import Hierarchy, delegate
 
 syscalls.unshare(0x02000000 | syscalls.CLONE_NEWNS)  # CLONE_NEWCGROUP
 syscalls.mount("", "/", "", syscalls.MS_REC | syscalls.MS_SLAVE)

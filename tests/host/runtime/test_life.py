@@ -30,11 +30,11 @@ from worker.model.container import (
     encode_record,
 )
 from worker.model.edits import Edits, Hook
-from worker.runtime import block_io
-from worker.runtime.cgroups import Cgroups
 from worker.runtime.directory import Layout
 from worker.runtime.launch import find_init
 from worker.runtime.oci import OCIRuntime
+from worker.runtime.resources import block_io
+from worker.runtime.resources.cgroups import Cgroups
 from worker.volumes.mounts import resolve_mounts
 from worker.volumes.store import VolumeStore
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from worker.host_support import backing_filesystem
-from worker.runtime.mountinfo import is_mount_point
+from worker.runtime.mounts.mountinfo import is_mount_point
 
 pytestmark = pytest.mark.host
 

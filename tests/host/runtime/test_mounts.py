@@ -17,8 +17,8 @@ from tests.support.runtime_conformance import MakeConfig
 from worker import syscalls
 from worker.containers import archive
 from worker.model.container import MountKind, MountPoint
-from worker.runtime.filesystems import unmount_volume
 from worker.runtime.launch import ContainerStartFailed
+from worker.runtime.mounts.filesystems import unmount_volume
 from worker.runtime.oci import OCIRuntime
 from worker.runtime.rootfs import Root
 

@@ -13,10 +13,10 @@ from tests.host.runtime.conftest import Node
 from tests.host.runtime.containers import output, run
 from tests.support.runtime_conformance import MakeConfig
 from worker.model.container import LogConfig, Rlimit, SeccompMode
-from worker.runtime import bpf
 from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.oci import OCIRuntime
-from worker.runtime.seccomp import default_profile
+from worker.runtime.security import bpf
+from worker.runtime.security.seccomp import default_profile
 
 pytestmark = pytest.mark.host
 

@@ -19,7 +19,7 @@ from worker import syscalls
 from worker.containers import archive
 from worker.model.container import InMemoryFile, MountKind, MountPoint
 from worker.model.id_map import IdMap, Range
-from worker.runtime import idmapped
+from worker.runtime.mounts import idmapped
 from worker.runtime.oci import OCIRuntime
 
 pytestmark = pytest.mark.host

@@ -7,7 +7,7 @@ from msgspec import convert
 
 from cluster.objects import Task
 from cluster.spec import ContainerSpec, DriverConfig, Limits, ResourceRequirements, TaskSpec
-from worker.agent.container import extra_hosts, log_config, resources
+from worker.agent.execution.container import extra_hosts, log_config, resources
 from worker.model.container import LogConfig, ResourceLimits
 
 MIB = 1 << 20

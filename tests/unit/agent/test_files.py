@@ -15,10 +15,10 @@ from cluster.spec import (
     SecretSpec,
     TaskSpec,
 )
-from worker.agent.container import own_environment
+from worker.agent.execution.container import own_environment
+from worker.agent.execution.files import TaskFiles
+from worker.agent.execution.template import Template
 from worker.agent.executor import TaskRejected
-from worker.agent.files import TaskFiles
-from worker.agent.template import Template
 from worker.model.container import InMemoryFile
 
 GO = DriverConfig(name="golang")

@@ -9,7 +9,7 @@ from cluster.extensions.hooks import Hook
 from cluster.seams import MILLISECOND, SECOND
 from tests.fakes.clock import ManualClock
 from tests.fakes.runtime import FakeRuntime
-from worker.agent.hooks import HookFailed, after_start, before_stop, run_hooks
+from worker.agent.execution.hooks import HookFailed, after_start, before_stop, run_hooks
 from worker.model.container import ContainerConfig, ExecResult
 
 ID = "c" * 64

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from worker.agent.execution.node_access import Access, granted
 from worker.agent.executor import TaskRejected
-from worker.agent.node_access import Access, granted
 
 MINE = {"name": "mine", "containerEdits": {"env": ["DEVICE=mine"]}}
 

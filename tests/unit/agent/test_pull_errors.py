@@ -2,8 +2,8 @@
 
 import pytest
 
-from worker.agent.pull_errors import told
-from worker.images.auth import RegistryAuth
+from worker.agent.execution.pull_errors import told
+from worker.images.distribution.auth import RegistryAuth
 from worker.images.errors import AccessDenied, RegistryError, RegistryUnauthorized
 
 _AUTH = RegistryAuth(username="u", password="p")

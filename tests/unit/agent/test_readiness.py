@@ -12,7 +12,7 @@ from cluster.extensions.readiness import Readiness
 from cluster.seams import SECOND
 from tests.fakes.clock import ManualClock
 from tests.fakes.runtime import FakeRuntime
-from worker.agent.readiness import ask, turned
+from worker.agent.execution.readiness import ask, turned
 
 
 def test_one_success_brings_in_and_failures_in_a_row_take_out() -> None:

@@ -14,7 +14,7 @@ from cluster.states import TaskState
 from manager.allocator import Allocations
 from manager.allocator.claims import ADDRESS, claims
 from manager.allocator.cooldown import REST
-from manager.rpc.live_migration import handed_over
+from manager.rpc.storage.live_migration import handed_over
 from tests.fakes.clock import settle
 from tests.unit.allocator.world import World, network, port, running_world, service, task
 

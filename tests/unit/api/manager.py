@@ -19,7 +19,7 @@ from manager.api.access import Managers, Read
 from manager.api.app import engine_app
 from manager.ca.authority import Authority, found_cluster, founding_objects
 from manager.controller.board import Board
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.store import Store, Transaction, View
 from manager.trends.day import Day
 from tests.fakes.proposer import LocalProposer

@@ -13,8 +13,8 @@ from cluster.errors import Unavailable
 from cluster.objects import Node, Service, UpdateStatus
 from cluster.spec import ServiceSpec
 from cluster.states import UpdateState
-from manager.api.event_log import EventLog
-from manager.api.events import EVENT_LOG
+from manager.api.monitoring.event_log import EventLog
+from manager.api.monitoring.events import EVENT_LOG
 from manager.store import View
 from tests.unit.api.event_stream import Json, Stream, opened
 from tests.unit.api.manager import Api, LoneManager, service_body

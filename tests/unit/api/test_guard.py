@@ -20,7 +20,7 @@ from aiohttp import web
 from cluster.api.request import body
 from manager.api.answer import answer
 from manager.api.app import engine_app, errors
-from manager.guard import Bounds, Guard
+from manager.serving.guard import Bounds, Guard
 from tests.unit.api.manager import LoneManager
 from tests.unit.containers.tls import tls_context
 
@@ -452,7 +452,7 @@ async def test_the_api_of_a_manager_bears_them_too(tmp_path: Path) -> None:
 _POOR = """
 import asyncio, logging, resource, sys
 from aiohttp import web
-from manager.guard import Bounds, Guard, log_accept_errors_once
+from manager.serving.guard import Bounds, Guard, log_accept_errors_once
 
 async def main():
     log_accept_errors_once(asyncio.get_running_loop())

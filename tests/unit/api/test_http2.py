@@ -15,7 +15,7 @@ from grpclib.const import Cardinality, Handler
 from grpclib.exceptions import StreamTerminatedError
 from h2.errors import ErrorCodes
 
-from manager.guard import Bounds, Guard
+from manager.serving.guard import Bounds, Guard
 from worker.api.http2 import Http2
 from worker.buildkit.connection import Grpc, Service
 from worker.buildkit.messages import wire

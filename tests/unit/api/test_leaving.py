@@ -7,7 +7,7 @@ from msgspec import json
 from cluster.errors import Unavailable
 from cluster.seams import SECOND
 from manager.api.access import ACCESS, SelfLeads
-from manager.api.leave import leave
+from manager.api.membership.leave import leave
 
 
 class Clock:

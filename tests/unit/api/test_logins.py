@@ -13,7 +13,7 @@ from cluster.objects import Service, Task
 from cluster.values.logins import bound, login_for, registry_of
 from cluster.values.reference import Reference
 from manager.orchestrator.snapshot import TaskFactory
-from worker.agent.task_images import credential
+from worker.agent.execution.task_images import credential
 
 
 def login(**fields):

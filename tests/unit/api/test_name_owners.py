@@ -31,7 +31,7 @@ from tests.unit.api.teams import (
     update,
     volume,
 )
-from worker.agent.container import with_owner
+from worker.agent.execution.container import with_owner
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
 from cluster.values.task_output import command_exit, hook_exit, with_last_line, without_output
 from manager.controller.board import Board
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.health import ManagerHealth, judge
 from manager.notifications.notifier import Notifier
 from manager.notifications.quorum import QuorumNotifier

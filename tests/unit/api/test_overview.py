@@ -17,8 +17,8 @@ from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
 from cluster.spec import NodeSpec, Resources
 from cluster.states import NodeState, Role, TaskState
-from manager.dispatcher.observed import Certificate, Observed
-from manager.dispatcher.usages import Usages, Used
+from manager.dispatcher.queries.observed import Certificate, Observed
+from manager.dispatcher.queries.usages import Usages, Used
 from tests.unit.api.manager import Api, service_body
 from tests.unit.api.running_tasks import running
 

@@ -19,7 +19,7 @@ from cluster.objects import (
 )
 from cluster.spec import NetworkSpec, NodeSpec, Resources
 from cluster.states import Availability, NodeState, TaskState, UpdateState
-from manager.api import plan
+from manager.api.workloads import plan
 from manager.planning import Simulation
 from manager.store import Transaction, View
 from manager.store.tables import KINDS

@@ -5,7 +5,7 @@ import pytest
 from cluster.errors import InvalidArgument
 from cluster.seams import MILLISECOND
 from manager.api.access import Managers
-from manager.api.quorum import TIMEOUT, check_quorum_without
+from manager.api.membership.quorum import TIMEOUT, check_quorum_without
 
 
 class Leader:

@@ -3,7 +3,7 @@
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from manager.routing import ignore_versions
+from manager.serving.routing import ignore_versions
 
 
 async def _told(request: web.Request) -> web.Response:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from cluster.objects import Network, NetworkAttachment, Service, Task, TaskStatus, UpdateStatus
 from cluster.states import TaskState, UpdateState
-from manager.api.networks import user_of
+from manager.api.networking.networks import user_of
 from tests.unit.api.manager import Api, service_body
 
 

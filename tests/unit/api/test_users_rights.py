@@ -13,7 +13,7 @@ from cluster.seams import SECOND
 from cluster.validation.user import MAX_REMOVED, removed_names
 from cluster.values.timestamps import parse_timestamp
 from manager.api.access import ACCESS
-from manager.api.users import known_users
+from manager.api.security.users import known_users
 from tests.unit.api.manager import Api, knowing
 from tests.unit.api.users import ANN, SHOP, as_
 

@@ -16,7 +16,7 @@ from cluster.spec import ReplicatedMode, ServiceMode, ServiceSpec
 from cluster.states import TaskState
 from manager.autoscaler import Autoscaler
 from manager.dispatcher.activation import ServiceActivity
-from manager.dispatcher.usages import Used
+from manager.dispatcher.queries.usages import Used
 from manager.store import Store, Transaction
 from tests.fakes.clock import ManualClock
 from tests.fakes.proposer import LocalProposer

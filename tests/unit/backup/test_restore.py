@@ -13,7 +13,7 @@ from cluster.states import Role
 from manager.backup.file import Contents, read_backup
 from manager.backup.restore import ManagerAddresses, restore
 from manager.raft import Raft, TlsMaterial
-from manager.raft.disk import SystemDisk
+from manager.raft.storage.disk import SystemDisk
 from manager.store import Store
 from manager.store.transaction import Transaction
 from tests.unit.backup.samples import PASSPHRASE, backup, state

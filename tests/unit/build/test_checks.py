@@ -5,8 +5,8 @@ import pytest
 from cluster.errors import InvalidArgument
 from worker.build.check_use import CheckContext
 from worker.build.checks import RULES, Finding, check
-from worker.build.dockerfile import read
-from worker.build.patterns import Ignored
+from worker.build.syntax.dockerfile import read
+from worker.build.syntax.patterns import Ignored
 
 ODD = """\
 ARG TAG=latest

@@ -12,8 +12,8 @@ import pytest
 from cluster.errors import InvalidArgument
 from worker.build import tree
 from worker.build.copying import CopyOptions, copy
-from worker.build.modes import of_folders, parse
-from worker.build.patterns import Ignored
+from worker.build.syntax.modes import of_folders, parse
+from worker.build.syntax.patterns import Ignored
 from worker.runtime.rootfs import Root, opened
 
 OWN = (os.getuid(), os.getgid())

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
-from worker.build.dockerfile import Dockerfile, Instruction, inline, read, trigger
+from worker.build.syntax.dockerfile import Dockerfile, Instruction, inline, read, trigger
 
 
 def only(text: str) -> Instruction:

@@ -10,7 +10,8 @@ import pytest
 
 from cluster.errors import InvalidArgument
 from tests.support.repositories import repository, run
-from worker.build import git, remote, tree
+from worker.build import tree
+from worker.build.sources import git, remote
 from worker.runtime.rootfs import opened
 
 

@@ -4,7 +4,7 @@ import io
 import tarfile
 from pathlib import Path
 
-from worker.images.upper import Upper, write_upper
+from worker.images.tar.upper import Upper, write_upper
 
 
 def test_a_layer_without_mounts_holds_every_file(tmp_path: Path) -> None:

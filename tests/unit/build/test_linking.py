@@ -7,7 +7,7 @@ import pytest
 
 from worker.build.copying import CopyOptions, copy
 from worker.build.linking import LARGE, Links
-from worker.build.modes import parse
+from worker.build.syntax.modes import parse
 from worker.runtime.rootfs import opened
 
 OWN = (os.getuid(), os.getgid())

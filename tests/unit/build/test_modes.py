@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument
-from worker.build.modes import parse
+from worker.build.syntax.modes import parse
 
 SPECS = ("755", "0", "4711", "+x", "a-w", "u=rwX,go=rX", "g=u", "o=", "u+s,+t", "go-rwx", "ug+x-w", "g=o,o+w")
 

@@ -7,11 +7,11 @@ import pytest
 
 from cluster.errors import InvalidArgument
 from worker.build.cache_mounts import CacheMounts, CacheUse
-from worker.build.dockerfile import read
 from worker.build.files import Tree
 from worker.build.mounting import MountProvider
 from worker.build.options import BuildClient
-from worker.build.run_mounts import mounts_of
+from worker.build.syntax.dockerfile import read
+from worker.build.syntax.run_mounts import mounts_of
 from worker.build.workspace import Workspaces
 from worker.images.changes import Words
 

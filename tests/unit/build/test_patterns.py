@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.errors import InvalidArgument
-from worker.build.patterns import Ignored, components, has_wildcards
+from worker.build.syntax.patterns import Ignored, components, has_wildcards
 
 
 @pytest.mark.parametrize(

@@ -9,16 +9,17 @@ import pytest
 
 from cluster.errors import InvalidArgument, ShoalError
 from tests.fakes.clock import ManualClock
-from worker.build import dockerfile, plan, stages, support
+from worker.build import plan, support
 from worker.build.bases import Bases
-from worker.build.context_cache import CachedContext
 from worker.build.options import BuildOptions
 from worker.build.plan import Folder, Plan
+from worker.build.sources.context_cache import CachedContext
+from worker.build.syntax import dockerfile, stages
 from worker.buildkit.progress import Progress
-from worker.images.config import ImageConfig
 from worker.images.errors import NoSuchImage, RegistryError
-from worker.images.manifest import Platform, host_platform
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
+from worker.images.oci.manifest import Platform, host_platform
 
 HERE, OTHER = Platform(host_platform().architecture, "linux"), Platform("s390x", "linux")
 TRIGGERS = {"onbuild": ("COPY $DIR/x /", "COPY --from=tools /t /t")}

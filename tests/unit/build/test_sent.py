@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from worker.build.context_cache import ContextCache
+from worker.build.sources.context_cache import ContextCache
 
 
 @pytest.fixture

@@ -3,9 +3,9 @@
 import pytest
 
 from cluster.errors import InvalidArgument
-from worker.build import dockerfile, stages
-from worker.build.stages import Source, Stages
-from worker.images.manifest import Platform
+from worker.build.syntax import dockerfile, stages
+from worker.build.syntax.stages import Source, Stages
+from worker.images.oci.manifest import Platform
 
 MACHINE = Platform("amd64", "linux")
 

@@ -9,8 +9,8 @@ import pytest
 
 from cluster.errors import InvalidArgument, NotFound, NotImplementedHere
 from tests.fakes.clock import ManualClock
-from worker.build.context_cache import CachedContext, ContextCache
 from worker.build.options import BuildOptions
+from worker.build.sources.context_cache import CachedContext, ContextCache
 from worker.buildkit.frontend import Frontend
 from worker.buildkit.progress import Progress
 

@@ -4,10 +4,10 @@ import asyncio
 from typing import Any
 
 from tests.fakes.clock import ManualClock
-from worker.build import dockerfile, stages
+from worker.build.syntax import dockerfile, stages
 from worker.buildkit.messages import wire
 from worker.buildkit.progress import MAX_LOG, Progress
-from worker.images.manifest import Platform
+from worker.images.oci.manifest import Platform
 
 MACHINE = Platform("amd64", "linux")
 

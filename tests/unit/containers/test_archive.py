@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument, NotFound
-from worker.api.container_files import _reader, asked_path
+from worker.api.container.container_files import _reader, asked_path
 from worker.containers import archive
 from worker.containers.archive import Extraction
-from worker.containers.changes import ADDED, MODIFIED, changes
+from worker.containers.inspection.changes import ADDED, MODIFIED, changes
 from worker.runtime import rootfs
 from worker.runtime.rootfs import Root
 

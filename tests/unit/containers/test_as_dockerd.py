@@ -11,14 +11,14 @@ from cluster.errors import InvalidArgument
 from cluster.spec import HealthConfig
 from tests.unit.containers.api_client import Client, call, client
 from tests.unit.containers.conftest import Node
-from worker.api.container_filters import matcher
-from worker.api.container_json import health_summary, inspect_json
+from worker.api.container.container_filters import matcher
+from worker.api.container.container_json import health_summary, inspect_json
 from worker.containers import settings
 from worker.containers.checks import check_cpus
 from worker.containers.commit import changed_config
 from worker.containers.record import record_of
 from worker.containers.request import HostConfig, Settings
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 from worker.model.container import ContainerState, ContainerStatus, Health, HealthStatus
 
 __all__ = ["client"]  # a fixture

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument, NotImplementedHere, ShoalError
 from tests.unit.runtime.bundles import build
-from worker.containers import cdi
-from worker.containers.device_requests import granted, names
+from worker.containers.devices import cdi
+from worker.containers.devices.device_requests import granted, names
 from worker.containers.request import DeviceRequest
 from worker.model.edits import DeviceNode, EditMount, Edits, Hook
 from worker.runtime.users import User

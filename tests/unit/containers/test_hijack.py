@@ -11,7 +11,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from tests.unit.containers.tls import tls_context
-from worker.api.interactive import Pair, carry
+from worker.api.container.interactive import Pair, carry
 from worker.http.hijack import Done, Hijacked
 
 HEAD = b"POST /talk HTTP/1.1\r\nHost: x\r\n%s\r\n"

@@ -3,8 +3,8 @@
 import pytest
 
 from cluster.errors import InvalidArgument
-from worker.api.interactive import Detached, Escape, detach_keys
-from worker.containers.top import select
+from worker.api.container.interactive import Detached, Escape, detach_keys
+from worker.containers.inspection.top import select
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from tests.unit.containers.api_client import Client, call, client
 from tests.unit.containers.conftest import Node
 from worker.api import old_clients
-from worker.api.container_json import inspect_json
-from worker.api.host_config import host_config
+from worker.api.container.container_json import inspect_json
+from worker.api.container.host_config import host_config
 from worker.containers.request import HostConfig
 from worker.model.container import ContainerConfig, ContainerState, ResourceLimits
 from worker.runtime.defaults import ContainerDefaults

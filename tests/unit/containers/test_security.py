@@ -11,7 +11,7 @@ from cluster.errors import InvalidArgument
 from cluster.spec import Mount, TmpfsOptions, VolumeOptions
 from tests.unit.containers.api_client import Client, call, client
 from tests.unit.containers.conftest import Node
-from worker.api.host_config import host_config
+from worker.api.container.host_config import host_config
 from worker.containers import security
 from worker.containers.record import record_of, with_record
 from worker.containers.request import CreateRequest, HostConfig

@@ -27,10 +27,10 @@ from worker.containers.request import (
 )
 from worker.containers.restart import BACKOFF_RESET, MAX_DELAY, check_policy, next_delay
 from worker.endpoints import EndpointSettings
-from worker.images.config import ImageConfig
+from worker.images.oci.config import ImageConfig
 from worker.model.container import ContainerConfig, DeviceLimit, LogConfig, Rlimit, SeccompMode
-from worker.runtime.apparmor import UNCONFINED
 from worker.runtime.defaults import ContainerDefaults, Seccomp
+from worker.runtime.security.apparmor import UNCONFINED
 
 IMAGE = ImageConfig(
     entrypoint=("/entry",), cmd=("default",), env=("PATH=/bin", "A=image"), user="www", working_dir="/srv",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from worker.containers.stats import block_io, memory_without_cache, own_memory
+from worker.containers.inspection.stats import block_io, memory_without_cache, own_memory
 
 
 @pytest.mark.parametrize(("read", "write"), [("read", "write"), ("Read", "Write")])  # cgroup v2, v1

@@ -33,7 +33,7 @@ from cluster.spec import (
 )
 from cluster.states import NodeState, Role, TaskState
 from manager.controller.board import WHOLE, ControllerError, Failure
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.explain import explain_service
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.overview import Overviews

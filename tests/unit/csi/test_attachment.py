@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from cluster.objects import Publication, PublishState, Volume
 from cluster.protocol.csi import AttachmentRequest
 from cluster.states import TaskState
-from manager.rpc.volumes import attachment_of
+from manager.rpc.storage.volumes import attachment_of
 from manager.store import Transaction, View
 from tests.unit.csi.world import node, task, volume
 

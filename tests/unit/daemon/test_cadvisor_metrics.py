@@ -15,7 +15,7 @@ from shoal.daemon.metrics.containers import Used, has_own_network
 from shoal.daemon.metrics.layer_sizes import LayerSizes
 from tests.support.instant_clock import InstantClock
 from tests.support.metrics import Told
-from worker.containers import stats
+from worker.containers.inspection import stats
 from worker.containers.record import Record, with_record
 from worker.containers.request import HostConfig, Settings
 from worker.model.container import ContainerConfig, ResourceLimits

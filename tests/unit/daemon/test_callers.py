@@ -17,16 +17,16 @@ from cluster.api.rules import ADMIN, VIEWER
 from cluster.errors import InvalidArgument
 from cluster.rbac import UserRole, digest
 from cluster.seams import SystemClock
-from manager.guard import Bounds, Guard
+from manager.serving.guard import Bounds, Guard
 from shoal.daemon.api.listeners import serve
 from shoal.daemon.auth.callers import Callers
 from shoal.daemon.auth.users import KnownUsers
 from shoal.daemon.settings.config import DaemonConfig, listener, listeners
 from tests.unit.daemon.callers import BEARER, TOKEN, Managers, ask
 from tests.unit.daemon.listening import CertificateAuthority, free_port
-from worker.api.buildkit import SERVICE
 from worker.api.caller import ASKS
 from worker.api.http import add_route, errors_middleware
+from worker.api.image.buildkit import SERVICE
 from worker.buildkit.connection import Service
 
 

@@ -13,11 +13,11 @@ import pytest
 from aiohttp import web
 
 from cluster.errors import InvalidArgument, Unavailable
-from manager.guard import Bounds, Guard
+from manager.serving.guard import Bounds, Guard
 from shoal.daemon.api.listeners import serve
 from shoal.daemon.settings.config import DaemonConfig
 from tests.unit.daemon.listening import CertificateAuthority, free_port
-from worker.api.buildkit import SERVICE
+from worker.api.image.buildkit import SERVICE
 from worker.buildkit.connection import Service
 
 

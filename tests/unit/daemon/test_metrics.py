@@ -31,7 +31,7 @@ from tests.support.metrics import Told
 from worker.api.http import add_route, answer, errors_middleware
 from worker.images.store import ImageStore
 from worker.model.container import ContainerConfig, ContainerState, ContainerStatus
-from worker.runtime.cgroups import detect
+from worker.runtime.resources.cgroups import detect
 
 SWARM = {
     "com.docker.swarm.service.name": "shop_web",

@@ -12,8 +12,8 @@ from cluster.spec import ClusterSpec
 from manager.ca.authority import first_identity, found_cluster
 from manager.keys.locks import UNLOCKED, Lock, format_unlock_key
 from manager.keys.sealing import WrongKey, new_key
-from manager.raft.disk import SystemDisk
-from manager.raft.keyring import KEYRING, open_keyring
+from manager.raft.storage.disk import SystemDisk
+from manager.raft.storage.keyring import KEYRING, open_keyring
 from shoal.daemon.membership import InvalidUnlockKey, MembershipStore
 
 RANDOM = random.Random(2)

@@ -15,8 +15,8 @@ from shoal.daemon.api import trace as trace_api
 from tests.unit.daemon.api_client import asking
 from worker.api.http import Handler, errors_middleware
 from worker.api.volumes import volume_json
-from worker.images.ssrf import outside_only
-from worker.images.transport import HttpTransport
+from worker.images.distribution.ssrf import outside_only
+from worker.images.distribution.transport import HttpTransport
 from worker.volumes.store import Volume
 
 

@@ -12,7 +12,7 @@ from cluster.objects import ContainerStatus, Node, NodeDescription, Task, TaskSt
 from cluster.protocol.messages import LogChunk, LogRequest, ManagerAddress
 from cluster.rbac import Caller, UserRole
 from cluster.states import Role, TaskState
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.overview import Overviews
 from shoal.daemon.api import overview
 from shoal.daemon.api.overview import OwnOverview, own_view, with_managers

@@ -18,7 +18,7 @@ from shoal.daemon.settings.reloading import LIVE, Reloading
 from tests.fakes.clock import ManualClock
 from tests.fakes.engine import EngineRuntime, fake_engine
 from worker.engine import Engine
-from worker.images.credential_helpers import CredentialHelpers
+from worker.images.distribution.credential_helpers import CredentialHelpers
 from worker.model.container import LogConfig
 
 FLAGS = {"labels": ["rack=7"]}

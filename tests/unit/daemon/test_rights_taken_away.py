@@ -19,7 +19,7 @@ from cluster.objects.user import Credential, with_removed
 from cluster.protocol.messages import UsersChanged
 from cluster.rbac import digest
 from cluster.seams import SECOND, SystemClock
-from manager.guard import Bounds, Guard
+from manager.serving.guard import Bounds, Guard
 from shoal.daemon.api.listeners import serve
 from shoal.daemon.auth import streams
 from shoal.daemon.auth.callers import Callers
@@ -27,12 +27,12 @@ from shoal.daemon.auth.users import KnownUsers
 from shoal.daemon.settings.config import DaemonConfig, listeners
 from tests.unit.daemon.callers import BEARER, TOKEN, Managers, ask
 from tests.unit.daemon.listening import CertificateAuthority, free_port
-from worker.api.buildkit import SERVICE
 from worker.api.http import add_route, errors_middleware
+from worker.api.image.buildkit import SERVICE
 from worker.api.shielded import while_client_waits
 from worker.buildkit.connection import Service
 from worker.http.hijack import Done, Hijacked
-from worker.images.ssrf import OUTSIDE_ONLY
+from worker.images.distribution.ssrf import OUTSIDE_ONLY
 
 ANN = User(name="ann", role="deployer", stacks=("shop", "blog"), token=digest(TOKEN))
 ADMIN = replace(ANN, role="admin", stacks=())

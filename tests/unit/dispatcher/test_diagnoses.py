@@ -8,7 +8,7 @@ from cluster.errors import Unavailable
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeReport, TraceQuery
 from cluster.protocol.messages import Diagnosis, DiagnosisRequest, Heartbeat
 from cluster.seams import SECOND
-from manager.dispatcher.diagnoses import ACK_TIMEOUT, MAX_TARGETS, TIMEOUT, _targets
+from manager.dispatcher.queries.diagnoses import ACK_TIMEOUT, MAX_TARGETS, TIMEOUT, _targets
 from tests.fakes.agent import FakeAgent
 from tests.fakes.clock import settle
 from tests.fakes.dispatching import Cluster, running

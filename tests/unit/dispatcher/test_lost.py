@@ -7,8 +7,8 @@ from cluster.protocol.diagnosis import NodeReport
 from cluster.protocol.messages import Diagnosis, DiagnosisRequest, Heartbeat, ManagerAddress
 from cluster.seams import SECOND
 from cluster.states import NodeState
-from manager.dispatcher.down_nodes import EVERY
-from manager.dispatcher.on_demand import STALE
+from manager.dispatcher.queries.down_nodes import EVERY
+from manager.dispatcher.queries.on_demand import STALE
 from tests.fakes.agent import FakeAgent
 from tests.fakes.clock import settle
 from tests.fakes.dispatching import Cluster, running

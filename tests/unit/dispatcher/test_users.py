@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from cluster.objects import Cluster as ClusterObject
 from cluster.objects import User
 from cluster.protocol.messages import Hello, UsersChanged, UsersSeen
-from manager.dispatcher.users import latest_uses
+from manager.dispatcher.queries.users import latest_uses
 from tests.fakes.agent import FakeAgent
 from tests.fakes.dispatching import Cluster, running
 

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from worker.api import pipe
+from worker.api.container import pipe
 
 
 def _take(end: int, pause: int) -> str:

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.unit.engine_api.conftest import Api
-from worker.images.config import ImageConfig
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
 
 
 async def create(api: Api, name: str, **labels: str) -> None:

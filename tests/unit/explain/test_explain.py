@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from cluster.objects import Endpoint, Service
 from cluster.states import TaskState
-from manager.api.explain import service_json, task_json
+from manager.api.workloads.explain import service_json, task_json
 from manager.explain import explain_service, explain_task
 from tests.unit.orchestrator.story import Story
 

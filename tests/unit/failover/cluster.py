@@ -25,7 +25,7 @@ from cluster.states import Availability, NodeState, TaskState
 from cluster.volumes.local_data import local_names
 from manager.dispatcher.registration import mark_down, mark_ready
 from manager.orchestrator.failover import TaskFailover
-from manager.orchestrator.job import executed
+from manager.orchestrator.jobs.job import executed
 from manager.orchestrator.node_down import OrphanController
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.orchestrator.reaper import Reaper

@@ -19,8 +19,8 @@ from cluster.spec import (
     VolumeOptions,
 )
 from cluster.states import Availability, NodeState, TaskState, UpdateState
-from manager.api.services import _status
-from manager.api.task_moves import _refusal
+from manager.api.workloads.services import _status
+from manager.api.workloads.task_moves import _refusal
 from manager.explain import explain_service
 from manager.explain.ports import Notices
 from manager.orchestrator.start_order import standing

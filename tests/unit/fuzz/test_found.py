@@ -32,14 +32,14 @@ from cluster.protocol.messages import UnknownMessage, agent_messages, manager_me
 from cluster.seams import SECOND
 from cluster.states import Role
 from manager.backup.file import DamagedBackup, Scrypt
-from manager.raft.wire import BadFrame, FrameReader, Hello, encode
+from manager.raft.peers.wire import BadFrame, FrameReader, Hello, encode
 from shoal.daemon.membership import MembershipStore
 from tests.support.layers import make_tar, member
-from worker.images.archive import Archive
-from worker.images.auth import parse_challenges
-from worker.images.config import ImageConfig, encode_config
+from worker.images.archiving.archive import Archive
+from worker.images.distribution.auth import parse_challenges
 from worker.images.errors import InvalidImage
-from worker.images.tarstream import Entry, TarReader
+from worker.images.oci.config import ImageConfig, encode_config
+from worker.images.tar.tarstream import Entry, TarReader
 from worker.logs.format import Joiner, parse_line
 from worker.runtime.directory import CONFIG, STATE, Layout
 

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
-from worker.images.auth import Challenge, RegistryAuth, parse_challenges
+from worker.images.distribution.auth import Challenge, RegistryAuth, parse_challenges
 
 
 def header(**fields: str) -> str:

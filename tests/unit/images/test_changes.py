@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from cluster.errors import InvalidArgument
 from cluster.spec import HealthConfig
 from worker.images.changes import apply_changes
-from worker.images.config import ImageConfig
 from worker.images.dockerfile_words import split_words
+from worker.images.oci.config import ImageConfig
 
 
 def test_instructions_change_the_configuration() -> None:

@@ -10,8 +10,8 @@ from cluster.errors import InvalidArgument, ShoalError
 from cluster.seams import SystemClock
 from cluster.values.reference import Reference
 from shoal.daemon.settings.loading import load
-from worker.images.auth import RegistryAuth
-from worker.images.credential_helpers import CredentialHelpers, parse_grants, parse_helpers
+from worker.images.distribution.auth import RegistryAuth
+from worker.images.distribution.credential_helpers import CredentialHelpers, parse_grants, parse_helpers
 
 
 def test_flags_name_programs() -> None:

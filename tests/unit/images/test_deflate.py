@@ -7,9 +7,9 @@ import zlib
 
 import pytest
 
-from worker.images import deflate
-from worker.images.decompress import decompressed
 from worker.images.errors import InvalidImage
+from worker.images.tar import deflate
+from worker.images.tar.decompress import decompressed
 
 TEXT = random.Random(7).randbytes(50_000) + b"the same again and again " * 40_000
 

@@ -2,7 +2,6 @@ import json
 from pathlib import Path
 
 from tests.support.instant_clock import InstantClock
-from worker.images.config import HistoryEntry, ImageConfig, decode_config, encode_config, image_config
 from worker.images.engine_json import (
     distribution_inspect,
     error_line,
@@ -13,8 +12,9 @@ from worker.images.engine_json import (
     removal_items,
 )
 from worker.images.errors import NoSuchImage
-from worker.images.manifest import Descriptor, Platform
 from worker.images.model import Image, Removal, ResolvedDescriptor
+from worker.images.oci.config import HistoryEntry, ImageConfig, decode_config, encode_config, image_config
+from worker.images.oci.manifest import Descriptor, Platform
 from worker.images.progress import LayerProgress, bar, human_size
 
 DIFF_IDS = ["sha256:" + "1" * 64, "sha256:" + "2" * 64]

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from worker.images.archiving.load import keep
 from worker.images.background import Stopped
-from worker.images.load import keep
 
 
 def test_what_is_kept_has_the_digest_that_is_told(tmp_path: Path) -> None:

@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
 from tests.support.layers import make_image
-from worker.images.config import ImageConfig, decode_config, encode_config, image_config
 from worker.images.errors import InvalidImage, ManifestUnknown
-from worker.images.manifest import (
+from worker.images.oci.config import ImageConfig, decode_config, encode_config, image_config
+from worker.images.oci.manifest import (
     DOCKER_LIST,
     DOCKER_MANIFEST,
     OCI_INDEX,

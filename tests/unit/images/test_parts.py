@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from worker.images.errors import DigestMismatch, InvalidImage
-from worker.images.tar_split import describe, whole
-from worker.images.unpack import Limits
-from worker.images.upper import Upper, write_upper
+from worker.images.tar.tar_split import describe, whole
+from worker.images.tar.unpack import Limits
+from worker.images.tar.upper import Upper, write_upper
 
 
 @pytest.fixture

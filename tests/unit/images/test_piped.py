@@ -5,7 +5,7 @@ from typing import IO
 
 import pytest
 
-from worker.images.piped import piped
+from worker.images.tar.piped import piped
 
 MUCH = 10 << 20
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from worker.images.config import ImageConfig
 from worker.images.errors import NoSuchImage
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
 from worker.images.query import select
 
 DIGEST = "sha256:" + "a" * 64

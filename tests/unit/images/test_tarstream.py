@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from tests.support.layers import directory, hardlink, make_tar, member, symlink
 from worker.images.errors import InvalidImage
-from worker.images.tarstream import Kind, TarReader
+from worker.images.tar.tarstream import Kind, TarReader
 
 names = st.text(st.characters(codec="utf-8", exclude_characters="\0/"), min_size=1, max_size=150).filter(
     lambda name: name not in (".", "..")

@@ -10,7 +10,7 @@ from cluster.errors import Unavailable
 from cluster.protocol.log_search import MAX_LINE, WINDOW, LogSearch, weight
 from cluster.protocol.messages import LogCancel, LogChunk, LogRead, LogRequest
 from cluster.seams import SystemClock
-from manager.dispatcher.logs import MAX_BUFFERED, LogBroker
+from manager.dispatcher.queries.logs import MAX_BUFFERED, LogBroker
 from shoal.daemon.agent.task_logs import TaskLogs
 from tests.fakes.clock import settle
 from tests.unit.logs.written import TIME, NoContainers, written

@@ -4,7 +4,7 @@ from asyncio.sslproto import SSLProtocol
 
 import pytest
 
-from manager.guard import TLS_BUFFER, frugal_tls
+from manager.serving.guard import TLS_BUFFER, frugal_tls
 
 
 def test_much_is_written_in_pieces(monkeypatch: pytest.MonkeyPatch) -> None:

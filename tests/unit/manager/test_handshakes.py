@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.cancellation import owning
-from manager import handshakes
-from manager.handshakes import AT_ONCE, Handshakes
+from manager.serving import handshakes
+from manager.serving.handshakes import AT_ONCE, Handshakes
 
 
 class Door:

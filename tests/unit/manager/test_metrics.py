@@ -19,8 +19,8 @@ from manager.metrics.counts import Counts
 from manager.metrics.measured import MeasuredProposer, MeasuredSessions
 from manager.metrics.raft_state import RaftState, raft_state
 from manager.metrics.task_lives import TaskLives
-from manager.raft.latency import SyncLatency
 from manager.raft.status import RaftStatus
+from manager.raft.storage.latency import SyncLatency
 from manager.store import Store
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.proposer import LocalProposer

@@ -7,8 +7,8 @@ import manager
 from cluster.objects import Node, NodeDescription, NodeStatus
 from cluster.protocol.usage import NodeUsage
 from cluster.states import NodeState
-from manager.dispatcher.observed import Observed
-from manager.dispatcher.usages import Used
+from manager.dispatcher.queries.observed import Observed
+from manager.dispatcher.queries.usages import Used
 from manager.overview.nodes import node_problems
 from manager.overview.problem import Problem, single
 from manager.overview.services import severity

@@ -2,7 +2,7 @@
 
 from cluster.objects import Node, NodeDescription, NodeStatus
 from cluster.states import NodeState
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.overview.nodes import node_problems
 from manager.overview.problem import Problem, capped, single
 from manager.store import Transaction, View

@@ -27,7 +27,7 @@ from cluster.spec import (
 )
 from cluster.states import Availability, NodeState, TaskState, UpdateState
 from manager.admission.services import Origin, admit
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.explain import explain_service
 from manager.metrics.jobs import job_metrics
 from manager.orchestrator.start_order import standing

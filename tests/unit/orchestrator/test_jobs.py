@@ -23,7 +23,7 @@ from cluster.spec import (
 from cluster.spec.stored_form import stored_service
 from cluster.states import Availability, NodeState, TaskState
 from manager.admission.revisions import respecified, rolled_back
-from manager.orchestrator.job import of_iteration
+from manager.orchestrator.jobs.job import of_iteration
 from manager.orchestrator.snapshot import ServiceSnapshot, stopped
 from manager.store import Transaction, View
 from tests.fakes.world import World

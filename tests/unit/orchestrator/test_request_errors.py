@@ -12,8 +12,8 @@ from cluster.protocol.usage import NodeUsage, RequestUsage, Trial, TrialUsage
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec, TaskSpec
 from cluster.states import TaskState, UpdateState
-from manager.dispatcher.usages import Used
-from manager.orchestrator.request_errors import (
+from manager.dispatcher.queries.usages import Used
+from manager.orchestrator.updates.request_errors import (
     COUNTS,
     RequestErrors,
     awaits_requests,

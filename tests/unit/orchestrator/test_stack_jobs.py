@@ -7,7 +7,7 @@ import pytest
 from cluster.objects import JobStatus
 from cluster.rbac import STACK
 from cluster.states import TaskState
-from manager.orchestrator.job import remove_earlier
+from manager.orchestrator.jobs.job import remove_earlier
 
 
 @pytest.mark.parametrize(("labels", "end"), [({STACK: "s"}, TaskState.SHUTDOWN), ({}, TaskState.REMOVE)])

@@ -19,7 +19,7 @@ from manager.controller.board import ControllerError
 from manager.csi import Provisioner, VolumeController
 from manager.dispatcher import Dispatcher
 from manager.leader import Runnable
-from manager.orchestrator.cron import PeriodicJobs
+from manager.orchestrator.jobs.cron import PeriodicJobs
 from manager.orchestrator.node_down import OrphanController
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.orchestrator.reaper import Reaper

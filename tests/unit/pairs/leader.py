@@ -18,8 +18,8 @@ from manager.admission.services import Origin, admit
 from manager.allocator import Allocator
 from manager.autoscaler import Autoscaler
 from manager.dispatcher.activation import ServiceActivity
-from manager.orchestrator.cron import PeriodicJobs
 from manager.orchestrator.failover import TaskFailover
+from manager.orchestrator.jobs.cron import PeriodicJobs
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.orchestrator.reaper import Reaper
 from manager.orchestrator.rebalancer import Rebalancer

@@ -183,7 +183,7 @@ async def test_removal_that_would_cost_the_majority_is_refused(cluster: TlsClust
 async def test_an_unreachable_node_never_gets_a_vote(
     cluster: TlsCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("manager.raft.member_changes.LEARNING_TIMEOUT", 500_000_000)
+    monkeypatch.setattr("manager.raft.leading.member_changes.LEARNING_TIMEOUT", 500_000_000)
     member = await cluster.join("n1")
     with pytest.raises(Unavailable, match=r"can 127\.0\.0\.1:1 be reached"):
         await member.live.add_member("ghost", "127.0.0.1:1")

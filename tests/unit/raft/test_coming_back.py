@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from manager.raft.wire import FrameReader, RequestPreVote, RequestVote, encode
+from manager.raft.peers.wire import FrameReader, RequestPreVote, RequestVote, encode
 from tests.fakes.raft import Member, TlsCluster
 from tests.fakes.raft_world import SimDisk, SimNode, World
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from manager.raft.former import FormerSnapshots
+from manager.raft.storage.former import FormerSnapshots
 from manager.raft.timing import RaftLimits
 from tests.fakes.raft_world import World
 

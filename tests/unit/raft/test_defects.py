@@ -39,9 +39,9 @@ import sys
 import pytest
 
 from manager.raft.errors import NotLeader, OutcomeUnknown, RaftCorrupt
-from manager.raft.replication import CHUNKS_AT_ONCE, CHUNKS_PAUSE
+from manager.raft.leading.replication import CHUNKS_AT_ONCE, CHUNKS_PAUSE
+from manager.raft.peers.wire import AppendEntries, HigherTerm, Progress, encode
 from manager.raft.timing import RaftLimits
-from manager.raft.wire import AppendEntries, HigherTerm, Progress, encode
 from tests.fakes.raft_world import World
 
 

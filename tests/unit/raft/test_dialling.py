@@ -8,10 +8,10 @@ from itertools import pairwise
 import pytest
 
 from cluster.seams import MILLISECOND, SECOND
-from manager.raft.network import MANAGER_ROLE, Identity, LinkHandler, TlsMaterial
-from manager.raft.peer import Peer
-from manager.raft.transport import PeerTransport, _Incoming
-from manager.raft.wire import FrameReader, Hello, Refused, Welcome, encode
+from manager.raft.peers.network import MANAGER_ROLE, Identity, LinkHandler, TlsMaterial
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.transport import PeerTransport, _Incoming
+from manager.raft.peers.wire import FrameReader, Hello, Refused, Welcome, encode
 from tests.fakes.clock import ManualClock, settle
 
 

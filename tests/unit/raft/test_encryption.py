@@ -18,10 +18,10 @@ from cluster.seams import system_random
 from manager.keys.locks import UNLOCKED, Lock
 from manager.keys.sealing import WrongKey, new_key
 from manager.raft.errors import FailStop, RaftCorrupt
-from manager.raft.frames import HEADER_SIZE, PLAIN_FILE, encode_frame, parse_header, payload_of
-from manager.raft.journal import Journal, Origin, _entry_record
-from manager.raft.keyring import KEYRING, Keyring, open_keyring
 from manager.raft.node import RaftNode
+from manager.raft.storage.frames import HEADER_SIZE, PLAIN_FILE, encode_frame, parse_header, payload_of
+from manager.raft.storage.journal import Journal, Origin, _entry_record
+from manager.raft.storage.keyring import KEYRING, Keyring, open_keyring
 from tests.fakes.raft_fuzz import Fuzz
 from tests.fakes.raft_world import PowerLoss, SimDisk, World
 

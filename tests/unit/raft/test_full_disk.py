@@ -8,9 +8,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.seams import SECOND
-from manager.raft.disk import SystemDisk
-from manager.raft.disk_reserve import DiskReserve
 from manager.raft.errors import NoRoom, OutcomeUnknown
+from manager.raft.storage.disk import SystemDisk
+from manager.raft.storage.disk_reserve import DiskReserve
 from manager.raft.timing import RaftLimits
 from tests.fakes.raft_world import SimDisk, SimNode, World
 

@@ -6,10 +6,10 @@ import pytest
 
 from manager.raft.elections import Elections
 from manager.raft.follower import Follower
-from manager.raft.journal import Journal
-from manager.raft.member_changes import MemberChanges
-from manager.raft.peer import Peer
-from manager.raft.wire import AppendEntries
+from manager.raft.leading.member_changes import MemberChanges
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.wire import AppendEntries
+from manager.raft.storage.journal import Journal
 from tests.fakes.raft_fuzz import ComebackFuzz, Fuzz, MemberFuzz
 
 

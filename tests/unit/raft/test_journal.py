@@ -8,10 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.seams import system_random
-from manager.raft.disk import Disk, SystemDisk
 from manager.raft.errors import FailStop, RaftCorrupt
-from manager.raft.journal import Entry, Journal, Origin
-from manager.raft.keyring import open_keyring
+from manager.raft.storage.disk import Disk, SystemDisk
+from manager.raft.storage.journal import Entry, Journal, Origin
+from manager.raft.storage.keyring import open_keyring
 from tests.fakes.raft_world import SimDisk
 
 DIRECTORY = Path("/raft")

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from cluster.errors import Unavailable
-from manager.raft.wire import FrameReader, Hello, Message, encode
+from manager.raft.peers.wire import FrameReader, Hello, Message, encode
 from tests.fakes.raft import TlsCluster
 from tests.fakes.raft_world import World
 

@@ -4,18 +4,18 @@ from collections.abc import Callable
 
 import pytest
 
-from manager.raft import replication
 from manager.raft.elections import Elections
 from manager.raft.follower import Follower
 from manager.raft.installing import Base
-from manager.raft.journal import Journal
-from manager.raft.member_changes import MemberChanges
-from manager.raft.peer import Peer
-from manager.raft.proposals import Proposals
+from manager.raft.leading import replication
+from manager.raft.leading.member_changes import MemberChanges
+from manager.raft.leading.proposals import Proposals
+from manager.raft.leading.replication import Replication
+from manager.raft.peers.peer import Peer
+from manager.raft.peers.wire import AppendEntries, Progress, SnapshotChunk
 from manager.raft.reads import ReadIndex
-from manager.raft.replication import Replication
-from manager.raft.snapshot import SnapshotMeta, Snapshots, _Check
-from manager.raft.wire import AppendEntries, Progress, SnapshotChunk
+from manager.raft.storage.journal import Journal
+from manager.raft.storage.snapshot import SnapshotMeta, Snapshots, _Check
 from tests.unit.raft import test_defects as defects
 from tests.unit.raft import test_partitions as partitions
 

@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-import manager.port as port_module
-from manager.port import ClusterPort, client_hello_protocols
+import manager.serving.port as port_module
 from manager.raft import ALPN
-from manager.rate_limit import REMEMBERED, Sources
+from manager.serving.port import ClusterPort, client_hello_protocols
+from manager.serving.rate_limit import REMEMBERED, Sources
 
 
 class Routed:
@@ -106,7 +106,7 @@ async def test_slow_hello_byte_by_byte_holds_up_nobody(routed: tuple[Routed, Clu
 async def test_silent_connection_is_closed(
     routed: tuple[Routed, ClusterPort], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("manager.port.HELLO_TIMEOUT_SECONDS", 0.1)
+    monkeypatch.setattr("manager.serving.port.HELLO_TIMEOUT_SECONDS", 0.1)
     reader, writer = await asyncio.open_connection(*routed[1].address)
     async with asyncio.timeout(5):
         assert await reader.read() == b""

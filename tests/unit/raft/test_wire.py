@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from manager.raft.wire import BadFrame, FrameReader, Heartbeat, Progress, encode
+from manager.raft.peers.wire import BadFrame, FrameReader, Heartbeat, Progress, encode
 
 
 def framed(content: object) -> bytes:

@@ -16,11 +16,11 @@ from cluster.objects import NodeDescription, Service, Task, TaskStatus
 from cluster.seams import SystemClock
 from cluster.spec import DriverConfig
 from cluster.states import TaskState
-from manager.api.users import Wanted
-from manager.guard import Bounds
+from manager.api.security.users import Wanted
 from manager.scheduler.fitting import Fitting
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
+from manager.serving.guard import Bounds
 from netplane.node.tracing import Tracer
 from netplane.plane import NetPlane
 from shoal.cli.stack import read_stack

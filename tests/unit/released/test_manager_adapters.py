@@ -36,13 +36,14 @@ from manager.controller.board import AUTOSCALER, CERTIFICATES
 from manager.controller.plan import Plan
 from manager.core import Core
 from manager.dispatcher.dataplane import Delta
-from manager.dispatcher.observed import Observed
+from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.registration import mark_down
 from manager.dispatcher.session import Session
 from manager.dispatcher.term import Term
 from manager.dispatcher.withdrawals import Withdrawals
 from manager.explain import http
-from manager.orchestrator import canary, orchestrator, reaper
+from manager.orchestrator import orchestrator, reaper
+from manager.orchestrator.updates import canary
 from manager.overview.overview import Overviews
 from manager.raft.engine import Raft
 from manager.raft.membership import Change, Learner
@@ -81,7 +82,7 @@ def test_names_that_were_gone() -> None:
     from manager.api.lookup import find_config, find_secret
     from manager.following.decide import goes_on_at
 
-    from manager.api.services import scaled_by_load
+    from manager.api.workloads.services import scaled_by_load
 
     view = view_of(Secret(id="s1", spec=SecretSpec(name="key")))
     assert find_secret(view, "key").id == "s1"

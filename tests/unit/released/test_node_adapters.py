@@ -38,27 +38,27 @@ from tests.fakes.engine import EngineRuntime, fake_engine
 from tests.fakes.registry import FakeRegistry
 from tests.support.layers import make_image
 from worker import health, node
-from worker.agent.container import container_config
+from worker.agent.execution.container import container_config
+from worker.agent.execution.task_executor import TaskExecutor
 from worker.agent.metering import UsageResponder
 from worker.agent.state import Assigned
-from worker.agent.task_executor import TaskExecutor
-from worker.api import container_filters
-from worker.api.build_lines import Lines
-from worker.api.container_json import container_networks
+from worker.api.container import container_filters
+from worker.api.container.container_json import container_networks
 from worker.api.disk_usage import disk_usage
-from worker.build import dockerfile, stages
+from worker.api.image.build_lines import Lines
 from worker.build.options import BuildOptions
+from worker.build.syntax import dockerfile, stages
 from worker.buildkit.progress import Progress, StageProgress
 from worker.containers import commit, mounts, settings
 from worker.containers.containers import Containers
 from worker.containers.request import CreateRequest, HostConfig, Settings
 from worker.images.archives import Archives
-from worker.images.download import download
 from worker.images.model import ImageConfig
-from worker.images.pull import ResolvedManifest
 from worker.images.remover import ImageRemover
 from worker.images.store import ImageStore
-from worker.images.transfers import Transfers
+from worker.images.transfer.download import download
+from worker.images.transfer.pull import ResolvedManifest
+from worker.images.transfer.transfers import Transfers
 from worker.model.container import HealthCheck, HealthProbe, LogConfig
 from worker.runtime.directory import ContainerPaths
 from worker.runtime.exec_process import exec_process
@@ -174,7 +174,7 @@ async def test_an_image_is_imported_on_top_of_another(tmp_path: Path) -> None:
 
 
 async def test_named_contexts_of_a_build(tmp_path: Path) -> None:
-    from worker.build.stages import context_paths
+    from worker.build.syntax.stages import context_paths
 
     given = {"images": {"base": "alpine"}, "folders": {"extra": tmp_path}, "listings": {tmp_path: "digest"}}
     options = BuildOptions(dockerfile="", context=Path("/context"), platform=Mock(), **given)

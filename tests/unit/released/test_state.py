@@ -14,7 +14,7 @@ from cluster.seams import SECOND, SystemClock
 from manager.backup.file import read_backup
 from manager.backup.restore import ManagerAddresses, restore
 from manager.raft import Raft, TlsMaterial
-from manager.raft.disk import SystemDisk
+from manager.raft.storage.disk import SystemDisk
 from manager.store import Store, View
 from manager.store.format import cluster_format
 from shoal.deploy.identity import RECORD

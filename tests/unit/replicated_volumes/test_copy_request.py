@@ -13,7 +13,7 @@ from cluster.objects import ReplicatedVolume
 from manager.api.access import ACCESS
 from manager.replicated_volumes import decide
 from manager.replicated_volumes.transfers import Transfers
-from manager.rpc.replicated_volumes import SESSIONS, TRANSFERS, copy
+from manager.rpc.storage.replicated_volumes import SESSIONS, TRANSFERS, copy
 from manager.store import Store, View
 from tests.fakes.clock import ManualClock
 from tests.fakes.proposer import LocalProposer

@@ -7,7 +7,7 @@ import pytest
 
 from cluster.volumes.replicated import Verdict
 from worker.replicated_volumes.contents import Contents
-from worker.replicated_volumes.stamps import touch_changed
+from worker.replicated_volumes.copying.stamps import touch_changed
 from worker.replicated_volumes.state import State, replaceable
 
 

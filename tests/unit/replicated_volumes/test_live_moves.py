@@ -20,7 +20,7 @@ from cluster.spec import (
 )
 from cluster.states import Availability, NodeState, TaskState
 from cluster.validation.combinations import check_extensions
-from manager.rpc.live_migration import handed_over, standing
+from manager.rpc.storage.live_migration import handed_over, standing
 from tests.fakes.world import World
 
 

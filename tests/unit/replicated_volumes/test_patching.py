@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from worker.replicated_volumes.patching import MIN_SIZE, prepare
+from worker.replicated_volumes.copying.patching import MIN_SIZE, prepare
 
 
 @pytest.fixture

@@ -24,10 +24,10 @@ from manager.replicated_volumes.leases import renewed
 from manager.replicated_volumes.problems import problems
 from tests.fakes.clock import ManualClock
 from tests.unit.replicated_volumes.leader import Leader
+from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.duties import VolumeDuties
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.ownership import Ownership
-from worker.replicated_volumes.pipes import CopyFailed
 from worker.replicated_volumes.receiver import CopyReceiver
 from worker.replicated_volumes.state import State, replaceable
 from worker.volumes.store import VolumeStore

@@ -14,11 +14,11 @@ from cluster.seams import SECOND
 from tests.fakes.clock import ManualClock
 from worker.model.container import ContainerState, ContainerStatus
 from worker.replicated_volumes import point_in_time
+from worker.replicated_volumes.copying.rsync import CopyFailed
 from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.ownership import Ownership
-from worker.replicated_volumes.rsync import CopyFailed
 from worker.replicated_volumes.volumes import next_copy
 from worker.replicated_volumes.writers import CheckedStream, Writers
 from worker.volumes.store import VolumeStore

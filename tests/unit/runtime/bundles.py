@@ -6,7 +6,8 @@ from typing import Any
 import msgspec
 
 from worker.model.container import ContainerConfig
-from worker.runtime import bundle, capabilities
+from worker.runtime import bundle
+from worker.runtime.security import capabilities
 from worker.runtime.users import User
 
 HOST = bundle.Host(

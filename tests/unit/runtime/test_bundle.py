@@ -11,7 +11,8 @@ import pytest
 from cluster.errors import InvalidArgument
 from tests.unit.runtime.bundles import HOST, build
 from worker.model.container import ContainerConfig, MountKind, MountPoint, ResourceLimits, Rlimit
-from worker.runtime import apparmor, bundle, capabilities
+from worker.runtime import bundle
+from worker.runtime.security import apparmor, capabilities
 from worker.runtime.users import User
 
 

@@ -18,7 +18,7 @@ from worker.runtime.checkpoint import (
     remove,
     unpack_files,
 )
-from worker.runtime.mountinfo import parse
+from worker.runtime.mounts.mountinfo import parse
 from worker.runtime.restore import with_cgroup
 
 MOUNTS = """\

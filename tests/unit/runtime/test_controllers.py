@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.cgroup2 import FakeHierarchy
-from worker.runtime.cgroups import parent_path
-from worker.runtime.controllers import LIMITS, attempt, delegate
+from worker.runtime.resources.cgroups import parent_path
+from worker.runtime.resources.controllers import LIMITS, attempt, delegate
 
 ALL = "cpuset cpu io memory hugetlb pids rdma misc"
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import msgspec
 
 from worker.model.container import DeviceLimit, ResourceLimits
-from worker.runtime.controllers import LIMITS, Controllers
-from worker.runtime.limits import lift, possible, warnings
+from worker.runtime.resources.controllers import LIMITS, Controllers
+from worker.runtime.resources.limits import lift, possible, warnings
 
 WITHOUT_MEMORY = Controllers(frozenset({"cpu", "cpuset", "io", "pids"}), {"memory": "it is switched off"})
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from worker.runtime import selinux
 from worker.runtime.sealed import runnable
+from worker.runtime.security import selinux
 
 
 @pytest.fixture(autouse=True)

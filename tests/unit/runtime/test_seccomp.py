@@ -7,9 +7,9 @@ import pytest
 
 from cluster.errors import InvalidArgument
 from worker.model.container import SeccompMode
-from worker.runtime.capabilities import DEFAULT
-from worker.runtime.seccomp import default_profile, seccomp_section
-from worker.runtime.seccomp_profile import custom_profile
+from worker.runtime.security.capabilities import DEFAULT
+from worker.runtime.security.seccomp import default_profile, seccomp_section
+from worker.runtime.security.seccomp_profile import custom_profile
 
 DEFAULTS = frozenset(DEFAULT)
 

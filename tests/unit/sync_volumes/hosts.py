@@ -11,7 +11,7 @@ from cluster.objects import ReplicatedVolume, Task
 from cluster.seams import SECOND
 from cluster.states import TaskState
 from cluster.volumes.replicated import Use
-from manager.rpc import sync_volumes
+from manager.rpc.storage import sync_volumes
 from tests.fakes.drbd.kernel import Kernel
 from tests.simulator.network import NOBODY
 from worker.replicated_volumes.local import LocalVolumes

@@ -10,7 +10,7 @@ from cluster.states import NodeState
 from cluster.volumes.replicated import Use
 from cluster.volumes.sync import Report
 from manager.replicated_volumes.controller import ReplicationController
-from manager.rpc import sync_volumes
+from manager.rpc.storage import sync_volumes
 from manager.store import Store
 from manager.sync_volumes.controller import MirrorController
 from tests.fakes.clock import ManualClock

@@ -13,7 +13,7 @@ from cluster.objects import Node, ReplicatedVolume, Service, Verification
 from cluster.states import Availability
 from cluster.volumes.sync import Report
 from manager.replicated_volumes.decide import removed
-from manager.rpc import sync_volumes
+from manager.rpc.storage import sync_volumes
 from manager.sync_volumes.failover import by_hand
 from manager.sync_volumes.records import next_epoch, repaired
 from manager.sync_volumes.settle import _with_secondary

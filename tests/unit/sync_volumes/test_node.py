@@ -13,7 +13,7 @@ from cluster.objects import SetAside
 from cluster.seams import SystemClock
 from cluster.spec import Mount
 from cluster.volumes.replicated import Duties, Mounted
-from worker.replicated_volumes.link import Order
+from worker.replicated_volumes.copying.link import Order
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import devices, folders, leftovers, programs, tunnels
 from worker.sync_volumes.orders import SyncOrders

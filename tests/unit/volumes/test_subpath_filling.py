@@ -6,7 +6,7 @@ import pytest
 
 from worker.model.container import ContainerConfig, MountKind, MountPoint
 from worker.runtime import rootfs
-from worker.runtime.copy_up import fill_volumes
+from worker.runtime.mounts.copy_up import fill_volumes
 
 
 @pytest.mark.parametrize("subpath", ["empty", "used", "used/own", "out", "missing"])

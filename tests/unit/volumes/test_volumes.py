@@ -9,12 +9,12 @@ import pytest
 from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.spec import BindOptions, DriverConfig, ImageOptions, Mount, TmpfsOptions, VolumeOptions
 from tests.fakes.clock import ManualClock
-from worker.images.config import ImageConfig
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
 from worker.model.container import MountKind
-from worker.runtime import filesystems
-from worker.runtime.filesystems import VolumeUnavailable, mount_volume, parse_options
-from worker.runtime.mountinfo import mount_of
+from worker.runtime.mounts import filesystems
+from worker.runtime.mounts.filesystems import VolumeUnavailable, mount_volume, parse_options
+from worker.runtime.mounts.mountinfo import mount_of
 from worker.volumes.mounts import anonymous_targets, resolve_mounts
 from worker.volumes.store import ANONYMOUS_LABEL, VolumeStore
 

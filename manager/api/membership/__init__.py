@@ -1,0 +1,1 @@
+"""Routes of the cluster's nodes, settings and format."""

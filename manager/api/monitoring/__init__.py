@@ -1,0 +1,1 @@
+"""Routes of health, problems, events, logs and notifications."""

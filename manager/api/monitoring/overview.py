@@ -1,0 +1,34 @@
+"""GET /shoal/overview sums up the cluster. The leader answers, and asks the nodes for their usage."""
+
+from aiohttp import web
+
+from manager.admission.lookup import find_service
+from manager.api.access import ACCESS
+from manager.api.answer import answer
+from manager.api.caller import caller
+from manager.api.networking.floating import shown
+from manager.api.reads import read, seen
+from manager.overview import Overviews
+
+OVERVIEWS: web.AppKey[Overviews] = web.AppKey("overviews", Overviews)
+
+
+async def overview(request: web.Request) -> web.Response:
+    """Return the overview, with the tasks of `service`. The first after a pause lacks the nodes' usage."""
+    access = request.app[ACCESS]
+    found = await read(request)
+    visible, name = seen(request, found.view), request.query.get("service", "")
+    return answer(
+        await request.app[OVERVIEWS].make(
+            found.view,
+            visible,
+            access.agents.observed()._replace(trouble=access.error()),
+            found.managers.leader,
+            access.clock.now(),
+            access.logs,
+            caller(request).stacks,
+            find_service(visible, name).id if name else "",
+            access.board,
+            shown(request, found.view),
+        )
+    )

@@ -1,0 +1,1 @@
+"""Routes of networks, the HTTP ingress, its certificates and floating addresses."""

@@ -1,0 +1,1 @@
+"""Routes of users, quotas and the audit log."""

@@ -1,0 +1,162 @@
+"""/shoal/rollback returns to the state at an earlier version, by ordinary updates."""
+
+import asyncio
+from collections.abc import Callable
+
+import msgspec
+from aiohttp import web
+
+from cluster.api.documented import documented
+from cluster.api.request import body
+from cluster.engine_json import Json
+from cluster.errors import FailedPrecondition, InvalidArgument, NotFound
+from cluster.objects import Node, Service, StoreObject
+from cluster.rbac import Caller, UserRole
+from cluster.values.timestamps import rfc3339
+from manager.api.access import ACCESS
+from manager.api.answer import answer
+from manager.api.caller import caller, writes
+from manager.api.reads import read
+from manager.api.workloads.history import covering, differing, service_name, version_of
+from manager.api.workloads.plan import MAX_TASKS, simulated_outcome
+from manager.history.past import past, time_of
+from manager.history.rollback import Subject, go, rollback_plan, route_notes, subjects
+from manager.history.steps import check_lost_runs, step_notes
+from manager.planning import Simulation
+from manager.planning.proposal import Applied
+from manager.planning.sentences import sentences, warning_sentences
+from manager.rbac import check_changes
+from manager.rbac.scoped import scoped
+from manager.store import Transaction, View
+from manager.store.tables import stack_of
+
+AT_ONCE = 40
+"""One write rolls back so many objects, which fit a Raft entry together with their audit records."""
+
+
+class Request(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """A request names a version or time, and a service, a stack, or all that the caller may change."""
+
+    to: str
+    service: str = ""
+    stack: str = ""
+    all: bool = False
+
+
+class _Rollback:
+    """A rollback is written in parts, one after the other. Each part is idempotent."""
+
+    def __init__(self, now: View, then: View, covers: Callable[[StoreObject], bool]) -> None:
+        chosen = subjects(now, then, covers)
+        self.covers = covers
+        self.now = now
+        self.then = then
+        self.parts = [chosen[start : start + AT_ONCE] for start in range(0, len(chosen), AT_ONCE)]
+        self.lost: list[str] = []
+        self.applied = Applied()
+
+    def note(self, lost: tuple[str, ...], applied: Applied) -> None:
+        """Remember what came of a part."""
+        self.lost += lost
+        self.applied.objects += applied.objects
+        self.applied.services |= applied.services
+        self.applied.warnings += applied.warnings
+
+    def check(self) -> None:
+        """Raise FailedPrecondition if nothing can go back."""
+        if self.lost and not (self.applied.services or self.applied.objects):
+            raise FailedPrecondition("\n".join(self.lost))
+
+
+@documented(body=Request, returns=Json)
+async def plan_rollback(request: web.Request) -> web.Response:
+    """Preview a rollback: what it would change, and what it can't restore."""
+    access, who = request.app[ACCESS], caller(request)
+    asked = await _asked(request)
+    simulation = Simulation(asked.now, access.clock.now(), access.rng)
+
+    def checked(part: list[Subject]) -> Callable[[Transaction], None]:
+        def write(tx: Transaction) -> None:
+            way = rollback_plan(seen := scoped(tx, who), asked.then, part, who.stacks)
+            asked.note(way.lost, go(seen, way, simulation.now, access.rng))
+            check_changes(tx, who)
+            check_lost_runs(asked.now, tx)
+
+        return write
+
+    for part in asked.parts:
+        simulation.write([checked(part)])
+        await asyncio.sleep(0)  # the manager has other things to do
+    asked.check()
+    steps, failed_steps = step_notes(asked.now, simulation.view, asked.covers)
+    found = {
+        "Steps": steps,
+        "FailedSteps": failed_steps,
+        "Version": asked.then.index,
+        "Time": rfc3339(time_of(asked.now, asked.then.index)),
+        "Changes": differing(asked.now, simulation.view, lambda _: True),
+        "Lost": [*asked.lost, *route_notes(asked.now, asked.then, asked.covers)],
+        "Warnings": asked.applied.warnings,
+        "Sentences": warning_sentences(asked.applied.warnings),
+    }
+    if simulation.size(asked.applied.services) <= MAX_TASKS:
+        outcome = await simulated_outcome(access, asked.now, simulation, asked.applied, who.stacks)
+        # Other services get nodes in the simulation, too, as they would without the rollback.
+        outcome.services = [each for each in outcome.services if each.action != "keep"]
+        found["Sentences"] = sentences(outcome)
+    return answer(found)
+
+
+@documented(body=Request, returns=Json)
+async def roll_back(request: web.Request) -> web.Response:
+    """Roll back a service, a stack or everything to an earlier version.
+
+    `Undo` in the response is the version from before.
+    """
+    access = request.app[ACCESS]
+    asked = await _asked(request)
+    for part in asked.parts:
+
+        def write(tx: Transaction, part: list[Subject] = part) -> tuple[tuple[str, ...], Applied]:
+            way = rollback_plan(tx, asked.then, part, caller(request).stacks)
+            applied = go(tx, way, access.clock.now(), access.rng)
+            check_lost_runs(asked.now, tx)
+            return way.lost, applied
+
+        asked.note(*await writes(request).update_retrying(write))
+    asked.check()
+    view = access.store.view()
+    services = [view.get(Service, id) for id, action in asked.applied.services.items() if action != "remove"]
+    return answer(
+        {
+            "Version": asked.then.index,
+            "Undo": asked.now.index,
+            "Services": {service.spec.name: service.id for service in services if service is not None},
+            "Lost": [*asked.lost, *route_notes(asked.now, asked.then, asked.covers)],
+            "Warnings": asked.applied.warnings,
+        }
+    )
+
+
+async def _asked(request: web.Request) -> _Rollback:
+    wanted, who = await body(request, Request), caller(request)
+    if sum(map(bool, (wanted.service, wanted.stack, wanted.all))) != 1:
+        raise InvalidArgument("say what is to go back: one service, one stack, or all")
+    now = (await read(request)).view
+    then = past(now, version_of(now, wanted.to))
+    name = service_name(request, now, wanted.service)
+    covers = _covering(covering(name, wanted.stack, who), who)
+    if name and not any(covers(each) for each in then.all(Service)):
+        raise NotFound(f"there was no service {name} at version {then.index}")
+    return _Rollback(now, then, covers)
+
+
+def _covering(asked: Callable[[StoreObject], bool], who: Caller) -> Callable[[StoreObject], bool]:
+    """Narrow the filter to what the caller may change, which is less than what the caller sees."""
+
+    def covers(obj: StoreObject) -> bool:
+        if isinstance(obj, Node) and not who.may(UserRole.OPERATOR):
+            return False
+        return asked(obj) and (not who.stacks or stack_of(obj) in who.stacks)
+
+    return covers

@@ -1,0 +1,99 @@
+"""POST /shoal/services/{id}/promote and /abort end the wait of a service's canary."""
+
+import msgspec
+from aiohttp import web
+
+from cluster.api.documented import documented
+from cluster.api.request import body
+from cluster.engine_json import Json
+from cluster.extensions.canary import ALL, DEADLINE, release
+from cluster.extensions.parsers import share
+from cluster.objects import Node, Service
+from cluster.states import UpdateState
+from cluster.volumes.empty_volumes import ALLOW, HEADER
+from manager.admission.lookup import find_service
+from manager.admission.revisions import promoted
+from manager.admission.services import Origin, admit
+from manager.api.access import ACCESS
+from manager.api.answer import answer
+from manager.api.caller import writes
+from manager.api.workloads.services import volume_warnings
+from manager.orchestrator.rollout import slot_count
+from manager.store import Transaction
+
+
+class _Promotion(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    """The body has the share that the version on trial gets, as "50%" or "3"."""
+
+    to: str = ALL
+
+
+@documented(body=_Promotion, returns=Json)
+async def promote(request: web.Request) -> web.Response:
+    """Promote a service's canary.
+
+    During a canary deployment the service has a `Rollout` (`LastGood`, `OnTrial`, `Share`, `Promoted`).
+    Without one nothing changes, and `Warnings` says so: its time may just have run out.
+    """
+    wanted = await body(request, _Promotion)
+    clock = request.app[ACCESS].clock
+
+    def write(tx: Transaction) -> list[str]:
+        old = find_service(tx, request.match_info["id"])
+        to, warnings = _share(wanted.to, slot_count(old.spec, tx.by_id(Node)))
+        new = promoted(tx, old, to, clock.now())
+        tx.update(new or old)  # the caller's rights are checked by what is written
+        return (warnings if new else []) + _promotion_warnings(old, new)
+
+    return answer({"Warnings": await writes(request).update_retrying(write) or None})
+
+
+def _share(to: str, slots: int) -> tuple[str, list[str]]:
+    """Return the share to promote to, with a warning if `to` covers all slots without being 100%."""
+    wanted = share(to)
+    if wanted == share(ALL) or not 0 < slots == wanted.of(slots):
+        return to, []
+    if wanted.percent and slots > 1:
+        return str(slots - 1), [
+            f"{to} rounds up to all {slots} replicas, so one keeps the last good version and {slots - 1} "
+            f"get the new one: promote to {ALL} to end the trial"
+        ]
+    return ALL, [f"{to} covers every replica, so this promotion ends the trial"]
+
+
+def _promotion_warnings(old: Service, new: Service | None) -> list[str]:
+    """Warn of a promotion that does nothing, overrules a failure, or leaves the deadline running."""
+    name, labels = old.spec.name, old.spec.labels or {}
+    if new is None or new.rollout is None:
+        return [f"service {name} has no version on trial: there is nothing to promote"]
+    found = []
+    if (status := old.update_status) is not None and status.state is UpdateState.PAUSED:
+        found.append(
+            f"service {name} is promoted although its trial has failed ({status.message}): "
+            f"`shoal release abort {name}` returns to the last good version"
+        )
+    if new.rollout.share != ALL and release(labels).deadline:
+        found.append(
+            f"the deadline of service {name} begins anew: unless all tasks have the new version within "
+            f"{labels[DEADLINE]}, the update counts as failed"
+        )
+    return found
+
+
+@documented(returns=Json)
+async def abort(request: web.Request) -> web.Response:
+    """Abort a service's update.
+
+    The service returns to its last good version; without a `Rollout`, to its previous specification.
+    """
+    clock, allow_empty = request.app[ACCESS].clock, request.headers.get(HEADER) == ALLOW
+
+    def write(tx: Transaction) -> list[str]:
+        old = find_service(tx, request.match_info["id"])
+        new, warnings, _ = admit(
+            tx, old.spec, old, clock.now(), origin=Origin.ROLLBACK, allow_empty_volumes=allow_empty
+        )
+        tx.update(new)
+        return warnings + volume_warnings(request, tx, old, new)
+
+    return answer({"Warnings": await writes(request).update_retrying(write) or None})

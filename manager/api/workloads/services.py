@@ -1,0 +1,215 @@
+"""/services creates, lists, inspects, updates, rolls back and deletes services."""
+
+import base64
+import binascii
+import logging
+from collections.abc import Iterable
+from functools import partial
+
+import msgspec
+from aiohttp import web
+from msgspec.structs import replace
+
+from cluster.api.filters import Filters
+from cluster.api.request import api_version, body, object_version, parse_filters, strict_flag
+from cluster.engine_json import service_json
+from cluster.errors import Conflict, InvalidArgument, OutOfSequence
+from cluster.ids import new_id
+from cluster.objects import Network, Node, Service, Task
+from cluster.spec import ServiceSpec
+from cluster.spec.sent_objects import sent_objects
+from cluster.states import TaskState
+from cluster.validation.specs import mode_word
+from cluster.volumes.empty_volumes import ALLOW, GO_ON, HEADER, REFUSE
+from manager.admission.lookup import find_service
+from manager.admission.references import named
+from manager.admission.revisions import login_warnings, with_credential
+from manager.admission.services import Origin, admit
+from manager.api.access import ACCESS
+from manager.api.answer import answer, encoded_answer
+from manager.api.caller import caller, writes
+from manager.api.encoded import ENCODED, OF_SERVICES
+from manager.api.reads import state
+from manager.api.versions import STATUS, understood
+from manager.failover.awaited import on_down_node
+from manager.orchestrator.jobs.job import is_job, of_iteration
+from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_concurrent
+from manager.rbac import check_changes
+from manager.replicated_volumes.empty_volumes import empty_volumes, out_of_reach
+from manager.store import Transaction, View
+from manager.task_versions import dirty
+from manager.versions.payloads import outdated_warnings, route_warnings
+
+log = logging.getLogger("shoal.api")
+
+_FILTERS = frozenset({"id", "label", "mode", "name", "runtime"})
+
+
+async def list_services(request: web.Request) -> web.Response:
+    """GET /services."""
+    filters = parse_filters(request, _FILTERS)
+    with_status = api_version(request) >= STATUS and strict_flag(request, "status")
+    view = await state(request)
+    encoded = request.app[ENCODED]
+
+    def made() -> bytes:
+        services = [service for service in view.all(Service) if not filters or _listed(service, filters)]
+        return encoded.services(view, services, partial(_status, view) if with_status else None)
+
+    what = ("services", request.query.get("filters", ""), with_status)
+    return encoded_answer(await encoded.answer(what, view, OF_SERVICES, made))
+
+
+def _listed(service: Service, filters: Filters) -> bool:
+    return (
+        filters.prefix("id", service.id)
+        and filters.prefix("name", service.spec.name)
+        and filters.swarm_labels(service.spec.labels)
+        and filters.exact("runtime", service.spec.task_template.runtime or "container")
+        and filters.exact("mode", mode_word(service.spec))
+    )
+
+
+async def inspect_service(request: web.Request) -> web.Response:
+    """GET /services/{id}."""
+    view = await state(request)
+    service = find_service(view, request.match_info["id"])
+    defaults = strict_flag(request, "insertDefaults")
+    return answer(service_json(service, partial(view.get, Network), insert_defaults=defaults))
+
+
+def _status(view: View, service: Service) -> tuple[int, int, int]:
+    """Count a service's running, desired and completed tasks."""
+    tasks = view.tasks_of_service(service.id)
+    if is_job(service):
+        return _job_status(view, service, tasks)
+    wanted = [task for task in tasks if not task.desired_state.stops and not on_down_node(view, task)]
+    running = sum(task.status.state is TaskState.RUNNING for task in wanted)
+    mode = service.spec.mode
+    desired = len(wanted) if mode.replicated is None else mode.replicated.replicas or 0
+    return running, desired, 0
+
+
+def _job_status(view: View, service: Service, tasks: Iterable[Task]) -> tuple[int, int, int]:
+    """Count the tasks of a job's present iteration. As in SwarmKit, a replicated job desires as many as may
+    run at once, a global one those that have not completed yet."""
+    present = [task for task in tasks if of_iteration(service, task)]
+    done = {(task.slot or task.node_id) for task in present if task.status.state is TaskState.COMPLETE}
+    wanted = [
+        task
+        for task in present
+        if task.status.state is not TaskState.COMPLETE and not task.desired_state.stops
+    ]
+    running = sum(task.status.state is TaskState.RUNNING and not on_down_node(view, task) for task in wanted)
+    desired = max_concurrent(service) if is_replicated_job(service) else len(wanted)
+    return running, desired, len(done)
+
+
+async def create_service(request: web.Request) -> web.Response:
+    """POST /services/create."""
+    access = request.app[ACCESS]
+    spec = understood(await body(request, ServiceSpec), api_version(request))
+    auth = registry_auth(request)
+    id = new_id(access.rng)
+    warnings = await writes(request).update_retrying(lambda tx: created(request, tx, spec, id, auth))
+    return answer({"ID": id, "Warnings": warnings or None}, status=201)
+
+
+def created(request: web.Request, tx: Transaction, spec: ServiceSpec, id: str, auth: str) -> list[str]:
+    """Write a new service, and return the warnings. Raises ShoalError."""
+    access, allow_empty = request.app[ACCESS], request.headers.get(HEADER) == ALLOW
+    complete, now = named(tx, spec, access.rng), access.clock.now()
+    service, warnings, _ = admit(tx, complete, None, now, new_id=id, allow_empty_volumes=allow_empty)
+    service = with_credential(service, service, auth)
+    tx.create(replace(service, sent_objects=sent_objects(spec.task_template)))
+    return warnings + login_warnings(service, None) + volume_warnings(request, tx, None, service)
+
+
+def volume_warnings(request: web.Request, tx: Transaction, old: Service | None, new: Service) -> list[str]:
+    """Return where the service would go without its data. Raises Conflict if the client asks for that."""
+    found = empty_volumes(tx, old, new)
+    if found and request.headers.get(HEADER) == REFUSE:
+        check_changes(tx, caller(request))  # who may not make the change learns nothing of the volumes
+        raise Conflict("\n".join([*found, GO_ON]))
+    return found + out_of_reach(tx, old, new)
+
+
+async def update_service(request: web.Request) -> web.Response:
+    """POST /services/{id}/update, also `rollback=previous`."""
+    index = object_version(request, "service")
+    rollback = request.query.get("rollback", "")
+    if rollback not in ("", "none", "previous"):
+        raise InvalidArgument(f"unrecognized rollback option {rollback}")
+    auth_from = request.query.get("registryAuthFrom", "")
+    if auth_from not in ("", "spec", "previous-spec"):
+        raise InvalidArgument(f"unsupported registryAuthFrom {auth_from!r}: spec or previous-spec")
+    spec = understood(await body(request, ServiceSpec), api_version(request))
+    auth = registry_auth(request)
+    origin = Origin.ROLLBACK if rollback == "previous" else Origin.USER
+
+    def update(tx: Transaction) -> list[str]:
+        old = find_service(tx, request.match_info["id"])
+        return updated(request, tx, spec, old, index, auth, origin)
+
+    return answer({"Warnings": await writes(request).update(update) or None})
+
+
+def updated(
+    request: web.Request,
+    tx: Transaction,
+    spec: ServiceSpec,
+    old: Service,
+    version: int,
+    auth: str,
+    origin: Origin = Origin.USER,
+) -> list[str]:
+    """Write a service that was read at `version`, and return the warnings. Raises ShoalError."""
+    if old.version != version:
+        raise OutOfSequence()
+    now, allow_empty = request.app[ACCESS].clock.now(), request.headers.get(HEADER) == ALLOW
+    service, warnings, changed = admit(tx, spec, old, now, origin=origin, allow_empty_volumes=allow_empty)
+    if origin is Origin.USER:
+        service = replace(service, sent_objects=sent_objects(spec.task_template))
+    else:
+        warnings += outdated_warnings(tx, service.spec) + route_warnings(tx, service)
+    service = with_credential(service, old, auth)
+    tx.update(service)  # unchanged, too: a new version
+    warnings += login_warnings(service, old)
+    return warnings + (volume_warnings(request, tx, old, service) if changed else [])
+
+
+async def delete_service(request: web.Request) -> web.Response:
+    """DELETE /services/{id}."""
+    what = request.match_info["id"]
+
+    def delete(tx: Transaction) -> None:
+        tx.delete(Service, find_service(tx, what).id)
+
+    await writes(request).update_retrying(delete)
+    return web.Response()
+
+
+def registry_auth(request: web.Request) -> str:
+    """Return the X-Registry-Auth header, as `checked_credential` does."""
+    return checked_credential(request.headers.get("X-Registry-Auth", ""))
+
+
+def checked_credential(text: str) -> str:
+    """Return a credential (base64url JSON) as given; "" if it is empty or can't be read, as with dockerd."""
+    given = text.strip()
+    if not given:
+        return ""
+    try:
+        decoded = msgspec.json.decode(base64.urlsafe_b64decode(given + "=" * (-len(given) % 4)))
+    except (msgspec.MsgspecError, binascii.Error, ValueError) as error:
+        log.info("a request's credentials are ignored: they can't be read", extra={"reason": str(error)})
+        return ""
+    return given if decoded and isinstance(decoded, dict) else ""
+
+
+def up_to_date(view: View, task: Task) -> bool:
+    """Return whether the task runs its service's present spec; false when the service is gone."""
+    service = view.get(Service, task.service_id)
+    if service is None or not of_iteration(service, task):
+        return False
+    return not dirty(service, task, view.get(Node, task.node_id))

@@ -1,0 +1,1 @@
+"""What the leader and the agents exchange besides assignments: logs, usage, diagnoses, users."""

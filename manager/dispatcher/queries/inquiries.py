@@ -1,0 +1,108 @@
+"""This module handles the leader's requests to agents besides assignments: logs, diagnoses and usage."""
+
+from collections.abc import Collection, Mapping
+
+from cluster.protocol.messages import (
+    AgentMessage,
+    Diagnosis,
+    LogChunk,
+    LogEnd,
+    Usage,
+    UsersSeen,
+    VolumeOutcome,
+)
+from cluster.protocol.usage import NodeUsage, Trial
+from cluster.seams import Clock, Random
+from manager.dispatcher.queries.connectivity import Paths
+from manager.dispatcher.queries.diagnoses import Diagnoses
+from manager.dispatcher.queries.down_nodes import DownNodes
+from manager.dispatcher.queries.logs import LogBroker
+from manager.dispatcher.queries.observed import Certificate, Observed
+from manager.dispatcher.queries.refusals import Refusals
+from manager.dispatcher.queries.usages import Usages, Used
+from manager.dispatcher.queries.users import Users
+from manager.dispatcher.queries.volume_orders import VolumeOrders
+from manager.dispatcher.session import Session
+from manager.dispatcher.sessions import Sessions
+from manager.store import Store
+
+
+class Inquiries:
+    """This class holds all pending requests to agents in one term of leadership."""
+
+    def __init__(self, store: Store, clock: Clock, rng: Random, sessions: Sessions) -> None:
+        self._store = store
+        self._sessions = sessions
+        self.logs = LogBroker()
+        self.diagnoses = Diagnoses(clock, rng)
+        self.refusals = Refusals(clock)
+        self.volume_orders = VolumeOrders()
+        self.users = Users(store.view(), clock)
+        self._usages = Usages(clock)
+        self._lost = DownNodes(self.diagnoses, clock)
+        self._paths = Paths(self.diagnoses, clock)
+
+    def answered(self, session: Session, message: AgentMessage) -> None:
+        """Pass an agent's answer to the request that it belongs to."""
+        match message:
+            case LogChunk():
+                self.logs.chunk(session, message)
+            case LogEnd():
+                self.logs.ended(session, message)
+            case Diagnosis():
+                self.diagnoses.answered(session, message)
+            case Usage():
+                self._usages.answered(session.node_id, message.usage)
+            case UsersSeen():
+                self.users.seen(message.times)
+            case VolumeOutcome():
+                self.volume_orders.answered(session, message)
+
+    def closed(self, session: Session) -> None:
+        """Fail the pending requests of a session that ended."""
+        self.logs.closed(session)
+        self.diagnoses.closed(session)
+        self.volume_orders.closed(session)
+
+    def close(self) -> None:
+        """Cancel the running diagnoses and probes at the end of the term."""
+        self.diagnoses.close()
+        self._lost.close()
+        self._paths.close()
+
+    def observed(self, left: Collection[str]) -> Observed:
+        """Return what the leader knows beyond the store, and ask the nodes for updates. `left` are the nodes
+        that announced that they were leaving."""
+        sessions = self._sessions
+        reached = self._lost.look(self._store.view(), sessions)  # first, as probes would hold it up
+        lost = self._paths.look(self._store, sessions)
+        return Observed(
+            connected=sessions.keys(),
+            left=left,
+            used=self._usages.look(sessions),
+            reached=reached,
+            lost_ways=lost.plain,
+            lost_tunnels=lost.encrypted,
+            certificates={
+                node_id: Certificate(session.peer.expires, session.peer.overdue)
+                for node_id, session in sessions.items()
+                if session.peer.expires
+            },
+            refused=self.refusals.look(),
+        )
+
+    def usage(self, tasks: Mapping[str, tuple[str, ...]]) -> Mapping[str, Used]:
+        """Return these nodes' last known resource usage, and ask them for updates, including the connection
+        counts of the given tasks."""
+        self._usages.connections = tasks
+        return self.requests(tasks, self._usages.trials)
+
+    def counters(self) -> Mapping[str, NodeUsage]:
+        """Return all nodes' recent usage counters, and ask them for updates."""
+        return {id: used.usage for id, used in self._usages.look(self._sessions).items()}
+
+    def requests(self, node_ids: Collection[str], trials: Mapping[str, Trial]) -> Mapping[str, Used]:
+        """Return these nodes' usage as `usage` does, for their HTTP requests and without tasks. From now on,
+        the requests of `trials` are counted apart."""
+        self._usages.trials = trials
+        return self._usages.look({id: self._sessions[id] for id in node_ids if id in self._sessions})

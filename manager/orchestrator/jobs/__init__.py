@@ -1,0 +1,1 @@
+"""Jobs: services whose tasks run to completion, once or by a schedule."""

@@ -1,0 +1,1 @@
+"""Rolling updates and canaries, and what makes them wait."""

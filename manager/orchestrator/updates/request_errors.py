@@ -1,0 +1,219 @@
+"""The leader watches the HTTP errors of a service's new version during its update, as a bad version may run
+without a failed task. Leader only.
+
+It names the new version's tasks to the nodes, which count their requests apart. The updater decides what
+follows, as for tasks that fail (`manager.orchestrator.updates.rolling_update`). It reads the verdict from the
+service, where this leaves it.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from msgspec.structs import replace
+
+from cluster.extensions.canary import release
+from cluster.extensions.http import is_routed
+from cluster.objects import Node, Service, Task
+from cluster.protocol.usage import NodeUsage, RequestUsage, Trial
+from cluster.seams import SECOND, Clock
+from cluster.states import TaskState, UpdateState
+from manager.controller.loop import PeriodicController
+from manager.dispatcher.queries.usages import Used
+from manager.store import Store, Transaction, View
+from manager.task_versions import dirty
+
+PERIOD = 5 * SECOND
+ANSWERED = SECOND
+"""By then the nodes that were asked have counted."""
+COUNTS = 12
+"""Errors are a share of the requests of so many periods, the last minute; of more if these had too few."""
+MIN_REQUESTS = 20
+"""Of fewer requests nothing is said."""
+STARTUP = 30 * SECOND
+"""A task without a health check may not listen yet for so long."""
+_BOTH_VERSIONS = " (counted for both versions together: the nodes that take the requests run an older Shoal)"
+
+Asked = Callable[[Collection[str], Mapping[str, Trial]], Mapping[str, Used]]
+"""As `Dispatcher.requests`."""
+Samples = Mapping[str, NodeUsage]
+"""These are the nodes' counts at one time, by node id."""
+
+
+def awaits_requests(service: Service) -> bool:
+    """Return whether the service's update is to be judged by its errors, and has had too few requests."""
+    return _watched(service) and service.update_status is not None and not service.update_status.judged
+
+
+def between(before: Samples, now: Samples, service_id: str) -> RequestUsage:
+    """Return a service's requests from one count of the nodes to the next. A node's numbers reach back to its
+    proxy's start, so they say nothing where it has no earlier count, or has begun anew."""
+    found = []
+    for node_id in before.keys() & now.keys():
+        old, new = (each[node_id].requests.get(service_id, RequestUsage()) for each in (before, now))
+        if new.requests >= old.requests and new.failed >= old.failed:
+            found.append(RequestUsage(new.requests - old.requests, new.failed - old.failed))
+    return _sum(found)
+
+
+def on_trial(before: Samples, now: Samples, service_id: str, trial: int, *, lenient: bool) -> RequestUsage:
+    """Return the new version's requests from one count to the next, of the nodes that knew the trial both
+    times.
+
+    The proxy repeats a refused request at another task. With `lenient`, such requests count
+    only as far as clients got errors, too.
+    """
+    requests = failed = refused = 0
+    for node_id in before.keys() & now.keys():
+        old, new = ((each[node_id].trials or {}).get(service_id) for each in (before, now))
+        if old is None or new is None or not old.id == new.id == trial:
+            continue
+        more = new.requests - old.requests, new.failed - old.failed, new.refused - old.refused
+        if min(more) >= 0:
+            requests, failed, refused = requests + more[0], failed + more[1], refused + more[2]
+    if lenient:
+        refused = min(refused, between(before, now, service_id).failed)
+    return RequestUsage(requests + refused, failed + refused)
+
+
+def recent(periods: Sequence[RequestUsage]) -> list[RequestUsage]:
+    """Return the last COUNTS periods, and as many earlier ones with requests as it takes to have enough."""
+    kept = list(periods[-COUNTS:])
+    for earlier in reversed(periods[:-COUNTS]):
+        if earlier.requests and _sum(kept).requests < MIN_REQUESTS:
+            kept.insert(0, earlier)
+    return kept
+
+
+def too_many(periods: Iterable[RequestUsage], limit: float) -> str:
+    """Return what is wrong with a version that had these requests; "" if nothing is."""
+    found = _sum(periods)
+    if found.requests < MIN_REQUESTS or found.failed <= limit * found.requests:
+        return ""
+    return f"{found.failed / found.requests:.0%} of its HTTP requests fail"
+
+
+@dataclass
+class _Watch:
+    """A watch holds one update's requests. `since` is when it was first seen, by the monotonic clock."""
+
+    since: int
+    counted: Samples = field(default_factory=dict)
+    own: list[RequestUsage] = field(default_factory=list)
+    """These are the new version's requests, by period."""
+    mixed: list[RequestUsage] = field(default_factory=list)
+    """These are both versions' requests at the nodes that can't tell them apart, by period."""
+    exact: bool = False
+    """A node that can tell the versions apart has had requests for the service."""
+
+    def note(self, used: Mapping[str, Used], service: Service, *, starting: bool) -> None:
+        counted = {id: each.usage for id, each in used.items() if each.heard >= self.since}
+        older = {id: each for id, each in counted.items() if each.trials is None}
+        mixed = between(self.counted, older, service.id)
+        # A version that answers others is not to blame for refusals: a task's node may be lost.
+        answers = any(each.requests > each.failed for each in self.own[-COUNTS:])
+        own = on_trial(self.counted, counted, *_update(service), lenient=starting or answers)
+        self.exact |= bool(own.requests) or between(self.counted, counted, service.id) != mixed
+        self.own, self.mixed = recent([*self.own, own]), recent([*self.mixed, mixed])
+        self.counted = counted
+
+
+class RequestErrors(PeriodicController):
+    """This controller counts errors every few seconds while an update with a limit is under way."""
+
+    name = "request errors"
+
+    def __init__(self, store: Store, clock: Clock, asked: Asked) -> None:
+        super().__init__(store, clock)
+        self._asked = asked
+        self._watches: dict[tuple[str, int], _Watch] = {}
+
+    async def reconcile(self) -> int:
+        """Count the requests of the versions on trial, and record which have too many errors."""
+        view, now = self.store.view(), self.clock.monotonic()
+        found = self.each(self.ready(view.all(Service)), partial(_trial, view))
+        services = {_update(service): service for service, _ in found}
+        trials = {service.id: trial for service, trial in found}
+        self._watches = {key: self._watches.get(key) or _Watch(now) for key in services}
+        for id in self.reasons.keys() - trials.keys():
+            del self.reasons[id]
+        if not services:
+            self._asked((), {})
+            return now + PERIOD
+        self._asked(_proxies(view), trials)
+        await self.clock.sleep(ANSWERED)
+        judge = partial(self._judge, view, self._asked(_proxies(view), trials))
+        writes = []
+        for service, write in self.each(services.values(), judge):
+            writes += self.retries.guarded([(service.id, write)])
+        await self.store.batch(writes)
+        return self.clock.monotonic() + PERIOD - ANSWERED
+
+    def _judge(
+        self, view: View, used: Mapping[str, Used], service: Service
+    ) -> Callable[[Transaction], None] | None:
+        """Note a period's requests, and return the write that records the verdict, if that is new."""
+        watch, labels = self._watches[_update(service)], service.spec.labels
+        now = self.clock.now()
+        started = min((task.running_at or now for task in _new_tasks(view, service)), default=now)
+        watch.note(used, service, starting=now - started < STARTUP)
+        fallback = not watch.exact and _sum(watch.mixed).requests > 0
+        periods = watch.mixed if fallback else watch.own
+        found = _sum(periods)
+        reason = f"{found.failed} of the new version's last {found.requests} HTTP requests failed"
+        if found.requests < MIN_REQUESTS:
+            reason = (
+                f"the new version has had {found.requests} of the {MIN_REQUESTS} HTTP requests "
+                "that it takes to judge its errors"
+            )
+        caveat = _BOTH_VERSIONS if fallback else ""
+        self.reasons[service.id] = reason + caveat
+        if words := too_many(periods, release(labels).errors):
+            return partial(_record, service=service, words=words + caveat)
+        if found.requests >= MIN_REQUESTS and awaits_requests(service):
+            return partial(_record, service=service, words="")
+        return None
+
+
+def _new_tasks(view: View, service: Service) -> list[Task]:
+    """Return the tasks of the new version that serve, or will."""
+    return [
+        task
+        for task in view.tasks_of_service(service.id)
+        if task.status.state <= TaskState.RUNNING
+        and not task.desired_state.stops
+        and not dirty(service, task, view.get(Node, task.node_id))
+    ]
+
+
+def _trial(view: View, service: Service) -> Trial | None:
+    if not _watched(service):
+        return None
+    return Trial(_update(service)[1], tuple(sorted(task.id for task in _new_tasks(view, service))))
+
+
+def _update(service: Service) -> tuple[str, int]:
+    """Return what tells one update from the next."""
+    return service.id, service.update_status.started_at if service.update_status is not None else 0
+
+
+def _watched(service: Service) -> bool:
+    status = service.update_status
+    updating = status is not None and status.state is UpdateState.UPDATING and not status.failing
+    return updating and is_routed(service.spec.labels) and release(service.spec.labels).errors < 1
+
+
+def _proxies(view: View) -> list[str]:
+    ports = ((node.id, node.description) for node in view.all(Node))
+    return [id for id, description in ports if description.http_port or description.https_port]
+
+
+def _sum(found: Iterable[RequestUsage]) -> RequestUsage:
+    known = list(found)
+    return RequestUsage(sum(each.requests for each in known), sum(each.failed for each in known))
+
+
+def _record(tx: Transaction, service: Service, words: str) -> None:
+    found = tx.get(Service, service.id)
+    if found is not None and found.version == service.version and found.update_status is not None:
+        tx.update(replace(found, update_status=replace(found.update_status, failing=words, judged=True)))

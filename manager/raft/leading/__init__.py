@@ -1,0 +1,1 @@
+"""What only Raft's leader does: it appends, replicates, changes members and hands over."""

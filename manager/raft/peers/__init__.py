@@ -1,0 +1,1 @@
+"""Raft's members, their messages, and the connections between them."""

@@ -1,0 +1,102 @@
+"""This module measures how long the log's latest syncs took."""
+
+from collections import deque
+from dataclasses import dataclass
+from pathlib import Path
+
+from cluster.seams import Clock
+from manager.raft.storage.disk import AppendFile, Disk, ReadFile
+
+KEPT = 512
+"""The latency is computed over this many syncs."""
+
+
+@dataclass(frozen=True, slots=True)
+class SyncLatency:
+    """These are percentiles of the latest syncs, in nanoseconds; they are zero before the first."""
+
+    count: int = 0
+    p50: int = 0
+    p99: int = 0
+
+
+class TimedDisk:
+    """This disk measures the syncs of log files, but not of snapshots, as nobody waits for those."""
+
+    def __init__(self, disk: Disk, clock: Clock) -> None:
+        self._disk = disk
+        self._clock = clock
+        self._syncs: deque[int] = deque(maxlen=KEPT)
+
+    def latency(self) -> SyncLatency:
+        """Return the latency of the latest syncs. This may be called from another thread."""
+        taken = sorted(self._syncs.copy())
+        if not taken:
+            return SyncLatency()
+        count = len(taken)
+        return SyncLatency(count, taken[count // 2], taken[min(count - 1, count * 99 // 100)])
+
+    def _timed(self, path: Path, file: AppendFile) -> AppendFile:
+        is_log = path.name.startswith("log.") or path.name == "new.log"
+        return _TimedFile(file, self._clock, self._syncs) if is_log else file
+
+    def make_directory(self, path: Path) -> None:
+        """Create a directory on the wrapped disk."""
+        self._disk.make_directory(path)
+
+    def exists(self, path: Path) -> bool:
+        """Return whether a file exists on the wrapped disk."""
+        return self._disk.exists(path)
+
+    def list_files(self, directory: Path) -> list[str]:
+        """List a directory of the wrapped disk."""
+        return self._disk.list_files(directory)
+
+    def open_read(self, path: Path) -> ReadFile:
+        """Open a file of the wrapped disk for reading."""
+        return self._disk.open_read(path)
+
+    def create(self, path: Path) -> AppendFile:
+        """Create a file, whose syncs are measured if it is a log."""
+        return self._timed(path, self._disk.create(path))
+
+    def open_append(self, path: Path) -> AppendFile:
+        """Open a file for appending, with its syncs measured if it is a log."""
+        return self._timed(path, self._disk.open_append(path))
+
+    def rename(self, source: Path, target: Path) -> None:
+        """Rename a file on the wrapped disk."""
+        self._disk.rename(source, target)
+
+    def sync_directory(self, directory: Path) -> None:
+        """Sync a directory of the wrapped disk."""
+        self._disk.sync_directory(directory)
+
+    def remove(self, path: Path) -> None:
+        """Remove a file from the wrapped disk."""
+        self._disk.remove(path)
+
+    def allocate(self, path: Path, size: int) -> None:
+        """Allocate space for a file on the wrapped disk."""
+        self._disk.allocate(path, size)
+
+
+class _TimedFile:
+    def __init__(self, file: AppendFile, clock: Clock, syncs: deque[int]) -> None:
+        self._file = file
+        self._clock = clock
+        self._syncs = syncs
+
+    def write(self, data: bytes) -> None:
+        self._file.write(data)
+
+    def sync(self) -> None:
+        begun = self._clock.monotonic()
+        self._file.sync()
+        self._syncs.append(self._clock.monotonic() - begun)
+
+    def truncate(self, size: int) -> None:
+        self._file.truncate(size)
+
+    def close(self) -> None:
+        self._file.close()

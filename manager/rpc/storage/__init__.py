@@ -1,0 +1,1 @@
+"""The nodes' requests about volumes, and live migration."""

@@ -1,0 +1,107 @@
+"""This module answers the nodes' requests about sync volumes (`manager.sync_volumes`)."""
+
+from collections.abc import Callable
+
+from cluster.errors import Conflict
+from cluster.objects import ReplicatedVolume, Task
+from cluster.objects.formats import SYNC_REPLICATION
+from cluster.rbac import SHOAL
+from cluster.volumes.replicated import Answer, Mounted, Mounting, Use, options, volumes_of
+from cluster.volumes.sync import Order, Report
+from manager.api.access import Access
+from manager.replicated_volumes import operations
+from manager.replicated_volumes.sync_admission import check_possible
+from manager.rpc.storage import volume_records
+from manager.store import Transaction, View
+from manager.store.format import allows, check_allows
+from manager.sync_volumes import foreign, records, restored, tasks
+from manager.sync_volumes.orders import no_order
+from manager.sync_volumes.refill import after_conversion
+from manager.sync_volumes.reports import reported
+
+Decision = tuple[ReplicatedVolume | None, Order | Answer | Mounted]
+
+
+async def report(access: Access, node_id: str, received: Report) -> Order | Answer | Mounted:
+    """Record a node's report, and return its order."""
+
+    def decide(view: View, volume: ReplicatedVolume | None) -> Decision:
+        now, said = access.clock.now(), received if volume else restored.as_brought(view, received)
+        if volume is None and _may_create(view) and not records.unsupported(view, said.volume, node_id):
+            volume = restored.found(view, node_id, said, now)
+        if volume is None:
+            return volume, no_order(said.volume)
+        if foreign.is_foreign(view, volume, node_id, said):
+            return foreign.answered(view, volume, node_id, said, now)
+        if volume.sync is None and _may_create(view):
+            volume = restored.converted(view, volume, node_id, said, now)
+        if volume.sync is None:
+            return volume, after_conversion(volume, node_id, said)
+        return reported(view, volume, node_id, said, now)
+
+    return await _decided(access, received.volume, decide)
+
+
+async def use(access: Access, node_id: str, asked: Use, *, starts: bool) -> Order | Answer | Mounted:
+    """Answer a task that is being prepared, or that `starts`. Raises Conflict."""
+
+    def decide(view: View, volume: ReplicatedVolume | None) -> Decision:
+        task, now = view.get(Task, asked.task_id), access.clock.now()
+        wants = volumes_of(task).get(asked.volume) if task is not None and task.node_id == node_id else None
+        if task is None or wants is None or task.desired_state.stops or task.status.state.terminal:
+            raise Conflict(f"task {asked.task_id} is not to use volume {asked.volume} on this node")
+        if volume is None:
+            _check_managers(view)
+        known = tasks.admitted(view, volume, asked.volume, wants, task, now)
+        if isinstance(known, Answer):
+            return volume, known
+        if why := tasks.no_room(view, known, task, asked.spare, new=volume is None):
+            return volume, Answer(wait=why, sync=True)
+        return (tasks.take if starts else tasks.find)(view, known, task, now)
+
+    return await _decided(access, asked.volume, decide)
+
+
+async def create(access: Access, node_id: str, asked: Mounting) -> Order | Answer | Mounted:
+    """Create a volume for a container that is no task. Raises ShoalError."""
+
+    def decide(view: View, volume: ReplicatedVolume | None) -> Decision:
+        if volume is None:
+            _check_managers(view)
+            check_possible(view, asked.volume, node_id=node_id)
+            wants = options(asked.options)._replace(labels=tuple(sorted(asked.labels.items())))
+            volume = records.created(view, asked.volume, wants, node_id, access.clock.now())
+        elif not operations.exists(volume):
+            raise Conflict(f"volume {asked.volume} is being removed: try again when that is done")
+        return volume, operations.mounted(view, volume, node_id)
+
+    return await _decided(access, asked.volume, decide)
+
+
+async def _decided(
+    access: Access, name: str, decide: Callable[[View, ReplicatedVolume | None], Decision]
+) -> Order | Answer | Mounted:
+    """Answer from a confirmed state; if the record changes, only once Raft has committed that."""
+    view = await access.confirmed()
+    known = view.get(ReplicatedVolume, name)
+    after, said = decide(view, known)
+    if after == known:
+        return said
+
+    def write(tx: Transaction) -> Order | Answer | Mounted:
+        before = tx.get(ReplicatedVolume, name)
+        after, said = decide(tx, before)
+        if after is not None:
+            volume_records.put(tx, before, after, by=SHOAL)
+        return said
+
+    return await access.store.update_retrying(write)
+
+
+def _may_create(view: View) -> bool:
+    return allows(view, SYNC_REPLICATION) and not volume_records.older_managers(view)
+
+
+def _check_managers(view: View) -> None:
+    check_allows(view, SYNC_REPLICATION)
+    volume_records.check_managers(view)

@@ -1,0 +1,1 @@
+"""Running a task on this host: its image, files, container, health and hooks."""

@@ -1,0 +1,439 @@
+"""The task executor runs tasks on this host with its images, volumes, network plane and runtime."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from cluster.errors import NotFound, ShoalError
+from cluster.extensions.network_policy import policy as network_policy
+from cluster.extensions.publish import places
+from cluster.networks.drivers import BRIDGE, HOST, NONE, OVERLAY
+from cluster.objects import Config, ContainerStatus, NodeDescription, Secret, Task
+from cluster.protocol.dataplane import NetworkRecord
+from cluster.rbac import STACK
+from cluster.seams import Clock
+from cluster.spec import ContainerSpec, PortConfig
+from cluster.telemetry.tracing import Tracer, of_task
+from cluster.values.ports import Protocol
+from cluster.volumes.replicated import volumes_of
+from netplane.model import DNS, Attachment, HostPort, Mode, SandboxSpec
+from netplane.plane import NetPlane
+from worker.agent.execution.cluster_volumes import ClusterVolumes, as_binds, no_volumes, with_devices
+from worker.agent.execution.container import (
+    NetworkFiles,
+    container_config,
+    extra_hosts,
+    filled_mount,
+    hostname,
+    own_environment,
+    with_owner,
+)
+from worker.agent.execution.container_health import ContainerHealth
+from worker.agent.execution.files import TaskFiles
+from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
+from worker.agent.execution.node_access import Access, granted
+from worker.agent.execution.readiness import readiness_of
+from worker.agent.execution.task_images import TaskImages, credential
+from worker.agent.execution.template import Template
+from worker.agent.executor import ContainerPresence, Ended, Started, TaskFailed, TaskRejected
+from worker.containers.one_offs import OneOffs
+from worker.images.model import Image
+from worker.images.store import ImageStore
+from worker.interface_options import interface_options
+from worker.logs.rotation import bounded
+from worker.model.container import ContainerState, MountPoint
+from worker.model.container import ContainerStatus as RuntimeStatus
+from worker.model.id_map import HOST_NETWORK
+from worker.model.task_ids import container_id, task_id_of
+from worker.replicated_volumes.live_migration import LiveMigrations
+from worker.replicated_volumes.volumes import ReplicatedVolumes
+from worker.runtime.runtime import Runtime
+from worker.volumes.bound_folder import prepare_folders
+from worker.volumes.mounts import anonymous_targets, resolve_mounts
+from worker.volumes.store import VolumeStore
+
+__all__ = ["TaskExecutor", "credential"]
+
+_KILLED = 128 + 9
+
+
+class TaskExecutor:
+    """This class implements `executor.Executor` on the real host."""
+
+    def __init__(
+        self,
+        *,
+        images: ImageStore,
+        runtime: Runtime,
+        network: NetPlane,
+        volumes: VolumeStore,
+        networks: Callable[[], Mapping[str, NetworkRecord]],
+        secrets: Callable[[], Mapping[str, Secret]],
+        configs: Callable[[], Mapping[str, Config]],
+        describe: Callable[[], NodeDescription],
+        cdi_folders: Callable[[], Sequence[str]],
+        clock: Clock,
+        tracer: Tracer,
+        following: ReplicatedVolumes,
+        moves: LiveMigrations,
+        one_offs: OneOffs,
+        keep_log: Callable[[Task], Awaitable[None]],
+        cluster_volumes: ClusterVolumes = no_volumes,
+        teams: Callable[[], Collection[str]] = frozenset,
+    ) -> None:
+        """`teams` tells which stacks are a team's."""
+        self._images = images
+        self._task_images = TaskImages(images, tracer, teams)
+        self._runtime = runtime
+        self._network = network
+        self._volumes = volumes
+        self._networks = networks
+        self._secrets = secrets
+        self._configs = configs
+        self._describe = describe
+        self._cdi_folders = cdi_folders
+        self._clock = clock
+        self._tracer = tracer
+        self._cluster_volumes = cluster_volumes
+        self._following = following
+        self._moves = moves
+        self._one_offs = one_offs
+        self._keep_log = keep_log
+        self._health = ContainerHealth(runtime, network, clock)
+        self._ports: dict[str, tuple[PortConfig, ...]] = {}
+
+    async def prepare(self, task: Task) -> None:
+        """Pull the image, and create the network namespace and the container."""
+        spec = task.spec.container_spec
+        if spec is None:
+            raise TaskRejected("the task has no container to run")
+        assigned, trace = task.status.timestamp, of_task(task.trace, task.id)
+        self._tracer.past("assign", trace, assigned, self._clock.now(), {"shoal.node": task.node_id})
+        access = await asyncio.to_thread(
+            granted,
+            task.service_labels,
+            remapped=self._runtime.defaults.ids is not None,
+            cdi_folders=self._cdi_folders(),
+        )
+        template = Template(task, self._describe())
+        image = await self._task_images.get(task, spec.image)
+        try:
+            await self._following.prepare(task)
+        except (ShoalError, OSError) as error:
+            raise TaskRejected(f"copying its volumes: {error}") from error
+        try:
+            with self._images.held(image):
+                await self._create(task, spec, image, template, access)
+        except OSError as error:
+            await self._discard(task)
+            raise TaskRejected(f"preparing the container: {error}") from error
+        except BaseException:
+            # Also when cancelled: whoever prepares again starts from nothing.
+            await asyncio.shield(self._discard(task))
+            raise
+
+    async def _create(
+        self, task: Task, spec: ContainerSpec, image: Image, template: Template, access: Access
+    ) -> None:
+        await self._clear(container_id(task.id))
+        variables = {k: v for k, v in own_environment(spec, template).items() if v is not None}
+        payloads = TaskFiles(task, self._secrets(), self._configs(), variables, template)
+        files, secrets = payloads.in_memory(), payloads.variables()
+        volumes = await self._cluster_volumes(task) if task.volumes else {}
+        access = with_devices(access, task, volumes)
+        mounts = await self._resolve_mounts(task, spec, image, template, volumes)
+        trace = of_task(task.trace, task.id)
+        with self._tracer.span("set up network", trace):
+            network = await self._sandbox(task, spec, template)
+        now = self._clock.now()
+        config = container_config(task, image, network, mounts, files, template, access, now)
+        if task.bounded_log:
+            config = replace(
+                config, log=bounded(config.log if config.log.driver else self._runtime.defaults.log)
+            )
+        with self._tracer.span("create container", trace):
+            await self._runtime.create(
+                replace(config, ids=self._runtime.defaults.ids, secret_variables=secrets)
+            )
+
+    async def take_over(self, task: Task) -> None:
+        """Fetch the data of the task's replicated volumes, or the memory of the task that it replaces. A
+        one-off waits for its client instead."""
+        if task.one_off is not None:
+            if not await self._one_offs.comes(container_id(task.id)):
+                raise TaskFailed("no client has attached")
+            return
+        try:
+            await self._following.take_over(task)
+            await self._moves.take_over(task)
+        except (ShoalError, OSError) as error:
+            raise TaskFailed(str(error)) from error
+
+    async def start(self, task: Task) -> Started:
+        """Start the container."""
+        identifier = container_id(task.id)
+        state = self._state(identifier)
+        if state is None:
+            raise TaskFailed("the container is gone")
+        if not state.running:
+            if readiness_of(task) is not None and not self._moves.goes_on(identifier):
+                await self._network.close_ports(identifier)
+            try:
+                with (
+                    self._tracer.span("start container", of_task(task.trace, task.id)),
+                    self._moves.taken(identifier) as memory,
+                ):
+                    names = (point.volume_name for point in self._runtime.get(identifier)[0].mounts)
+                    async with self._following.gate.starting(names, volumes_of(task)):
+                        created = self._one_offs.on_creation(identifier) if task.one_off else None
+                        await self._runtime.start_container(identifier, created=created, checkpointed=memory)
+            except ShoalError as error:
+                await self._network.remove_sandbox(identifier)
+                raise TaskFailed(str(error), self._container_status(identifier)) from error
+        self._note_use(task)
+        try:
+            await self._moves.arrived(identifier)
+        except ShoalError as error:
+            await self._runtime.stop(identifier, 0)
+            await self._network.remove_sandbox(identifier)
+            raise TaskFailed(str(error), self._container_status(identifier)) from error
+        return Started(
+            self._container_status(identifier),
+            self._ports.get(task.id, ()),
+            self._moves.how_it_began(identifier),
+        )
+
+    async def healthy(self, task: Task) -> bool | None:
+        """Run the post-start hooks, then wait for the first result of the health and readiness checks."""
+        identifier = container_id(task.id)
+        if self._moves.goes_on(identifier):  # it was all that before
+            return True
+        try:
+            await after_start(self._runtime, identifier, hooks_of(task).post_start, self._clock)
+        except HookFailed as error:
+            raise TaskFailed(str(error), (await self.stop(task)).container) from error
+        return await self._health.first(identifier, readiness_of(task))
+
+    async def unhealthy(self, task: Task) -> None:
+        """Return once the health check fails, and remove the task from this node's load balancer. A one-off
+        has no health check, but needs its client."""
+        watch = self._health.unhealthy if task.one_off is None else self._one_offs.abandoned
+        await watch(container_id(task.id))
+
+    async def turned(self, task: Task, *, ready: bool) -> None:
+        """Return when the readiness check's result differs from `ready`."""
+        await self._health.turned(container_id(task.id), readiness_of(task), ready=ready)
+
+    async def wait(self, task: Task) -> Ended:
+        """Wait for the container's exit and remove its sandbox; the container stays for its logs."""
+        identifier = container_id(task.id)
+        state = await self._runtime.wait(identifier)
+        fenced = self._following.fenced(task) if state.exit_code == _KILLED else ""
+        await self._network.remove_sandbox(identifier)
+        return Ended(self._container_status(identifier), fenced or _error(state))
+
+    async def stop(self, task: Task) -> Ended:
+        """Remove the task from the load balancer, run its pre-stop hooks, and stop its container."""
+        identifier = container_id(task.id)
+        state = self._state(identifier)
+        if state is None:
+            await self._network.remove_sandbox(identifier)
+            return Ended(ContainerStatus(container_id=identifier))
+        if state.running and await self._moves.ends(task.id):
+            state = await self._runtime.wait(identifier)
+        elif state.running:
+            await self._network.withdraw(identifier)
+            spec = task.spec.container_spec or ContainerSpec()
+            grace = self._runtime.get(identifier)[0].stop_grace_ns
+            grace = grace if spec.stop_grace_period is None else spec.stop_grace_period
+            hooks = hooks_of(task).pre_stop
+            left = await before_stop(self._runtime, identifier, hooks, grace, self._clock)
+            await self._runtime.stop(identifier, left)
+            state = await self._runtime.wait(identifier)
+        await self._network.remove_sandbox(identifier)
+        return Ended(self._container_status(identifier), _error(state))
+
+    async def remove(self, task: Task) -> None:
+        """Remove the task's container, sandbox and anonymous volumes; its log is archived."""
+        await self._keep_log(task)
+        await self._discard(task)
+        await self._one_offs.forget(container_id(task.id))
+        self._ports.pop(task.id, None)
+
+    async def find(self, task: Task) -> ContainerPresence:
+        """Return the state of the task's container, as after a restart."""
+        state = self._state(container_id(task.id))
+        if state is None:
+            return ContainerPresence.NOTHING
+        if state.running:
+            self._note_use(task)  # a release that keeps no such record may have started it
+            return ContainerPresence.RUNNING
+        return ContainerPresence.CREATED if state.status is RuntimeStatus.CREATED else ContainerPresence.ENDED
+
+    def remains(self) -> Sequence[str]:
+        """Return the ids of the tasks that have containers here, read from the containers' labels."""
+        return [task_id for config, _ in self._runtime.list() if (task_id := task_id_of(config))]
+
+    # --- parts --------------------------------------------------------------------------------------------
+
+    def _note_use(self, task: Task) -> None:
+        for point in self._runtime.get(container_id(task.id))[0].mounts:
+            if point.volume_name and not point.read_only:
+                self._volumes.note_use(point.volume_name, task.created_at)
+
+    async def _sandbox(self, task: Task, spec: ContainerSpec, template: Template) -> NetworkFiles:
+        networks = self._networks()
+        drivers = {a.network_id: _driver(networks, a.network_id) for a in task.networks}
+        names = {id: record.name for id, record in networks.items()}
+        identifier = container_id(task.id)
+        mode = Mode.PRIVATE
+        ids = self._runtime.defaults.ids
+        if HOST in drivers.values():
+            if ids is not None:
+                raise TaskRejected(HOST_NETWORK)
+            mode = Mode.HOST
+        elif NONE in drivers.values():
+            mode = Mode.NONE
+        attachments = tuple(
+            Attachment(
+                # The predefined one is each node's; others of the driver are made for the cluster.
+                network_id=BRIDGE if names.get(a.network_id) == BRIDGE else a.network_id,
+                address=a.addresses[0] if a.addresses else "",
+                aliases=a.aliases,
+                **interface_options(a.driver_opts),
+            )
+            for a in task.networks
+        ) or (Attachment(network_id=BRIDGE),)
+        dns = spec.dns_config
+        ports = [
+            port
+            for port in (task.endpoint.spec.ports or () if task.endpoint else ())
+            if port.publish_mode == "host"
+        ]
+        owner = await self._runtime.user_namespace(ids)
+        sandbox = await self._network.create_sandbox(
+            SandboxSpec(
+                id=identifier,
+                hostname=hostname(spec, template, identifier),
+                mode=mode,
+                attachments=attachments if mode is Mode.PRIVATE else (),
+                host_ports=tuple(
+                    HostPort(
+                        protocol=Protocol(port.protocol),
+                        published=port.published_port,
+                        target=port.target_port,
+                        at=places(task.service_labels, port.protocol, port.published_port),
+                    )
+                    for port in ports
+                )
+                if mode is Mode.PRIVATE
+                else (),
+                dns=DNS(
+                    servers=tuple(dns.nameservers or ()) if dns else (),
+                    search=tuple(dns.search or ()) if dns else (),
+                    options=tuple(dns.options or ()) if dns else (),
+                ),
+                task_id=task.id,
+                service_id=task.service_id,
+                stack=(task.service_labels or {}).get(STACK, ""),
+                allow=network_policy(task.service_labels),
+                extra_hosts=extra_hosts(spec),
+                user_namespace=owner.path if owner else None,
+            )
+        )
+        self._ports[task.id] = tuple(
+            replace(port, published_port=bound.published)
+            for port, bound in zip(ports, sandbox.ports, strict=False)
+        )
+        return NetworkFiles(
+            netns=str(sandbox.netns or ""),
+            resolv_conf=sandbox.resolv_conf,
+            hosts=sandbox.hosts,
+            hostname=self._describe().hostname,
+        )
+
+    async def _resolve_mounts(
+        self,
+        task: Task,
+        spec: ContainerSpec,
+        image: Image,
+        template: Template,
+        volumes: Mapping[str, Path],
+    ) -> tuple[MountPoint, ...]:
+        mounts = [
+            with_owner(filled_mount(mount, template), task) for mount in as_binds(spec.mounts or (), volumes)
+        ]
+        images = {
+            mount.source: await self._task_images.get(task, mount.source)
+            for mount in mounts
+            if mount.type == "image"
+        }
+        own = volumes_of(task)
+        try:
+            await self._following.gate.admit((each for each in mounts if each.source not in own), ask=False)
+            points = resolve_mounts(
+                container_id(task.id), mounts, image.config.volumes, self._volumes, images
+            )
+        except ShoalError as error:
+            raise TaskRejected(str(error)) from error
+        files = [each.file.name for each in spec.configs or () if each.file]
+        files += [each.file.name for each in spec.secrets or () if each.file]
+        with suppress(OSError):  # the start says what is still in the way
+            prepare_folders(mounts, points, files)
+        return points
+
+    async def _discard(self, task: Task) -> None:
+        identifier = container_id(task.id)
+        await self._clear(identifier)
+        self._volumes.release(identifier, remove_own=True)
+
+    async def _clear(self, identifier: str) -> None:
+        try:
+            if self._state(identifier) is not None:
+                await self._runtime.remove(identifier, force=True)
+        finally:
+            await self._network.remove_sandbox(identifier)
+
+    def _state(self, identifier: str) -> ContainerState | None:
+        try:
+            return self._runtime.get(identifier)[1]
+        except NotFound:
+            return None
+
+    def _container_status(self, identifier: str) -> ContainerStatus:
+        state = self._state(identifier)
+        if state is None:
+            return ContainerStatus(container_id=identifier)
+        return ContainerStatus(
+            container_id=identifier,
+            pid=state.pid,
+            exit_code=state.exit_code,
+            addresses=self._own_addresses(identifier),
+            anonymous_volumes=anonymous_targets(self._runtime.get(identifier)[0].mounts, self._volumes),
+        )
+
+    def _own_addresses(self, identifier: str) -> dict[str, tuple[str, ...]]:
+        """The addresses that this node gave, in networks of the cluster that leave them to the nodes."""
+        sandbox = self._network.sandboxes().get(identifier)
+        networks = self._networks()
+        found: dict[str, tuple[str, ...]] = {}
+        for network_id, address in sandbox.addresses.items() if sandbox is not None else ():
+            record = networks.get(network_id)
+            if record is not None and record.driver != OVERLAY:
+                both = (address, sandbox.addresses6.get(network_id, "")) if sandbox is not None else ()
+                found[network_id] = tuple(each for each in both if each)
+        return found
+
+
+def _driver(networks: Mapping[str, NetworkRecord], network_id: str) -> str:
+    record = networks.get(network_id)
+    return record.driver if record is not None else ""
+
+
+def _error(state: ContainerState) -> str:
+    if state.oom_killed:
+        return f"task: non-zero exit ({state.exit_code}): out of memory"
+    return state.error

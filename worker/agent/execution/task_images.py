@@ -1,0 +1,97 @@
+"""This module finds the images of tasks, on this node or in their registries."""
+
+from collections.abc import Callable, Collection
+
+from cluster.errors import InvalidArgument, NotFound, ShoalError
+from cluster.objects import Task
+from cluster.rbac import STACK
+from cluster.telemetry.tracing import Tracer, of_task
+from cluster.values.cluster_images import pinned, short
+from cluster.values.logins import bound, login_for
+from cluster.values.reference import Reference
+from worker.agent.execution.pull_errors import told
+from worker.agent.executor import TaskRejected
+from worker.images.background import SharedWork
+from worker.images.distribution.auth import RegistryAuth
+from worker.images.errors import RegistryError
+from worker.images.model import Image
+from worker.images.private import may_use
+from worker.images.store import ImageStore
+from worker.images.transfer.tag_checks import follows_registry, warn_unchecked
+
+
+class TaskImages:
+    """TaskImages provides the images that a task runs or mounts. `teams` returns the teams' stacks."""
+
+    def __init__(self, images: ImageStore, tracer: Tracer, teams: Callable[[], Collection[str]]) -> None:
+        self._images = images
+        self._tracer = tracer
+        self._teams = teams
+        self._pulls = SharedWork()
+
+    async def get(self, task: Task, name: str) -> Image:
+        """Return the image, pulled unless it is here, current and the task's to use. Raises TaskRejected.
+
+        A registry that is away must not stop a failover, so the node's image of a tag serves then. For a
+        team, the private image of others is not here: the refusal is that of a node without it.
+        """
+        reference = Reference.parse(name)
+        stack = task.service_labels.get(STACK, "")
+        if of_cluster := pinned(name):
+            return await self._of_cluster(task, of_cluster, stack)
+        if (image := self._usable(name, stack)) is not None and not follows_registry(image, reference):
+            return image
+        node_login = stack not in self._teams() or self._images.helpers.granted(stack, reference)
+        auth, digest = None, ""
+        try:
+            try:
+                auth = credential(task, reference)
+            except InvalidArgument:
+                if image is None:
+                    raise
+            if image is not None:
+                digest = await self._images.newer(image, reference, auth, node_login=node_login)
+                if not digest and (image := self._usable(name, stack)) is not None:  # it may be gone by now
+                    return image
+
+            async def pull() -> Image:
+                try:
+                    return await self._images.pull(name, auth=auth, stack=stack, node_login=node_login)
+                except RegistryError as error:
+                    if (old := self._usable(name, stack)) is None:
+                        raise
+                    warn_unchecked(reference, str(error))
+                    return old
+
+            told_as = {"container.image.name": reference.familiar}
+            with self._tracer.span("pull image", of_task(task.trace, task.id), told_as):
+                if not digest:
+                    return await pull()
+                return await self._pulls.do((name, digest, auth, stack), lambda _: pull())
+        except (ShoalError, OSError) as error:
+            raise TaskRejected(told(error, reference.familiar, auth, task.service_name)) from error
+
+    async def _of_cluster(self, task: Task, reference: str, stack: str) -> Image:
+        """Return a cluster image, fetched from its holders unless it is here. Raises TaskRejected."""
+        try:
+            if (image := self._usable(reference, stack)) is not None:
+                return image
+            with self._tracer.span(
+                "pull image", of_task(task.trace, task.id), {"container.image.name": reference}
+            ):
+                await self._images.copies.fetch(reference)
+            return self._images.get(reference)
+        except (ShoalError, OSError) as error:
+            raise TaskRejected(f"can't fetch image {short(reference)}: {error}") from error
+
+    def _usable(self, name: str, stack: str) -> Image | None:
+        try:
+            image = self._images.get(name)
+        except NotFound:
+            return None
+        return image if may_use(image.private_to, stack, self._teams) else None
+
+
+def credential(task: Task, reference: Reference) -> RegistryAuth | None:
+    """Return the service's credential if it is for the registry of `reference`. Raises InvalidArgument."""
+    return RegistryAuth.decode(login_for(bound(task.registry_auth, task.spec.image), reference.name))

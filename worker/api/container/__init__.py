@@ -1,0 +1,1 @@
+"""Routes of single containers, and their JSON."""

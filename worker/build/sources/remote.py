@@ -1,0 +1,18 @@
+"""This module fetches a remote build context: a Git repository, an archive or a lone Dockerfile."""
+
+import asyncio
+from collections.abc import Mapping
+from pathlib import Path
+
+from worker.build.sources import context
+from worker.build.sources.fetching import Fetcher, is_git
+from worker.build.sources.git import KEEP_GIT_DIR
+
+
+async def fetch(url: str, place: Path, arguments: Mapping[str, str] | None = None) -> Path:
+    """Fetch a context below the empty directory `place`, and return its path. The build's `arguments` may ask
+    to keep `.git`. Raises ShoalError, OSError."""
+    keep_git = (arguments or {}).get(KEEP_GIT_DIR, "").lower() in ("1", "t", "true")
+    found = await Fetcher().fetch(url, place, keep_git=keep_git)
+    path = found.folder / found.name
+    return path if is_git(url) else await asyncio.to_thread(context.unpack_file, path)

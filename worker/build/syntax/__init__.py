@@ -1,0 +1,1 @@
+"""A Dockerfile's syntax: instructions, stages, mounts, modes and patterns."""

@@ -1,0 +1,1 @@
+"""A container's GPUs and other devices, by the Container Device Interface."""

@@ -1,0 +1,1 @@
+"""What a running container uses and has changed: `docker stats`, `top` and `diff`."""

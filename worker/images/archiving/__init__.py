@@ -1,0 +1,1 @@
+"""Image archives: `docker load`, `save` and `import`."""

@@ -1,0 +1,1 @@
+"""Layers as tar streams: compressing, reading, unpacking and making them."""

@@ -1,0 +1,1 @@
+"""Pulls and pushes, from and to registries and other nodes."""

@@ -1,0 +1,1 @@
+"""How a volume's files are copied: rsync, reflinks, and the streams between nodes."""

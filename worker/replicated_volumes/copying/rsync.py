@@ -1,0 +1,68 @@
+"""This module runs both ends of rsync, as child processes that talk through a stream between nodes.
+
+The node with the content runs rsync's server, which can read this one folder and write nothing; the other end
+can't name a path or a command.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+
+from worker.replicated_volumes.copying.pipes import CopyFailed, Stream, run, speak
+from worker.runtime.spawn import find_program
+
+__all__ = ["CopyFailed", "Stream", "give", "mirror", "take"]
+
+_VANISHED = 24
+"""rsync's exit code when files were deleted while they were read."""
+_PARTIAL = 23
+"""rsync's exit code when some files were not copied, such as one that shrank while it was read."""
+_BETWEEN = "{ cat <&3; kill $$; } 4>&- 2>&- & exec cat >&4 3<&-"
+"""What rsync starts in place of a connection: descriptors 3 and 4 are this process's sockets. When the other
+node is through, rsync has to see the end, and when rsync is, this process."""
+_OPTIONS = (
+    *("--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids", "--delete"),
+    *("--one-file-system", "--no-motd", "--timeout=60"),
+    "--modify-window=-1",  # compare times to the nanosecond; by default whole seconds count
+)
+
+
+async def give(folder: Path, stream: Stream) -> None:
+    """Let the other node read a folder. Raises CopyFailed, OSError."""
+    # On a tmpfs, so that a full disk does not keep the data here.
+    with NamedTemporaryFile("w", prefix="shoal-rsyncd-", dir="/run") as config:
+        config.write(
+            "use chroot = yes\nnumeric ids = yes\nuid = 0\ngid = 0\nread only = yes\nlist = no\n"
+            f"log file = /dev/null\n[volume]\npath = {folder}\n"
+        )
+        config.flush()
+        await speak((find_program("rsync"), f"--config={config.name}", "--server", "--daemon", "."), stream)
+
+
+async def take(stream: Stream, target: Path, like: Sequence[Path], *, changing: bool) -> None:
+    """Make the folder `target` as the other node's. What is the same in the folders `like` costs no
+    transfer and no space. Raises CopyFailed, OSError.
+
+    Args: changing: the other folder is in use, so files may go while they are read.
+    """
+    command = (
+        *("sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null', "sh"),
+        *(find_program("rsync"), *_OPTIONS, *(f"--link-dest={each}" for each in like)),
+        *("rsync://shoal/volume/", f"{target}/"),
+    )
+    code, said = await speak(command, stream, {"RSYNC_CONNECT_PROG": _BETWEEN})
+    if code and not (changing and code == _VANISHED):
+        raise CopyFailed(_reason(said) or f"rsync ended with exit code {code}")
+
+
+async def mirror(source: Path, target: Path, *, changing: bool) -> None:
+    """Mirror one local folder into another, in part if it is `changing`. Raises CopyFailed."""
+    command = (find_program("rsync"), *_OPTIONS, f"{source}/", f"{target}/")
+    await run(command, (0, _PARTIAL, _VANISHED) if changing else (0,))
+
+
+def _reason(said: str) -> str:
+    """Return the first complaint; rsync's last words only name its exit code."""
+    lines = [line.strip() for line in said.splitlines() if line.strip()]
+    causes = [line for line in lines if not line.startswith("rsync error:")]
+    return (causes or lines or [""])[0].removeprefix("rsync: ")

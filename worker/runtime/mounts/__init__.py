@@ -1,0 +1,1 @@
+"""What is mounted into a container, and the daemon's view of its files."""

@@ -1,0 +1,1 @@
+"""A container's cgroups, limits and devices."""

@@ -1,0 +1,187 @@
+"""This module detects the cgroup version, and finds, reads and removes containers' cgroups.
+
+The OCI runtime makes them and sets the limits. Shoal sees to it that they can be set, reads events, and
+removes what a power loss left.
+
+Containers' groups lie at the top of the tree, `/shoal/…`, as those of Docker's `cgroupfs` driver do, and not
+in the group of shoald's systemd unit: they outlive the unit, and no process could be started again in a group
+that holds them. systemd asks others to stay away from there (its CGROUP_DELEGATION.md), as it drops
+controllers that its own units don't need; `controllers` says why those of containers stay.
+"""
+
+import contextlib
+import errno
+import logging
+import os
+import time
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from worker.runtime.resources.controllers import LIMITS, ROOT, Controllers, Hierarchy, delegate
+
+log = logging.getLogger("shoal.runtime")
+
+_V1_NAMES = {"io": "blkio"}
+_PAUSES = [0.001 * 2**number for number in range(11)]
+"""Seconds between attempts to remove a group."""
+
+
+@dataclass(frozen=True)
+class Cgroups:
+    """Cgroups holds the machine's cgroup hierarchies. `unified` means version 2 only."""
+
+    unified: bool
+    mounts: tuple[Path, ...]
+
+    def directories(self, path: str) -> list[Path]:
+        """Return a cgroup's directory in every hierarchy."""
+        return [mount / path.lstrip("/") for mount in self.mounts]
+
+    def freezer(self, path: str) -> Path:
+        """Return the directory through which a cgroup is frozen."""
+        return (self.mounts[0] if self.unified else ROOT / "freezer") / path.lstrip("/")
+
+    def prepare(self, path: str) -> Controllers:
+        """Create a parent cgroup for containers, and return which controllers they can use.
+
+        Raises:
+            OSError: it can't be made.
+        """
+        if self.unified:
+            found = delegate(Hierarchy(self.mounts[0]), path)
+            group = self.mounts[0] / path.strip("/")
+            return replace(found, weights=_any(group, ("io.weight", "io.bfq.weight")))
+        mounted = {name for mount in self.mounts for name in mount.name.split(",")}
+        missing = {name for name in LIMITS if _V1_NAMES.get(name, name) not in mounted}
+        reason = "its hierarchy of cgroup version 1 is not mounted at /sys/fs/cgroup"
+        weights = any(_any(mount, ("blkio.weight", "blkio.bfq.weight")) for mount in self.mounts)
+        return Controllers(frozenset(LIMITS) - missing, dict.fromkeys(sorted(missing), reason), weights)
+
+    def swap_accounting(self) -> bool:
+        """Return whether the kernel limits swap; version 2 shows it once a cgroup has memory limits."""
+        if self.unified:
+            return any(self.mounts[0].glob("*/memory.swap.max"))
+        return any((mount / "memory.memsw.limit_in_bytes").exists() for mount in self.mounts)
+
+    def out_of_memory(self, path: str) -> bool:
+        """Return whether the OOM killer killed a process in the cgroup."""
+        name = "memory.events" if self.unified else "memory.oom_control"
+        base = ROOT if self.unified else ROOT / "memory"
+        try:
+            text = (base / path.lstrip("/") / name).read_text()
+        except OSError:
+            return False
+        return any(line.startswith("oom_kill ") and line.split()[1] != "0" for line in text.splitlines())
+
+    def remove(self, path: str) -> None:
+        """Remove a cgroup with everything below it, and kill what still runs in it. A cgroup that is still
+        busy after two seconds is left, with a warning."""
+        for pause in _PAUSES:
+            busy = [directory for directory in self.directories(path) if not _remove(directory)]
+            if not busy:
+                return
+            self.kill(path)
+            time.sleep(pause)
+        log.warning("control group is still in use", extra={"path": str(busy[0])})
+
+    def remove_if_empty(self, path: str) -> None:
+        """Remove a cgroup and its parents that hold nothing (any more)."""
+        for mount in self.mounts:
+            directory = mount / path.lstrip("/")
+            while directory != mount:
+                try:
+                    directory.rmdir()
+                except FileNotFoundError:
+                    pass
+                except OSError:
+                    break  # in use
+                directory = directory.parent
+
+    def children(self, path: str) -> set[str]:
+        """Return the names of a cgroup's direct children, over all hierarchies."""
+        found: set[str] = set()
+        for directory in self.directories(path):
+            try:
+                found.update(
+                    entry.name for entry in os.scandir(directory) if entry.is_dir(follow_symlinks=False)
+                )
+            except FileNotFoundError:
+                continue
+        return found
+
+    def processes(self, path: str) -> set[int]:
+        """Return the pids of all processes in a cgroup and below."""
+        seen: set[int] = set()
+        for directory in self.directories(path):
+            for procs in (directory, *directory.rglob("*/")) if directory.exists() else ():
+                try:
+                    seen.update(int(pid) for pid in (procs / "cgroup.procs").read_text().split())
+                except OSError:
+                    continue
+        return seen
+
+    def kill(self, path: str) -> None:
+        """SIGKILL every process in a cgroup (a container whose monitor is gone), paused ones too."""
+        for directory in self.directories(path):
+            thaw(directory)
+        for pid in self.processes(path) - {0, os.getpid()}:
+            try:
+                os.kill(pid, 9)
+            except ProcessLookupError:
+                continue
+
+
+def _any(group: Path, files: Iterable[str]) -> bool:
+    return any((group / name).exists() for name in files)
+
+
+def thaw(group: Path) -> None:
+    """Thaw a cgroup and those below it: with version 1 a frozen process can't be killed."""
+    for directory, _, files in os.walk(group):
+        for name, running in (("freezer.state", "THAWED"), ("cgroup.freeze", "0")):
+            if name in files:
+                with contextlib.suppress(OSError):  # it ends meanwhile
+                    Path(directory, name).write_text(running)
+
+
+def detect(root: Path = ROOT) -> Cgroups:
+    """Detect the cgroup hierarchies under /sys/fs/cgroup."""
+    if (root / "cgroup.controllers").exists():
+        return Cgroups(True, (root,))
+    # Symbolic links there (cpu → cpu,cpuacct) are second names.
+    mounts = tuple(
+        sorted(Path(entry.path) for entry in os.scandir(root) if entry.is_dir(follow_symlinks=False))
+    )
+    return Cgroups(False, mounts)
+
+
+def parent_path(asked: str) -> str:
+    """Return the path of a user's cgroup parent, given as a path from the root or as a systemd slice.
+
+    A slice's name tells where it lies: a-b.slice is in a.slice (systemd.slice(5)).
+    """
+    if asked.endswith(".slice") and "/" not in asked:
+        words = asked.removesuffix(".slice").split("-")
+        steps = ("-".join(words[: count + 1]) for count in range(len(words)))
+        return "".join(f"/{step}.slice" for step in steps)
+    return os.path.normpath("/" + asked.lstrip("/")).rstrip("/")
+
+
+def _remove(directory: Path) -> bool:
+    """False if it holds processes."""
+    try:
+        entries = [entry.path for entry in os.scandir(directory) if entry.is_dir(follow_symlinks=False)]
+    except FileNotFoundError:
+        return True
+    for entry in entries:
+        _remove(Path(entry))
+    try:
+        directory.rmdir()
+    except FileNotFoundError:
+        return True
+    except OSError as error:
+        if error.errno != errno.EBUSY:
+            raise
+        return False
+    return True

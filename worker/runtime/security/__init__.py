@@ -1,0 +1,1 @@
+"""A container's confinement: capabilities, seccomp, AppArmor and SELinux."""
