@@ -2,7 +2,7 @@
 
 An old path gives the very module that has the new path, and an old name the very object, each with a
 DeprecationWarning that names the new place. The table's header describes its lines. Those on arguments and
-members are carried out by shoal.earlier.
+members are carried out by shoal.released.
 """
 
 import os
@@ -112,7 +112,7 @@ def _adapt(name: str) -> None:
     """Give a module that has loaded, and its submodules so far, their old arguments and members."""
     for each in [each for each in _unadapted if each.startswith(name) and each in sys.modules]:
         if each == name or each[len(name)] == ".":
-            import_module("shoal.earlier.adapting").adapt(sys.modules[each], _unadapted.pop(each))
+            import_module("shoal.released.adapting").adapt(sys.modules[each], _unadapted.pop(each))
 
 
 class _Module(ModuleType):

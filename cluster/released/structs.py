@@ -4,4 +4,4 @@ import msgspec
 
 
 class Adaptable(msgspec.StructMeta):
-    """It changes nothing, but lets shoal.earlier adapt the constructor, which msgspec's own forbids."""
+    """It changes nothing, but lets shoal.released adapt the constructor, which msgspec's own forbids."""

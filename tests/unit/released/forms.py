@@ -65,7 +65,7 @@ def instance_attributes(method: Any) -> Iterator[str]:
 
 
 def unadapted(function: Any) -> Any:
-    """Return today's function, if shoal.earlier has put another in its place."""
+    """Return today's function, if shoal.released has put another in its place."""
     return vars(function).get("today", function) if isinstance(function, FunctionType) else function
 
 

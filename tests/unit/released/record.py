@@ -43,7 +43,7 @@ def recorded() -> dict[str, list[Name]]:
 def _public_names(code: Path) -> Iterator[tuple[str, dict[str, str]]]:
     """Import each module of a release, and yield it with the forms of its names."""
     for path in sorted(code.glob("*/**/*.py")):
-        if path.name != "__main__.py" and code / "shoal/earlier" not in path.parents:
+        if path.name != "__main__.py" and code / "shoal/released" not in path.parents:
             name = ".".join(path.relative_to(code).with_suffix("").parts).removesuffix(".__init__")
             module = import_module(name)
             assert module.__file__ == str(path)

@@ -119,4 +119,4 @@ def test_a_package_passes_on_the_adapted_function() -> None:
 def test_shoals_own_programs_load_no_adapter(command: tuple[str, ...]) -> None:
     done = subprocess.run([command[0], "-v", *command[1:]], capture_output=True, text=True, check=True)
     assert "import 'cluster.released'" in done.stderr
-    assert "shoal.earlier" not in done.stderr
+    assert "shoal.released" not in done.stderr

@@ -14,8 +14,8 @@ import pytest
 
 from cluster import released
 from cluster.seams import SystemClock
-from shoal.earlier.adapting import Member, named
-from shoal.earlier.calls import Calls
+from shoal.released.adapting import Member, named
+from shoal.released.calls import Calls
 from tests.support.releases import RELEASES
 from tests.unit.released import forms
 from tests.unit.released.record import recorded

@@ -43,7 +43,7 @@ from netplane.sandbox.namespaces import Namespaces
 from netplane.trace import firewalls
 from netplane.trace.model import Scene
 from netplane.trace.progress import Walk
-from shoal.earlier.dropping_chains import Dropping
+from shoal.released.dropping_chains import Dropping
 
 _STATE_NEW = 8
 

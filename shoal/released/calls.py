@@ -16,7 +16,7 @@ from inspect import Parameter, Signature
 from types import SimpleNamespace, UnionType
 from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
 
-from shoal.earlier.adapting import named
+from shoal.released.adapting import named
 
 _COLLECTIONS = (list, tuple, set, frozenset)
 _PLAIN = (*_COLLECTIONS, dict, str, bytes, int, float, type(None))

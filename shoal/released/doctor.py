@@ -7,7 +7,7 @@ from shoal import needs
 from shoal.doctor import checks
 from shoal.doctor import kernel as kernel_checks
 from shoal.doctor.machine import Machine, Place
-from shoal.earlier.probe import FEATURES, Probe
+from shoal.released.probe import FEATURES, Probe
 
 T = TypeVar("T")
 

@@ -12,7 +12,7 @@ from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec
 from cluster.values import quantities, text_file
 from shoal.cli.client import Json
 from shoal.cli.typed import typed
-from shoal.earlier.merging import merge
+from shoal.released.merging import merge
 from shoal.stack import (
     compose_file,
     deploy_section,

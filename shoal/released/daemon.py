@@ -20,7 +20,7 @@ from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.swarm import requests
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.node import SwarmNode
-from shoal.earlier.volumes import watchdog
+from shoal.released.volumes import watchdog
 from worker.engine import Engine
 from worker.images.store import ImageStore
 from worker.replicated_volumes.live_migration import LiveMigrations

@@ -104,7 +104,7 @@ def _adapted(
 
     @cache
     def calls() -> Any:
-        return named("shoal.earlier.calls:Calls")(title, today, cls, forms)
+        return named("shoal.released.calls:Calls")(title, today, cls, forms)
 
     def call(*args: Any, **kwargs: Any) -> Any:
         return (today if _is_own(sys._getframe().f_back) else calls())(*args, **kwargs)

@@ -13,7 +13,7 @@ from cluster.protocol.messages import UsageRequest
 from cluster.seams import Clock, SystemClock, system_random
 from cluster.states import TaskState
 from cluster.telemetry.tracing import Tracer
-from shoal.earlier.volumes import no_managers, watchdog
+from shoal.released.volumes import no_managers, watchdog
 from worker import host_support
 from worker.agent.execution.node_access import Access
 from worker.agent.execution.task_executor import TaskExecutor
