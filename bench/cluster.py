@@ -13,7 +13,7 @@ from typing import Any
 
 from bench.peer import Daemon
 from cluster.errors import ShoalError
-from shoal.cli.client import Engine, json_lines
+from shoal.client.engine.requests import Engine, json_lines
 from shoal.playground import processes
 from shoal.playground.boxes import default_daemon
 from shoal.playground.formation import wait_ready

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from bench.cluster import IMAGE, SHOAL, Options, playground, sleepers, until
 from bench.report import Bar
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
+from shoal.compose.builds import Build
 from shoal.deploy.building import build_images
-from shoal.stack.builds import Build
 
 HOSTS, MEGABYTES, SHARE = 3, 200, 0.5
 DOCKERFILE = f"FROM {IMAGE}\nCOPY base /base\nCOPY line /line"

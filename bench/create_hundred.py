@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from bench.cluster import SHOAL, Options, create, playground, remove, sleepers, wait_running
 from bench.peer import Daemon
 from bench.report import Bar, seconds
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 
 COUNT = 100
 ROUNDS = 3

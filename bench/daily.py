@@ -19,7 +19,7 @@ from pathlib import Path
 from bench.cluster import IMAGE, SHOAL, Options, create, playground, sleepers, until
 from bench.report import Bar, seconds
 from cluster.errors import Unavailable
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 
 ROUNDS = 5
 AT_ONCE = 20

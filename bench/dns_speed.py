@@ -23,7 +23,7 @@ from bench.cluster import (
 from bench.net_tools import Spot, cpu_ns
 from bench.peer import Daemon
 from bench.report import Bar
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from tests.support.network_lab import REPOSITORY
 
 ROUNDS = 5

@@ -6,7 +6,7 @@ from bench import net_tools
 from bench.cluster import SHOAL, Options, create, playground, running, sleepers, wait_running
 from bench.net_tools import Contest, Spot, Tools
 from bench.report import Bar
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.playground.playground import Playground
 
 ROUNDS = 5

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from bench.cluster import IMAGE, SHOAL, Options, host_processes, playground, until
 from bench.many_sessions import spent
 from bench.report import Bar
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 
 CONTAINERS = (10, 100, 1000)
 MEGABYTES = (1, 10, 100)

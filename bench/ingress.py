@@ -26,7 +26,7 @@ from bench.web import SECOND, update
 from cluster.errors import Unavailable
 from netplane.kernel.netns import enter_namespace
 from netplane.relays.http_launch import program
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.demo import web_image
 from shoal.playground.layout import CLIENT
 from shoal.playground.playground import Playground

@@ -13,7 +13,7 @@ from bench.cluster import SHOAL, Options, host_processes, leader, playground, un
 from bench.peer import Daemon
 from bench.report import Bar, listed, percentile
 from cluster.errors import ShoalError
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.playground.playground import Playground
 
 KILLS, PEER_KILLS = 100, 3

@@ -12,7 +12,7 @@ from threading import Event, Thread
 from bench.cluster import SHOAL, Json, Options, create, playground, sleepers, until
 from bench.peer import Daemon
 from bench.report import Bar
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 
 SERVICES, REPLICAS = 20, 50
 SECONDS = 4.0

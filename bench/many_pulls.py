@@ -12,7 +12,7 @@ from dataclasses import replace
 from bench.cluster import SHOAL, Options, playground, until
 from bench.report import Bar
 from bench.slow_registry import PORT
-from shoal.cli.client import json_lines
+from shoal.client.engine.requests import json_lines
 from shoal.demo.registry import ADDRESS
 from shoal.playground.layout import CLIENT
 from shoal.playground.playground import Playground

@@ -11,7 +11,7 @@ from bench.cluster import SHOAL, Json, Options, playground, running, until, wait
 from bench.peer import CACHE
 from bench.report import Bar, seconds
 from bench.web import SECOND, failures, no_mesh, under_load, update, urls, web_service
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.demo import web_image
 from shoal.playground.playground import Playground
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from bench.cluster import SHOAL, Options, playground
 from bench.report import Bar, seconds
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
+from shoal.compose.builds import Build
 from shoal.deploy.building import build_images
-from shoal.stack.builds import Build
 
 ROUNDS = 5
 FILES = 2000

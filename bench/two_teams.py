@@ -6,7 +6,7 @@ import time
 from bench.cluster import SHOAL, Json, Options, create, playground, remove, running, sleepers
 from bench.report import Bar, seconds
 from cluster.rbac import STACK
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 
 REPLICAS = 100_000
 ROUNDS = 15

@@ -9,7 +9,7 @@ from typing import Any
 
 from bench.cluster import Json, create, until
 from bench.report import Bar
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.demo import web_image
 from shoal.playground.layout import CLIENT
 from shoal.playground.playground import Playground

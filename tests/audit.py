@@ -24,13 +24,13 @@ FORBIDDEN_CALLS |= {"ssl._create_unverified_context", "asyncio.create_subprocess
 FORBIDDEN_NAMES = {"ssl.CERT_NONE"}
 ALLOWED = {
     # Compose files: read by a loader made of SafeLoader, which makes no objects, and written by safe_dump.
-    ("shoal/stack/document.py", "import yaml"),
-    ("shoal/stack/yaml_text.py", "import yaml"),
+    ("shoal/compose/syntax/document.py", "import yaml"),
+    ("shoal/compose/syntax/yaml_text.py", "import yaml"),
     # Devices' specifications of the operator's, by a loader made of SafeLoader; lists in YAML, by safe_dump.
     ("worker/containers/devices/cdi_yaml.py", "import yaml"),
     ("shoal/cli/inspecting.py", "import yaml"),
     # A secret's command is a shell line by design. It runs as the user, who has typed or confirmed it.
-    ("shoal/cli/secret_command.py", "shell=True"),
+    ("shoal/stack/secret_command.py", "shell=True"),
     # To fetch the root CA, before there is anything to verify with; it is then compared with the join token.
     ("shoal/daemon/swarm/join.py", "ssl.CERT_NONE"),
 }

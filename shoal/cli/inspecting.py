@@ -12,9 +12,9 @@ from cluster.spec.base import UNKNOWN_FIELDS
 from cluster.template import Record, render
 from cluster.template.docker import FUNCTIONS, Labels, Sourced
 from cluster.values.quantities import duration_text
-from shoal.cli.client import Json
 from shoal.cli.output import print_data, print_json, print_line, to_terminal
 from shoal.cli.template_values import fill
+from shoal.client.engine.requests import Json
 
 _SOMETIMES = ("UpdateStatus", "PreviousSpec", "Rollout", "ServiceStatus", "JobStatus", "ManagerStatus")
 _DURATIONS = (

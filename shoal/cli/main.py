@@ -16,51 +16,87 @@ from shoal.cli.session import Session
 from shoal.version import version_option
 
 _COMMANDS = {
-    "audit": ("shoal.cli.audit", "audit", "Show the audit log: who changed what."),
-    "backup": ("shoal.cli.backup", "backup", "Manage scheduled backups."),
-    "certificate": ("shoal.cli.certificate", "certificate", "Manage the HTTPS certificates of services."),
-    "cluster": ("shoal.cli.cluster", "cluster", "Check the managers; back up and restore the cluster."),
-    "completion": ("shoal.cli.completion", "completion", "Print a shell's completion script."),
-    "config": ("shoal.cli.payloads", "config", "Manage configs: files for services."),
-    "cp": ("shoal.cli.cp", "cp", "Copy files between this machine and a task on any node."),
+    "audit": ("shoal.commands.access.audit", "audit", "Show the audit log: who changed what."),
+    "backup": ("shoal.commands.backups.backup", "backup", "Manage scheduled backups."),
+    "certificate": (
+        "shoal.commands.networks.certificate",
+        "certificate",
+        "Manage the HTTPS certificates of services.",
+    ),
+    "cluster": (
+        "shoal.commands.cluster.cluster",
+        "cluster",
+        "Check the managers; back up and restore the cluster.",
+    ),
+    "completion": ("shoal.commands.completion", "completion", "Print a shell's completion script."),
+    "config": ("shoal.commands.payloads", "config", "Manage configs: files for services."),
+    "cp": ("shoal.commands.tasks.cp", "cp", "Copy files between this machine and a task on any node."),
     "demo": ("shoal.demo.main", "demo", "Run a demo cluster on this machine, step by step."),
     "deploy": ("shoal.deploy.command", "deploy", "Build and deploy the Compose project in this folder."),
     "doctor": ("shoal.doctor.commands", "doctor", "Check this machine or the cluster, and suggest fixes."),
-    "exec": ("shoal.cli.exec", "execute", "Run a command or a shell in a task on any node."),
-    "forward": ("shoal.cli.forward", "forward", "Forward a local port to a task on any node."),
-    "history": ("shoal.cli.history", "history", "Show the revision history of services and stacks."),
-    "image": ("shoal.cli.image", "image", "Manage images on this node."),
-    "info": ("shoal.cli.system", "info", "Show the engine's settings and its role in the cluster."),
-    "ingress": ("shoal.cli.ingress", "ingress", "Manage the HTTP ingress (reverse proxy) of the cluster."),
+    "exec": ("shoal.commands.tasks.exec", "execute", "Run a command or a shell in a task on any node."),
+    "forward": ("shoal.commands.tasks.forward", "forward", "Forward a local port to a task on any node."),
+    "history": (
+        "shoal.commands.stacks.history",
+        "history",
+        "Show the revision history of services and stacks.",
+    ),
+    "image": ("shoal.commands.engine.image", "image", "Manage images on this node."),
+    "info": (
+        "shoal.commands.engine.system",
+        "info",
+        "Show the engine's settings and its role in the cluster.",
+    ),
+    "ingress": (
+        "shoal.commands.networks.ingress",
+        "ingress",
+        "Manage the HTTP ingress (reverse proxy) of the cluster.",
+    ),
     "install": ("shoal.install.commands", "install", "Install Shoal as a systemd service, or upgrade it."),
-    "logs": ("shoal.cli.system", "logs", "Show the logs of a container."),
+    "logs": ("shoal.commands.engine.system", "logs", "Show the logs of a container."),
     "migrate": ("shoal.cli.migrate", "migrate", "Migrate a Docker swarm to Shoal."),
-    "network": ("shoal.cli.network", "network", "Manage networks."),
-    "node": ("shoal.cli.node", "node", "Manage the nodes of the cluster."),
-    "plan": ("shoal.cli.plan", "plan", "Preview a change (dry run)."),
-    "notify": ("shoal.cli.notify", "notify", "Manage notifications of problems."),
+    "network": ("shoal.commands.networks.network", "network", "Manage networks."),
+    "node": ("shoal.commands.cluster.node", "node", "Manage the nodes of the cluster."),
+    "plan": ("shoal.commands.stacks.plan", "plan", "Preview a change (dry run)."),
+    "notify": ("shoal.commands.cluster.notify", "notify", "Manage notifications of problems."),
     "playground": ("shoal.playground.commands", "playground", "Run a test cluster on this machine."),
-    "ps": ("shoal.cli.system", "ps", "List the containers on this node."),
-    "quota": ("shoal.cli.quota", "quota", "Manage resource quotas of stacks."),
-    "release": ("shoal.cli.release", "release", "Manage canary deployments and rolling updates."),
-    "rollback": ("shoal.cli.rollback", "rollback", "Roll back services to an earlier revision."),
-    "run": ("shoal.cli.run", "run", "Run a one-off command with the settings of a service."),
-    "secret": ("shoal.cli.payloads", "secret", "Manage secrets: passwords, keys and the like for services."),
+    "ps": ("shoal.commands.engine.system", "ps", "List the containers on this node."),
+    "quota": ("shoal.commands.access.quota", "quota", "Manage resource quotas of stacks."),
+    "release": (
+        "shoal.commands.services.release",
+        "release",
+        "Manage canary deployments and rolling updates.",
+    ),
+    "rollback": ("shoal.commands.stacks.rollback", "rollback", "Roll back services to an earlier revision."),
+    "run": ("shoal.commands.tasks.run", "run", "Run a one-off command with the settings of a service."),
+    "secret": (
+        "shoal.commands.payloads",
+        "secret",
+        "Manage secrets: passwords, keys and the like for services.",
+    ),
     "service": (
-        "shoal.cli.service",
+        "shoal.commands.services.service",
         "service",
         "Manage services: containers that the cluster keeps running.",
     ),
-    "stack": ("shoal.cli.stack", "stack", "Manage stacks: the services of a Compose file."),
-    "swarm": ("shoal.cli.swarm", "swarm", "Manage the cluster: create, join, leave, unlock."),
-    "system": ("shoal.cli.dial", "system", "Serve remote clients on a node."),
-    "task": ("shoal.cli.explain", "task", "Explain and move tasks, also by live migration."),
+    "stack": ("shoal.commands.stacks.stack", "stack", "Manage stacks: the services of a Compose file."),
+    "swarm": ("shoal.commands.cluster.swarm", "swarm", "Manage the cluster: create, join, leave, unlock."),
+    "system": ("shoal.commands.engine.dial", "system", "Serve remote clients on a node."),
+    "task": ("shoal.commands.services.explain", "task", "Explain and move tasks, also by live migration."),
     "uninstall": ("shoal.install.commands", "uninstall", "Remove Shoal's systemd service."),
     "top": ("shoal.top.commands", "top", "Show live resource usage and problems of the cluster."),
     "upgrade": ("shoal.upgrade.commands", "upgrade", "Perform a rolling upgrade of the cluster."),
-    "user": ("shoal.cli.user", "user", "Manage users, roles and tokens (RBAC)."),
-    "version": ("shoal.cli.system", "version", "Show the versions of this command and of the engine."),
-    "volume": ("shoal.cli.volume", "volume", "Manage replicated volumes: copies, failovers, export, import."),
+    "user": ("shoal.commands.access.user", "user", "Manage users, roles and tokens (RBAC)."),
+    "version": (
+        "shoal.commands.engine.system",
+        "version",
+        "Show the versions of this command and of the engine.",
+    ),
+    "volume": (
+        "shoal.commands.volume",
+        "volume",
+        "Manage replicated volumes: copies, failovers, export, import.",
+    ),
 }
 _LIST_NAMES = ("ls", "list", "ps", "services")
 
@@ -87,7 +123,7 @@ class LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Find the command that the arguments name. A list runs without the rest of its group."""
         if len(args) > 1 and args[1] in _LIST_NAMES:
-            lists = importlib.import_module("shoal.cli.lists")
+            lists = importlib.import_module("shoal.commands.listing.lists")
             if group := lists.group_for(args[0], args[1]):
                 return args[0], group, args[1:]
         return super().resolve_command(ctx, args)

@@ -10,13 +10,13 @@ import click
 
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.values import text_file
-from shoal.cli.client import Engine, TLSFiles
-from shoal.cli.credentials import Credentials
-from shoal.cli.docker_context import engine_of
-from shoal.cli.endpoint import certificates_folder
 from shoal.cli.output import print_line, say
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, pass_session
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.docker_context import engine_of
+from shoal.client.engine.endpoint import certificates_folder
+from shoal.client.engine.requests import Engine, TLSFiles
 from shoal.migrate import folder as files
 from shoal.migrate import order, secret_values
 from shoal.migrate.cutover import Move, NotWell, moved

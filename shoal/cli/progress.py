@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from cluster.errors import NotFound, ShoalError
-from shoal.cli.client import Engine, Json
-from shoal.cli.convergence import STEPS, Convergence, combined, measure
-from shoal.cli.task_ends import is_job, is_retired, newest_tasks, slot_key
 from shoal.cli.text import plain
+from shoal.client.convergence import STEPS, Convergence, combined, measure
+from shoal.client.engine.requests import Engine, Json
+from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
 
 if TYPE_CHECKING:  # rich takes its time: only who shows something waits for it
     from rich.console import Console, Group

@@ -13,10 +13,17 @@ import click
 from cluster.api.consistency import CONFIRMED, parse
 from cluster.errors import InvalidArgument, NotFound, Unavailable
 from cluster.volumes.empty_volumes import FLAG
-from shoal.cli.client import Engine, Json, TLSFiles
-from shoal.cli.credentials import Credentials
-from shoal.cli.endpoint import Endpoint, Source, certificates_folder, choose, docker_folder, on_a_node
 from shoal.cli.output import FORMATS, say
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.endpoint import (
+    Endpoint,
+    Source,
+    certificates_folder,
+    choose,
+    docker_folder,
+    on_a_node,
+)
+from shoal.client.engine.requests import Engine, Json, TLSFiles
 
 ID_WIDTH = 12
 _OF_THE_CLUSTER = frozenset(
@@ -78,8 +85,8 @@ class Session:
         proven = hosts[0].startswith("ssh:") or (tls is not None and not hosts[0].startswith("unix:"))
         if self.stale or not (proven or len(hosts) > 1) or not _is_about_the_cluster():
             return Engine(hosts[0], tls=tls, stale=self.stale, headers=headers)
-        from shoal.cli.any_manager import AnyManager
-        from shoal.cli.known_clusters import KnownClusters
+        from shoal.client.engine.any_manager import AnyManager
+        from shoal.client.engine.known_clusters import KnownClusters
 
         known = KnownClusters(docker_folder())
         return AnyManager(

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from shoal.cli.client import Engine, json_lines
+from shoal.client.engine.requests import Engine, json_lines
 from shoal.demo.waiting import check
 
 

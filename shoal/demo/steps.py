@@ -18,7 +18,7 @@ from rich.console import Console
 from rich.table import Table
 
 from cluster.children import python
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.demo import packages, python_image, registry, web_image
 from shoal.demo.loading import load
 from shoal.demo.waiting import StepFailed, check, wait

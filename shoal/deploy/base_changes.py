@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from cluster.values.cluster_images import pinned
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 
 
 def base_changes(

@@ -4,7 +4,7 @@ import os
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.deploy.context import IGNORE, Listing
 
 

@@ -10,12 +10,12 @@ from msgspec.structs import replace
 from cluster.api.builds import MAIN, MAX_ORDER, Line, Order
 from cluster.errors import InvalidArgument, ShoalError, Unavailable
 from cluster.values import text_file
-from shoal.cli.client import Engine, json_lines
-from shoal.cli.credentials import Credentials
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.requests import Engine, json_lines
+from shoal.compose.builds import Build
+from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.context import Listing, ignored_in
 from shoal.deploy.context_upload import Upload
-from shoal.stack.builds import Build
-from shoal.stack.node import ComposeError
 
 Tell = Callable[[str], None]
 _IMAGE, _SERVICE = "docker-image://", "service:"

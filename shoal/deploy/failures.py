@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterable
 
 from cluster.errors import ShoalError
 from cluster.extensions.cron import LABEL as SCHEDULE
-from shoal.cli.client import Engine, Json
-from shoal.cli.task_ends import is_retired
+from shoal.client.engine.requests import Engine, Json
+from shoal.client.task_ends import is_retired
 from shoal.deploy.result import Failure
 from shoal.stack.stack import Stack
 from shoal.stack.state import name_of

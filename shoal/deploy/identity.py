@@ -15,9 +15,9 @@ from pathlib import Path
 
 from cluster.errors import Conflict
 from cluster.values.cluster_images import is_cluster_image
-from shoal.cli.client import Engine, Json
+from shoal.client.engine.requests import Engine, Json
+from shoal.compose.sections.namespace import IMAGE, Namespace
 from shoal.stack.contents import find
-from shoal.stack.namespace import IMAGE, Namespace
 from shoal.stack.state import name_of
 
 FLAG = "--take-over"

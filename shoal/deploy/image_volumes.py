@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 
 from cluster.values.cluster_images import is_cluster_image
-from shoal.cli.client import Engine, EngineError, Json
+from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.sections.services import Service
 from shoal.deploy.kept_volumes import marked, paths
 from shoal.deploy.registries import Registries
 from shoal.stack.deploy import NEVER
-from shoal.stack.namespace import Namespace
-from shoal.stack.services import Service
 
 
 class ImageVolumes:

@@ -7,7 +7,7 @@ from dataclasses import replace
 import msgspec
 
 from cluster.spec import ConfigSpec, SecretReference, SecretSpec, ServiceSpec
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.stack.stack import Stack
 from shoal.stack.state import name_of
 

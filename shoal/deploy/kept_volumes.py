@@ -11,10 +11,10 @@ from pathlib import PurePosixPath
 import msgspec
 
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, VolumeOptions
-from shoal.cli.client import Json
-from shoal.stack.compose.storage import anonymous_name
-from shoal.stack.namespace import IMAGE
-from shoal.stack.services import Service
+from shoal.client.engine.requests import Json
+from shoal.compose.project.storage import anonymous_name
+from shoal.compose.sections.namespace import IMAGE
+from shoal.compose.sections.services import Service
 from shoal.stack.stack import Stack
 from shoal.stack.state import name_of
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 
 from cluster.api.stack_lease import DURATION_SECONDS, HEADER
 from cluster.errors import Conflict, ShoalError, Unavailable
-from shoal.cli.client import Engine, Json
+from shoal.client.engine.requests import Engine, Json
 
 RENEW_SECONDS = 1.0
 _TRUSTED_SECONDS = 5.0

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 
 _KEPT: Json = {"Action": "keep", "Starts": [], "Stops": [], "Replaced": [], "Moves": [], "Runs": False}
 

@@ -6,10 +6,10 @@ from cluster.errors import Conflict
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.affinity import affinity
 from cluster.volumes.empty_volumes import FLAG, GO_ON
-from shoal.cli.client import Engine, EngineError, Json
-from shoal.cli.older_managers import too_old_for
-from shoal.cli.planning import check_volumes
-from shoal.stack.node import ComposeError, Node
+from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.compose.syntax.node import ComposeError, Node
+from shoal.earlier.older_managers import too_old_for
+from shoal.stack.planning import check_volumes
 from shoal.stack.stack import Stack
 
 

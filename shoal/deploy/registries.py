@@ -3,9 +3,9 @@
 from copy import deepcopy
 
 from cluster.values.cluster_images import is_cluster_image
-from shoal.cli.client import Engine, EngineError, Json
-from shoal.cli.credentials import Credentials
-from shoal.cli.pinning import pin
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.pinning import pin
 
 _ADVICE = "if the image is private, log in to its registry with `docker login`, and deploy again"
 
@@ -44,7 +44,7 @@ class Registries:
             return None
 
     def pin(self, engine: Engine, spec: Json, auth: str = "", kept: str = "") -> bool:
-        """Do what `shoal.cli.pinning.pin` does, with the image's login and its first answer."""
+        """Do what `shoal.client.pinning.pin` does, with the image's login and its first answer."""
         template = spec["TaskTemplate"]
         image = template["ContainerSpec"]["Image"]
         if image not in self._pinned:

@@ -4,7 +4,7 @@ from enum import Enum
 
 import msgspec
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 
 
 class Status(Enum):

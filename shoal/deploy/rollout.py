@@ -6,10 +6,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 from cluster.errors import ShoalError, Unavailable
-from shoal.cli.client import Engine, Json
-from shoal.cli.convergence import Convergence, combined, measure
 from shoal.cli.progress import display, naming_removal, service_and_tasks, wait
-from shoal.cli.task_ends import newest_tasks, promotion_text
+from shoal.client.convergence import Convergence, combined, measure
+from shoal.client.engine.requests import Engine, Json
+from shoal.client.task_ends import newest_tasks, promotion_text
 from shoal.deploy.failures import CRASHES, Failures
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.result import Result, Status

@@ -10,12 +10,10 @@ import click
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.values.cluster_images import reference_of
-from shoal.cli.client import Engine, Json
-from shoal.cli.credentials import Credentials
-from shoal.cli.failovers import failover_warnings
-from shoal.cli.older_managers import warn_of_ignored_options
 from shoal.cli.output import say
-from shoal.cli.planning import plan_of, stack_proposal
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.requests import Engine, Json
+from shoal.compose.sections.namespace import Namespace
 from shoal.deploy.base_changes import base_changes
 from shoal.deploy.build_warnings import missing_copies, taken_secrets
 from shoal.deploy.building import build_images
@@ -33,9 +31,11 @@ from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
 from shoal.deploy.task_sentences import task_sentences
+from shoal.earlier.older_managers import warn_of_ignored_options
 from shoal.stack.deploy import ALWAYS, NEVER, Deployment, Options
+from shoal.stack.failovers import failover_warnings
 from shoal.stack.interference import check_untouched
-from shoal.stack.namespace import Namespace
+from shoal.stack.planning import plan_of, stack_proposal
 from shoal.stack.probation import Probation
 from shoal.stack.project import Project
 from shoal.stack.secret_commands import with_values

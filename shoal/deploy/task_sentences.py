@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from shoal.cli.client import Engine, Json
+from shoal.client.engine.requests import Engine, Json
 from shoal.stack.live_runs import is_in_progress, live_tasks
 from shoal.stack.reruns import lacks_tasks
 from shoal.stack.stack import Stack

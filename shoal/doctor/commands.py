@@ -10,9 +10,9 @@ from cluster.protocol.diagnosis import ClusterDiagnosis, NodeDiagnosis, NodeFind
 from cluster.seams import MILLISECOND
 from shoal import needs
 from shoal.cli import systems
-from shoal.cli.client import Engine, EngineError, Json
 from shoal.cli.output import print_json, print_line, print_marked, say, table
 from shoal.cli.session import Session, format_option, pass_session
+from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.doctor import cluster
 from shoal.doctor.findings import Finding, Level, fit
 

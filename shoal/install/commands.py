@@ -13,8 +13,8 @@ import click
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from shoal import needs
-from shoal.cli.client import Engine, Json
 from shoal.cli.output import say
+from shoal.client.engine.requests import Engine, Json
 from shoal.daemon.membership import MembershipStore
 from shoal.daemon.settings import config as settings
 from shoal.daemon.settings.loading import load

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 
 from cluster.errors import ShoalError
 from cluster.states import TaskState
-from shoal.cli.client import Engine, Json
 from shoal.cli.output import print_line
 from shoal.cli.progress import STABLE_SECONDS, observe
+from shoal.client.engine.requests import Engine, Json
 from shoal.migrate.pausing import is_job, is_paused, paused, resumed
 
 _POLL_SECONDS = 0.5

@@ -7,7 +7,7 @@ import msgspec
 from msgspec import inspect
 
 from cluster.spec.base import UNKNOWN_FIELDS
-from shoal.stack.node import ComposeError, Node
+from shoal.compose.syntax.node import ComposeError, Node
 
 _KINDS: dict[type[inspect.Type], tuple[tuple[type, ...], str]] = {
     inspect.StructType: ((dict,), "a mapping"),

@@ -12,13 +12,13 @@ from cluster.defaults import MAX_CONFIG_SIZE
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.spec import ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec
 from cluster.values import text_file
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
+from shoal.compose.syntax import reading
+from shoal.compose.syntax.document import parse
+from shoal.compose.syntax.node import Node, Remarks
+from shoal.compose.syntax.yaml_text import yaml_text
 from shoal.migrate.fields import at_keys, mistakes, unknown
 from shoal.migrate.swarm import Swarm
-from shoal.stack import reading
-from shoal.stack.document import parse
-from shoal.stack.node import Node, Remarks
-from shoal.stack.yaml_text import yaml_text
 
 FILE = "swarm.yml"
 CONFIGS = "configs"

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 
-from shoal.cli.client import Engine, EngineError
+from shoal.client.engine.requests import Engine, EngineError
 from shoal.migrate.planning import Action, Step
 
 

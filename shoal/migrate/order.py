@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.migrate.swarm import network_names
 
 _NODES_OWN = {"host", "bridge", "none"}

@@ -4,7 +4,7 @@ A replicated service has no replicas then, and a label with their former number.
 get a constraint that no node meets.
 """
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 
 REPLICAS = "shoal.migrate.replicas"
 NOWHERE = "node.labels.shoal.migrate==paused"

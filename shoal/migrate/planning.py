@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from enum import Enum
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.migrate.differences import MISSING, Difference, of_values
 from shoal.migrate.swarm import Swarm
 

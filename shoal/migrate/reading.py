@@ -1,7 +1,7 @@
 """Reads all objects of a cluster from a manager of Docker or Shoal."""
 
 from cluster.errors import InvalidArgument
-from shoal.cli.client import Engine, EngineError, Json
+from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.migrate.swarm import Answers
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from cluster.defaults import MAX_SECRET_SIZE
 from cluster.errors import InvalidArgument
 from cluster.values.pairs import pair
-from shoal.cli.client import Engine, EngineError, Json, log_frames
+from shoal.client.engine.requests import Engine, EngineError, Json, log_frames
 from shoal.migrate.swarm import Answers
 
 _FOLDER = "/run/secrets"

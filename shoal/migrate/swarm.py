@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.migrate.pausing import resumed
 
 _OWN_OPTIONS = ("com.docker.network.driver.overlay.vxlanid_list",)

@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from cluster.errors import ShoalError
-from shoal.cli.client import Engine, Json
 from shoal.cli.output import print_line
+from shoal.client.engine.requests import Engine, Json
 from shoal.migrate.pausing import paused
 from shoal.migrate.planning import Action, Step
 from shoal.migrate.swarm import hostname

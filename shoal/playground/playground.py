@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from cluster.errors import Conflict, InvalidArgument, NotFound, Unavailable
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.playground import cgroups, formation, nat, processes, underlay
 from shoal.playground.boxes import Boxes, base_environment
 from shoal.playground.condition import MIN_FREE_BYTES, Condition, check_quorum, judge, to_type

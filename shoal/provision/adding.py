@@ -11,12 +11,12 @@ from contextlib import ExitStack, closing
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.values.version import VERSION
-from shoal.cli.client import Engine, Unreachable
-from shoal.cli.endpoint import Source, choose, docker_folder, on_a_node
-from shoal.cli.known_clusters import KnownClusters
 from shoal.cli.output import print_line, say
 from shoal.cli.session import Session
-from shoal.cli.ssh import Destination
+from shoal.client.engine.endpoint import Source, choose, docker_folder, on_a_node
+from shoal.client.engine.known_clusters import KnownClusters
+from shoal.client.engine.requests import Engine, Unreachable
+from shoal.client.engine.ssh import Destination
 from shoal.provision import decide, overlaps, wheel
 from shoal.provision.decide import Survey
 from shoal.provision.machine import Machine

@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from cluster.objects.claims import Claim
-from shoal.cli.client import DEFAULT_HOST, Json
+from shoal.client.engine.requests import DEFAULT_HOST, Json
 
 USUAL_SOCKET = DEFAULT_HOST.removeprefix("unix://")
 

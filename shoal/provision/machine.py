@@ -13,9 +13,9 @@ import click
 
 from cluster.errors import ShoalError
 from shoal import needs
-from shoal.cli.client import Json
 from shoal.cli.output import say
-from shoal.cli.ssh import FAILED, Destination, Login
+from shoal.client.engine.requests import Json
+from shoal.client.engine.ssh import FAILED, Destination, Login
 from shoal.provision import overlaps, wheel
 from shoal.provision.decide import USUAL_SOCKET, Survey, is_shoal, login_socket
 

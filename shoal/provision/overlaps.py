@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import ip_network
 
 from cluster.objects.claims import Claim, Use, at, conflict
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 
 
 def claims(fields: Iterable[tuple[str, str]], own: str, client: str) -> tuple[Claim, ...]:

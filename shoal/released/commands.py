@@ -6,12 +6,14 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from cluster.errors import InvalidArgument
-from shoal.cli import logs, stack, tasks
-from shoal.cli.client import Json
 from shoal.cli.formats import TABLE
 from shoal.cli.output import say
 from shoal.cli.session import Session
-from shoal.stack.compose_file import read_files
+from shoal.client.engine.requests import Json
+from shoal.commands import logs
+from shoal.commands.listing import tasks
+from shoal.commands.stacks import stack
+from shoal.compose.compose_file import read_files
 from shoal.stack.stack import Stack, load
 
 

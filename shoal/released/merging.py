@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Mapping
 
-from shoal.stack.node import ComposeError, Node
-from shoal.stack.reading import plain
+from shoal.compose.syntax.node import ComposeError, Node
+from shoal.compose.syntax.reading import plain
 
 _PAIRS = frozenset({"environment", "labels", "sysctls", "extra_hosts", "driver_opts", "options"})
 """Written as a mapping or as a list of `NAME=VALUE`."""

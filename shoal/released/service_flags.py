@@ -9,9 +9,9 @@ from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.spec import ServiceSpec
 from cluster.values.quantities import duration, nano_cpus, size
-from shoal.cli import service, service_changes, service_spec
-from shoal.cli.client import Json
-from shoal.cli.typed import typed
+from shoal.client.engine.requests import Json
+from shoal.client.typed import typed
+from shoal.commands.services import service, service_changes, service_spec
 
 _C = ("TaskTemplate", "ContainerSpec")
 _R = ("TaskTemplate", "Resources")

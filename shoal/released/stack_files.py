@@ -10,27 +10,18 @@ from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec
 from cluster.values import quantities, text_file
-from shoal.cli.client import Json
-from shoal.cli.typed import typed
+from shoal.client.engine.requests import Json
+from shoal.client.typed import typed
+from shoal.compose import compose_file
+from shoal.compose.sections import deploy_section, mounts, networks, outside, payloads, services
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.sections.payloads import Payload
+from shoal.compose.sections.service_section import ServiceReader
+from shoal.compose.syntax import document, environment, reading
+from shoal.compose.syntax.interpolation import Variables
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.reading import Config
 from shoal.released.merging import merge
-from shoal.stack import (
-    compose_file,
-    deploy_section,
-    document,
-    environment,
-    mounts,
-    networks,
-    outside,
-    payloads,
-    reading,
-    services,
-)
-from shoal.stack.interpolation import Variables
-from shoal.stack.namespace import Namespace
-from shoal.stack.node import ComposeError, Node, Remarks
-from shoal.stack.payloads import Payload
-from shoal.stack.reading import Config
-from shoal.stack.service_section import ServiceReader
 from shoal.stack.stack import Stack
 
 

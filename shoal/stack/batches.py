@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from shoal.cli.client import Engine, EngineError, Json
+from shoal.client.engine.requests import Engine, EngineError, Json
 
 AT_ONCE = 500
 """One request has at most this many writes."""

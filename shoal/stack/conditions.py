@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.extensions.failover import AWAITED
 from cluster.states import TaskState
-from shoal.cli.client import Json
-from shoal.cli.task_ends import failure_text, given_up, newest_tasks, promotion_text
+from shoal.client.engine.requests import Json
+from shoal.client.task_ends import failure_text, given_up, newest_tasks, promotion_text
 
 _STARTED = (TaskState.STARTING.word, TaskState.RUNNING.word, TaskState.COMPLETE.word)
 _FAILED = (TaskState.FAILED.word, TaskState.REJECTED.word)

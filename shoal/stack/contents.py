@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 
 from cluster.api.spec_json import spec_json
 from cluster.spec import ContainerSpec
-from shoal.cli.client import Engine, EngineError, Json
-from shoal.stack.node import ComposeError
-from shoal.stack.payloads import Payload
-from shoal.stack.services import Service
+from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.compose.sections.payloads import Payload
+from shoal.compose.sections.services import Service
+from shoal.compose.syntax.node import ComposeError
 from shoal.stack.stack import Stack
 from shoal.stack.state import Present, name_of
 

@@ -1,6 +1,6 @@
 """Deploy a stack: create what is missing, update what differs, and leave the rest alone.
 
-Networks and cluster volumes come first, then the steps (`shoal.stack.steps`) with what they need, and the
+Networks and cluster volumes come first, then the steps (`shoal.compose.steps`) with what they need, and the
 other services when all steps have completed; each when what it depends on is far enough. Broken off at any
 point, the same command goes on from there.
 """
@@ -15,20 +15,22 @@ from cluster.api.spec_json import spec_json
 from cluster.errors import Conflict
 from cluster.extensions.depends_on import COMPLETED, Dependency
 from cluster.volumes.empty_volumes import ALLOW, GO_ON, HEADER
-from shoal.cli.client import Engine, EngineError, Json
 from shoal.cli.output import print_line
-from shoal.cli.pinning import pin
 from shoal.cli.progress import naming_removal
-from shoal.cli.task_ends import may_still_run
-from shoal.cli.typed import same_spec
+from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.pinning import pin
+from shoal.client.task_ends import may_still_run
+from shoal.client.typed import same_spec
+from shoal.compose.sections.namespace import IMAGE
+from shoal.compose.sections.networks import PREDEFINED
+from shoal.compose.sections.services import Service
+from shoal.compose.steps import explained, first_services
+from shoal.compose.syntax.node import ComposeError
 from shoal.stack.batches import Write, send
 from shoal.stack.conditions import Progress
 from shoal.stack.contents import Contents, find, with_ids
 from shoal.stack.handover import Handover, is_in_the_way
 from shoal.stack.live_runs import is_in_progress, live_tasks, second_run, silent_hosts
-from shoal.stack.namespace import IMAGE
-from shoal.stack.networks import PREDEFINED
-from shoal.stack.node import ComposeError
 from shoal.stack.reruns import (
     is_replaced,
     may_give_up,
@@ -38,10 +40,8 @@ from shoal.stack.reruns import (
     would_change,
 )
 from shoal.stack.restarts import with_new_revision, with_seen, with_stored_labels
-from shoal.stack.services import Service
 from shoal.stack.stack import Stack
 from shoal.stack.state import Present, name_of
-from shoal.stack.steps import explained, first_services
 from shoal.stack.updating import update_service
 from shoal.stack.waiting import Hopeless, Waiter
 

@@ -6,10 +6,10 @@ from functools import partial
 from cluster.api.spec_json import spec_json
 from cluster.spec import ContainerSpec, PortConfig, ServiceSpec
 from cluster.validation.handover import claims, port_claim, without_claims
-from shoal.cli.client import Engine, Json
-from shoal.cli.typed import typed
+from shoal.client.engine.requests import Engine, Json
+from shoal.client.typed import typed
+from shoal.compose.sections.services import Service
 from shoal.stack.conditions import Progress
-from shoal.stack.services import Service
 from shoal.stack.updating import update_service
 from shoal.stack.waiting import Waiter
 

@@ -8,8 +8,8 @@ from functools import cached_property
 
 from cluster.errors import ShoalError
 from cluster.extensions.cron import LABEL as SCHEDULE
-from shoal.cli.client import Engine, Json
-from shoal.cli.task_ends import is_job, is_retired, newest_tasks, slot_key
+from shoal.client.engine.requests import Engine, Json
+from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
 
 NEW_SECONDS = 5.0
 """A new service's task must run so long. An update has its own monitoring period."""

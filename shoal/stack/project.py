@@ -1,6 +1,6 @@
 """Load a project: a folder with Compose files, read by the Compose specification.
 
-`shoal.stack.compose` finds and merges the files, and translates them into the long form of a stack file. From
+`shoal.compose.project` finds and merges the files, and translates them into the long form of a stack file. From
 there on a project is checked and converted like any stack.
 """
 
@@ -11,22 +11,23 @@ from pathlib import Path
 
 from cluster.errors import InvalidArgument
 from cluster.values.booleans import yes_or_no
-from shoal.stack import payloads, reading
-from shoal.stack.builds import Build
-from shoal.stack.compose import braces, confidential, connections, settings, storage
-from shoal.stack.compose.building import UNBUILT, read_builds
-from shoal.stack.compose.discovery import PROJECT_NAME, absolute, discover, listed, project_name
-from shoal.stack.compose.inactive import storage_of
-from shoal.stack.compose.origin import origin
-from shoal.stack.compose.selection import used_payloads, with_profiles
-from shoal.stack.compose.service import ServiceReader, refused
-from shoal.stack.compose.translation import Translation
-from shoal.stack.compose.tree import Trees
-from shoal.stack.compose_file import ComposeFiles, Source, read_trees, without_collector
-from shoal.stack.namespace import Namespace
-from shoal.stack.node import ComposeError, Node, Remarks
-from shoal.stack.reading import Config
-from shoal.stack.service_section import IGNORED
+from shoal.compose.builds import Build
+from shoal.compose.compose_file import ComposeFiles, Source, read_trees, without_collector
+from shoal.compose.project import braces, confidential, connections, settings, storage
+from shoal.compose.project.building import UNBUILT, read_builds
+from shoal.compose.project.discovery import PROJECT_NAME, absolute, discover, listed, project_name
+from shoal.compose.project.inactive import storage_of
+from shoal.compose.project.origin import origin
+from shoal.compose.project.selection import used_payloads, with_profiles
+from shoal.compose.project.service import ServiceReader, refused
+from shoal.compose.project.translation import Translation
+from shoal.compose.project.tree import Trees
+from shoal.compose.sections import payloads
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.sections.service_section import IGNORED
+from shoal.compose.syntax import reading
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.reading import Config
 from shoal.stack.stack import Stack, check
 
 _MAX_NAME = 63

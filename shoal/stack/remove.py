@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 from cluster.errors import NotFound, ShoalError
 from cluster.states import TaskState
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
+from shoal.compose.order import stop_order
+from shoal.compose.sections.namespace import Namespace
 from shoal.stack.batches import Write, send
-from shoal.stack.namespace import Namespace
-from shoal.stack.order import stop_order
 from shoal.stack.state import Present, name_of
 
 _POLL_SECONDS = 0.2

@@ -7,13 +7,13 @@ from collections.abc import Collection, Iterable, Mapping
 
 from cluster.api.spec_json import spec_json
 from cluster.extensions.depends_on import COMPLETED, depends_on
-from shoal.cli.client import Engine, EngineError, Json
-from shoal.cli.convergence import measure
 from shoal.cli.progress import service_and_tasks
-from shoal.cli.task_ends import ENDED, is_job, may_still_run
+from shoal.client.convergence import measure
+from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.task_ends import ENDED, is_job, may_still_run
+from shoal.compose.sections.services import Service
 from shoal.stack.conditions import Progress, progress
 from shoal.stack.restarts import unseen, with_seen, with_stored_labels
-from shoal.stack.services import Service
 from shoal.stack.waiting import Waiter
 
 _UNFINISHED_UPDATES = ("updating", "paused", "rollback_started", "rollback_paused")

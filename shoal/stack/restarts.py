@@ -7,7 +7,7 @@ dependencies in the write that restarts it. Without these labels no restart is d
 from collections.abc import Mapping
 
 from cluster.values.quantities import whole
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 
 REVISION = "io.shoal.stack.revision"
 SEEN = "io.shoal.stack.seen."

@@ -17,11 +17,11 @@ import msgspec
 
 from cluster.errors import Conflict, InvalidArgument
 from shoal.cli.output import say
-from shoal.cli.secret_command import output_of
-from shoal.stack.compose.origin import Origin
-from shoal.stack.interpolation import Filled
-from shoal.stack.node import ComposeError, Node
-from shoal.stack.payloads import Payload
+from shoal.compose.project.origin import Origin
+from shoal.compose.sections.payloads import Payload
+from shoal.compose.syntax.interpolation import Filled
+from shoal.compose.syntax.node import ComposeError, Node
+from shoal.stack.secret_command import output_of
 from shoal.stack.stack import Stack
 
 FLAG = "--allow-commands"

@@ -12,22 +12,22 @@ from cluster.extensions.registry import label_warnings
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, VolumeSpec
 from cluster.validation.specs import check_config, check_network, check_secret, check_service_content
 from cluster.values.addresses import is_ip
-from shoal.stack import cluster_volumes, container_options, networks, payloads, services
-from shoal.stack.affinity import with_group_needs
-from shoal.stack.blame import Place, blame, refusal
-from shoal.stack.compose_file import ComposeFiles, Source, read_trees, trees, without_collector
-from shoal.stack.earlier.differences import EARLIER, warn_of_contents, warn_of_differences
-from shoal.stack.earlier.refused import Key, refused_keys, with_earlier
-from shoal.stack.earlier.risks import Readings
-from shoal.stack.earlier.tree import earlier_tree
-from shoal.stack.namespace import Namespace
-from shoal.stack.node import ComposeError, Node, Remarks
-from shoal.stack.order import Circle, start_order
-from shoal.stack.payloads import Payload
-from shoal.stack.reading import X_SHOAL, Config
-from shoal.stack.service_section import IGNORED
-from shoal.stack.services import Service
-from shoal.stack.steps import awaited_names, with_label_dependencies, with_steps
+from shoal.compose.affinity import with_group_needs
+from shoal.compose.blame import Place, blame, refusal
+from shoal.compose.compose_file import ComposeFiles, Source, read_trees, trees, without_collector
+from shoal.compose.order import Circle, start_order
+from shoal.compose.sections import cluster_volumes, container_options, networks, payloads, services
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.sections.payloads import Payload
+from shoal.compose.sections.service_section import IGNORED
+from shoal.compose.sections.services import Service
+from shoal.compose.steps import awaited_names, with_label_dependencies, with_steps
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.reading import X_SHOAL, Config
+from shoal.earlier.compose.differences import EARLIER, warn_of_contents, warn_of_differences
+from shoal.earlier.compose.refused import Key, refused_keys, with_earlier
+from shoal.earlier.compose.risks import Readings
+from shoal.earlier.compose.tree import earlier_tree
 
 T = TypeVar("T")
 _USUAL_MODES = frozenset(

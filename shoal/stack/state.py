@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from cluster.extensions.depends_on import LABEL, depends_on
-from shoal.cli.client import Engine, Json
-from shoal.stack.namespace import Namespace
+from shoal.client.engine.requests import Engine, Json
+from shoal.compose.sections.namespace import Namespace
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from cluster.errors import OutOfSequence
-from shoal.cli.client import Engine, EngineError, Json
+from shoal.client.engine.requests import Engine, EngineError, Json
 
 _ATTEMPTS = 5
 

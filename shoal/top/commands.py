@@ -9,8 +9,8 @@ import click
 
 from cluster.errors import ShoalError
 from shoal.cli.output import print_line, say, say_lines
-from shoal.cli.service import logs
 from shoal.cli.session import Session, pass_session
+from shoal.commands.services.service import logs
 from shoal.top.screen import Choice, Json, Style, draw
 
 _SECONDS = 2.0

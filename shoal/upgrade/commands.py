@@ -14,10 +14,10 @@ from cluster.objects import AnyObject, StoreObject
 from cluster.objects.formats import Format
 from cluster.spec import ServiceSpec
 from cluster.values.version import shoal_version_in
-from shoal.cli.client import Engine, Json, OlderEngine
 from shoal.cli.output import print_line, say, table
 from shoal.cli.session import Session, pass_session
-from shoal.cli.typed import typed
+from shoal.client.engine.requests import Engine, Json, OlderEngine
+from shoal.client.typed import typed
 from shoal.upgrade import machine
 from shoal.upgrade.changes import Stored, changes
 from shoal.upgrade.order import (

@@ -50,8 +50,8 @@ from netplane.names.dns import wire as dns
 from netplane.names.dns.answers import answers
 from netplane.names.dns.cache import Cache
 from netplane.names.dns.zone import Zone
-from shoal.cli import plain_http
-from shoal.cli.ssh import Destination
+from shoal.client.engine import plain_http
+from shoal.client.engine.ssh import Destination
 from shoal.migrate.manager_folder.journal import entries
 from shoal.migrate.manager_folder.reading import answers as answers_of
 from shoal.migrate.manager_folder.reading import replayed

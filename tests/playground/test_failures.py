@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster.api.consistency import parse
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.playground.layout import CLIENT
 from tests.support.cluster import Cluster, Json, docker_cli, eventually, playground
 from tests.support.leader import leader

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
 from tests.support.cluster import Cluster, eventually, playground
 

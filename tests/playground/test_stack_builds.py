@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from cluster.errors import ShoalError
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
+from shoal.compose.builds import Build
 from shoal.deploy.building import build_images
-from shoal.stack.builds import Build
 from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, PASSWORD, USER, push, start

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.extensions.registry import OPTIONS
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from tests.support.cluster import Cluster, eventually
 from tests.support.htpasswd import HASHES
 from tests.support.releases import FIRST, THIRD, MixedCluster

@@ -9,7 +9,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.migrate.manager_folder.wire import Damaged, Value, content, fields, number
 
 Reader = Callable[[list[Value]], Any]

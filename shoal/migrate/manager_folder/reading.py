@@ -6,7 +6,7 @@ from pathlib import Path
 
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.migrate.manager_folder import messages
 from shoal.migrate.manager_folder.journal import entries, snapshot
 from shoal.migrate.manager_folder.messages import decoded

@@ -10,7 +10,7 @@ from cluster.objects import Config, Secret, Service
 from cluster.spec import ServiceSpec
 from cluster.spec.payload import payload_bytes
 from manager.versions.collector import VersionCollector
-from shoal.cli.client import Engine, EngineError
+from shoal.client.engine.requests import Engine, EngineError
 from shoal.stack.deploy import NEVER, Deployment, Options
 from tests.unit.api.manager import Api
 from tests.unit.stack.compose import stack

@@ -11,10 +11,10 @@ from cluster.seams import SECOND
 from manager.api import caller
 from manager.audit import records
 from manager.raft.errors import NotLeader, OutcomeUnknown
-from shoal.cli.client import Engine, EngineError
+from shoal.client.engine.requests import Engine, EngineError
+from shoal.compose.sections.namespace import Namespace
 from shoal.stack.deploy import NEVER, Deployment, Options
 from shoal.stack.interference import check_untouched
-from shoal.stack.namespace import Namespace
 from shoal.stack.remove import remove
 from tests.unit.api.manager import Api
 from tests.unit.api.teams import ADMIN, ANN, BOB, create, service, two_teams

@@ -14,7 +14,7 @@ from cluster.objects.backup import BACKUP, BackupRun, Backups, BackupSettings, R
 from cluster.validation.backup import check_store
 from manager.audit.backups import backup_changes
 from manager.backup.schedule import BROKEN_OFF, after_restore, claimed, due, ended, next_time
-from shoal.cli.backup import backup_status
+from shoal.commands.backups.backup import backup_status
 from shoal.daemon.backup.catalog import Entry, Part, list_backups
 from shoal.daemon.backup.manifest import Missing, tag_of
 from shoal.daemon.backup.restic import Repository

@@ -16,11 +16,11 @@ from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND, SystemClock
 from cluster.spec import Limits
 from manager.api.workloads.builds import build_limits
+from shoal.compose.builds import Build
 from shoal.deploy import context
 from shoal.deploy.building import in_order
 from shoal.deploy.context import Changed, Listing, ignored_in
 from shoal.deploy.context_upload import Upload
-from shoal.stack.builds import Build
 from worker.build.sources.context import leave_out
 from worker.build.sources.file_dates import BuildQueue, Dates, redated
 from worker.build.sources.stack_files import StackFiles, check_listings

@@ -2,7 +2,7 @@
 
 import json
 
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from tests.fakes.engine_api import Call, FakeEngine
 
 

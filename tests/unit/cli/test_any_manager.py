@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from shoal.cli.any_manager import AnyManager
-from shoal.cli.client import EngineError, Json, Unreachable
-from shoal.cli.known_clusters import KnownClusters
 from shoal.cli.main import main
+from shoal.client.engine.any_manager import AnyManager
+from shoal.client.engine.known_clusters import KnownClusters
+from shoal.client.engine.requests import EngineError, Json, Unreachable
 from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM
 
 
@@ -227,7 +227,7 @@ def test_a_managers_ip_address_tells_its_cluster(tmp_path: Path) -> None:
 def test_a_silent_manager_is_tried_last_for_a_while(
     pair: tuple[Manager, Manager], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("shoal.cli.any_manager.SLOW_SECONDS", 0)
+    monkeypatch.setattr("shoal.client.engine.any_manager.SLOW_SECONDS", 0)
     away = pair[0].path.rename(pair[0].path.with_name("away"))
     client(pair).get("/nodes")
     away.rename(pair[0].path)
@@ -237,6 +237,6 @@ def test_a_silent_manager_is_tried_last_for_a_while(
     client(pair).get("/nodes")
     assert pair[0].asked.count("GET nodes") == 1
     away.rename(pair[1].path)
-    monkeypatch.setattr("shoal.cli.known_clusters.SILENT_SECONDS", 0)
+    monkeypatch.setattr("shoal.client.engine.known_clusters.SILENT_SECONDS", 0)
     client(pair).get("/nodes")
     assert pair[0].asked.count("GET nodes") == 2

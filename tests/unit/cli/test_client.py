@@ -8,7 +8,7 @@ from typing import cast
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.cli.client import (
+from shoal.client.engine.requests import (
     DEFAULT_HOST,
     Engine,
     EngineError,

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.api.versions import MAX_API_VERSION, dropped, written
-from shoal.cli.logs import split_details
+from shoal.commands.logs import split_details
 from tests.fakes.engine_api import Call, FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.sample_objects import NODE, service, task

@@ -9,8 +9,8 @@ from rich.console import Console
 
 from cluster.errors import ShoalError
 from shoal.cli import progress
-from shoal.cli.client import EngineError, Unreachable
-from shoal.cli.convergence import Convergence, Slot, combined, measure
+from shoal.client.convergence import Convergence, Slot, combined, measure
+from shoal.client.engine.requests import EngineError, Unreachable
 
 NODES = {
     "n1": {"ID": "n1", "Description": {"Hostname": "host1"}, "Status": {"State": "ready"}},

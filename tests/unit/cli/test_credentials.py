@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.cli.credentials import DOCKER_HUB, Credentials
+from shoal.client.engine.credentials import DOCKER_HUB, Credentials
 
 
 def _b64(text: str) -> str:

@@ -9,9 +9,10 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from cluster.errors import ShoalError
-from shoal.cli import keepalive, run, ssh
-from shoal.cli.client import Engine, EngineError, Unreachable
-from shoal.cli.tunnel import Lost
+from shoal.client.engine import keepalive, ssh
+from shoal.client.engine.requests import Engine, EngineError, Unreachable
+from shoal.client.engine.tunnel import Lost
+from shoal.commands.tasks import run
 
 
 def test_a_tcp_connection_times_out_whether_idle_or_sending():

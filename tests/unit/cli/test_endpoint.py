@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
-from shoal.cli.client import DEFAULT_HOST
-from shoal.cli.endpoint import Source, certificates_folder, choose
-from shoal.cli.known_clusters import KnownClusters
-from shoal.cli.ssh import Destination
+from shoal.client.engine.endpoint import Source, certificates_folder, choose
+from shoal.client.engine.known_clusters import KnownClusters
+from shoal.client.engine.requests import DEFAULT_HOST
+from shoal.client.engine.ssh import Destination
 
 CONTEXTS = {"prod": "ssh://prod", "test": "tcp://test:2376", "desktop": "unix:///home/ann/docker.sock"}
 

@@ -11,8 +11,8 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from shoal.cli.client import Engine, Unreachable
 from shoal.cli.main import main, shoal
+from shoal.client.engine.requests import Engine, Unreachable
 from shoal.daemon.main import main as shoald
 
 _OWN_WAYS = {"system", "completion", "demo", "doctor", "install", "playground", "uninstall"}

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.stack.earlier.risks import FLAG
+from shoal.earlier.compose.risks import FLAG
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.stacks import Stacks

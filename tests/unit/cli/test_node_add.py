@@ -12,7 +12,7 @@ import click
 import pytest
 
 from cluster.errors import ShoalError
-from shoal.cli.ssh import Destination
+from shoal.client.engine.ssh import Destination
 from shoal.provision import decide, machine, wheel
 from shoal.provision.decide import Survey
 

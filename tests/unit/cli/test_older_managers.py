@@ -6,7 +6,7 @@ import pytest
 
 from cluster.extensions.registry import OPTIONS
 from cluster.objects.formats import Format
-from shoal.cli.older_managers import introduced
+from shoal.earlier.older_managers import introduced
 from shoal.upgrade import machine
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run

@@ -6,7 +6,14 @@ import random
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.cli.plain_http import Answer, BadAnswer, check_headers, encode_request, read_body, read_head
+from shoal.client.engine.plain_http import (
+    Answer,
+    BadAnswer,
+    check_headers,
+    encode_request,
+    read_body,
+    read_head,
+)
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.cli.release import _row
+from shoal.commands.services.release import _row
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
 

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.cli.secret_command import output_of
-from shoal.stack.compose_file import read_files
-from shoal.stack.node import ComposeError
+from shoal.compose.compose_file import read_files
+from shoal.compose.syntax.node import ComposeError
 from shoal.stack.project import load_project
+from shoal.stack.secret_command import output_of
 from shoal.stack.secret_commands import with_values
 from shoal.stack.stack import load
 from tests.fakes.engine_api import FakeEngine

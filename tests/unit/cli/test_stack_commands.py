@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.stack import deploy, remove
 from shoal.stack.project import load_project
 from tests.fakes.engine_api import FakeEngine

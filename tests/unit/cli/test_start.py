@@ -12,8 +12,8 @@ import click
 import pytest
 
 from cluster.protocol.frames import Frame, Kind
-from shoal.cli.lists import LISTS
 from shoal.cli.main import shoal
+from shoal.commands.listing.lists import LISTS
 from tests.fakes.engine_api import FakeEngine
 
 PROGRAM = """

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from shoal.cli import stats
+from shoal.commands.services import stats
 from tests.fakes.engine_api import Call, FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.sample_usage import SERVICE, task

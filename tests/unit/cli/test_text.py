@@ -16,8 +16,9 @@ from rich.console import Console
 from rich.progress import Progress
 
 import shoal
-from shoal.cli import image, stats
 from shoal.cli.text import plain, plain_json
+from shoal.commands.engine import image
+from shoal.commands.services import stats
 from shoal.top import commands
 from shoal.top.screen import TASKS, Choice, draw
 from tests.fakes.engine_api import FakeEngine

@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.cli.network import show_trace
+from shoal.commands.networks.network import show_trace
 
 STEPS = [
     {"Stage": "source", "Good": True, "Text": "cl.1 on this node", "Advice": ""},

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from cluster.api.builds import MAIN, Line, Order
-from shoal.cli.client import Engine
+from shoal.client.engine.requests import Engine
 from shoal.deploy import building
 from shoal.deploy.result import Result
 from shoal.deploy.run import Choices, Run

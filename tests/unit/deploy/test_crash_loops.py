@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from shoal.cli.client import Engine, Json
-from shoal.cli.convergence import Convergence
 from shoal.cli.main import main
 from shoal.cli.progress import display, wait
+from shoal.client.convergence import Convergence
+from shoal.client.engine.requests import Engine, Json
 from shoal.deploy.result import Result, Status
 from shoal.deploy.run import Choices, Run
 from shoal.stack.probation import Probation, probations

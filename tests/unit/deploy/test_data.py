@@ -9,8 +9,10 @@ import pytest
 
 from cluster.errors import Conflict, InvalidArgument
 from cluster.values.cluster_images import reference_of
-from shoal.cli.client import Engine, Json
-from shoal.cli.credentials import Credentials
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.requests import Engine, Json
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.left_volumes import moved_volumes
 from shoal.deploy.paused import with_paused_kept
@@ -20,8 +22,6 @@ from shoal.deploy.result import Result, Status
 from shoal.deploy.rollout import Rollout
 from shoal.deploy.run import Choices, Run
 from shoal.stack.deploy import Options
-from shoal.stack.namespace import Namespace
-from shoal.stack.node import ComposeError
 from shoal.stack.project import load_project
 from tests.fakes.engine_api import FakeEngine, serve
 

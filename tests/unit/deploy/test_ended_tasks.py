@@ -8,7 +8,7 @@ import pytest
 from cluster.api.spec_json import spec_json
 from manager.planning.outcome import Move, Place, ServiceOutcome
 from manager.planning.sentences import _service
-from shoal.cli.convergence import combined
+from shoal.client.convergence import combined
 from shoal.deploy.rollout import Standing
 from shoal.deploy.task_sentences import task_sentences
 from shoal.stack.deploy import Deployment, Options

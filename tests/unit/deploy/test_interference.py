@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import Conflict
-from shoal.cli.client import Engine, Json
+from shoal.client.engine.requests import Engine, Json
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.steps import explained
 from shoal.deploy.run import unchanged_plan
 from shoal.stack.interference import check_untouched, interference
-from shoal.stack.namespace import Namespace
-from shoal.stack.steps import explained
 from tests.fakes.engine_api import serve
 
 SCALED = {"shoal.scale.max": "5"}

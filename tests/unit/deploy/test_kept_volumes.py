@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from cluster.api.spec_json import spec_json
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.stack.project import load_project
 

@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from shoal.cli.session import Session
+from shoal.compose.compose_file import Source, read
+from shoal.compose.syntax.node import Remarks
 from shoal.deploy import command
-from shoal.stack.compose_file import Source, read
-from shoal.stack.node import Remarks
 from shoal.stack.project import Project, load_project
 
 FILLED = """

@@ -9,9 +9,9 @@ import click
 import pytest
 
 from cluster.errors import Conflict, Forbidden
-from shoal.cli.client import Engine, Json, Unreachable
-from shoal.cli.credentials import Credentials
 from shoal.cli.seconds import SECONDS
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.requests import Engine, Json, Unreachable
 from shoal.deploy.failures import CRASHES, crashing
 from shoal.deploy.lease import Lease
 from shoal.deploy.reconnecting import TIMEOUT_SECONDS, Disconnected, reconnecting

@@ -8,7 +8,7 @@ import click
 import pytest
 
 from cluster.values.cluster_images import reference_of
-from shoal.cli.image import holders
+from shoal.commands.engine.image import holders
 from shoal.deploy.base_changes import base_changes
 from shoal.deploy.command import deploy
 

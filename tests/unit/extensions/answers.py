@@ -33,8 +33,8 @@ from cluster.spec import ServiceSpec
 from cluster.validation.specs import check_service
 from manager.orchestrator.task_labels import SPARE, task_labels
 from manager.rbac.allowed import needs_of
-from shoal.cli import service, service_changes, service_spec
-from shoal.stack.compose_file import Source
+from shoal.commands.services import service, service_changes, service_spec
+from shoal.compose.compose_file import Source
 from shoal.stack.stack import load
 from tests.fakes.world import World
 

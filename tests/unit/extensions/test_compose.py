@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from shoal.stack.compose_file import Source, read
-from shoal.stack.node import ComposeError, Remarks
+from shoal.compose.compose_file import Source, read
+from shoal.compose.syntax.node import ComposeError, Remarks
+from shoal.compose.syntax.yaml_text import yaml_text
 from shoal.stack.stack import load
-from shoal.stack.yaml_text import yaml_text
 
 WEB = "services:\n  web:\n    image: app\n"
 FULL = f"""\

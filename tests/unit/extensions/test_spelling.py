@@ -4,8 +4,8 @@ import pytest
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.registry import OPTIONS
-from shoal.stack import extensions
-from shoal.stack.node import Node
+from shoal.compose.sections import extensions
+from shoal.compose.syntax.node import Node
 from tests.unit.extensions.answers import labels_of_flags
 
 SCALED = "--scale max=3 --scale cpu=50% --scale"

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from shoal.cli.client import Json
 from shoal.cli.main import main
+from shoal.client.engine.requests import Json
 from shoal.migrate.reading import Answers
 from tests.fakes.engine_api import Call, FakeEngine, serve
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
-from shoal.cli.client import Json
+from shoal.client.engine.requests import Json
 from shoal.migrate import folder, order
 from shoal.migrate.pausing import is_paused, paused, resumed
 from shoal.migrate.reading import Answers

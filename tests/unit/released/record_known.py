@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.objects.formats import Format
-from shoal.cli.older_managers import introduced
+from shoal.earlier.older_managers import introduced
 from shoal.upgrade.releases import KNOWN
 from tests.support.releases import CACHE, FIRST, RELEASES, SECOND, THIRD, VERSIONS, code_of
 

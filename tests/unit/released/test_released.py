@@ -97,7 +97,7 @@ def test_a_patch_through_old_names_reaches_todays_code(monkeypatch: pytest.Monke
 
 def test_a_constant_that_is_gone_keeps_its_value() -> None:
     with pytest.warns(DeprecationWarning, match="API_VERSION is no longer used"):
-        from shoal.cli.client import API_VERSION
+        from shoal.client.engine.requests import API_VERSION
     assert API_VERSION == (1, 50)
 
 

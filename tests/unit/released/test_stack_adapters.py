@@ -5,25 +5,17 @@ from unittest.mock import Mock
 
 import pytest
 
-from shoal.cli import network, service_spec
-from shoal.cli.stack import read_stack
-from shoal.cli.tasks import show_tasks
-from shoal.stack import (
-    deploy_section,
-    environment,
-    interpolation,
-    merging,
-    mounts,
-    networks,
-    payloads,
-    reading,
-    services,
-)
+from shoal.commands.listing.tasks import show_tasks
+from shoal.commands.networks import network
+from shoal.commands.services import service_spec
+from shoal.commands.stacks.stack import read_stack
+from shoal.compose.compose_file import Source, read_files
+from shoal.compose.sections import deploy_section, mounts, networks, payloads, services
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.syntax import environment, interpolation, merging, reading
+from shoal.compose.syntax.document import parse
+from shoal.compose.syntax.node import ComposeError
 from shoal.stack import stack as stacks
-from shoal.stack.compose_file import Source, read_files
-from shoal.stack.document import parse
-from shoal.stack.namespace import Namespace
-from shoal.stack.node import ComposeError
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
@@ -131,7 +123,7 @@ def test_flags_as_they_were_typed_make_and_change_json() -> None:
 
 
 def test_tasks_and_logs_are_asked_for_as_before(capsys: pytest.CaptureFixture[str]) -> None:
-    from shoal.cli.logs import stream_service_logs
+    from shoal.commands.logs import stream_service_logs
 
     session = Mock()
     session.engine.get.return_value = []

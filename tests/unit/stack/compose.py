@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.api.spec_json import Json, spec_json
-from shoal.stack.compose_file import Source, read
-from shoal.stack.node import Remarks
-from shoal.stack.reading import Config
+from shoal.compose.compose_file import Source, read
+from shoal.compose.syntax.node import Remarks
+from shoal.compose.syntax.reading import Config
 from shoal.stack.stack import Stack, load
 
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.api.spec_json import spec_json
-from shoal.stack.node import ComposeError
+from shoal.compose.syntax.node import ComposeError
 from shoal.stack.project import Project, load_project
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from shoal.stack.document import MAX_REPEATED, parse
-from shoal.stack.node import ComposeError, Node, Remarks
-from shoal.stack.reading import plain, word
+from shoal.compose.syntax.document import MAX_REPEATED, parse
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.reading import plain, word
 
 
 def _parsed(text: str) -> Node:

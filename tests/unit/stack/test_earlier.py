@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from shoal.stack.compose_file import read_files
-from shoal.stack.node import ComposeError
+from shoal.compose.compose_file import read_files
+from shoal.compose.syntax.node import ComposeError
 from shoal.stack.stack import Stack, load
 
 BESIDE = {

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from shoal.stack.compose.variables import read_env
-from shoal.stack.node import Remarks
+from shoal.compose.project.variables import read_env
+from shoal.compose.syntax.node import Remarks
 
 
 @pytest.mark.parametrize(("end", "inside"), [("\n", "\n"), ("\r\n", "\r\n"), ("\r", "\n")])

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.stack.compose_file import read_files
+from shoal.compose.compose_file import read_files
 
 
 @pytest.fixture

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.values import env_file
-from shoal.stack import deploy_section, environment, service_section
+from shoal.compose.sections import deploy_section, service_section
+from shoal.compose.syntax import environment
 from shoal.stack.stack import Source, load
 
 _INNER = (

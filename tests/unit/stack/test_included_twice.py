@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.stack.node import ComposeError
+from shoal.compose.syntax.node import ComposeError
 from shoal.stack.project import Project, load_project
 
 

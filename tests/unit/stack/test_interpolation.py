@@ -2,9 +2,9 @@
 
 import pytest
 
-from shoal.stack import environment
-from shoal.stack.interpolation import Variables
-from shoal.stack.node import ComposeError, Node, Remarks
+from shoal.compose.syntax import environment
+from shoal.compose.syntax.interpolation import Variables
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
 
 _SET = {"A": "1", "EMPTY": "", "Other_2": "two"}
 

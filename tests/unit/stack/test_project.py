@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
-from shoal.stack.compose.variables import parse_env, substitute
-from shoal.stack.node import Remarks
+from shoal.compose.project.variables import parse_env, substitute
+from shoal.compose.syntax.node import Remarks
 from shoal.stack.project import load_project
 from tests.unit.stack.project_folder import Folder, files, mounts
 

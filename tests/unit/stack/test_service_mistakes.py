@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.stack.node import ComposeError
+from shoal.compose.syntax.node import ComposeError
 from tests.unit.stack.compose import stack
 
 
@@ -82,7 +82,7 @@ def _with_mode(mode: int) -> str:
 
 
 def test_a_bad_name_is_refused() -> None:
-    from shoal.stack.namespace import Namespace
+    from shoal.compose.sections.namespace import Namespace
 
     for name in ("", "-a", "a b", "a" * 51):
         with pytest.raises(InvalidArgument, match="invalid stack name"):

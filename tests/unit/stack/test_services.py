@@ -8,7 +8,7 @@ from cluster.api.spec_json import Json, spec_json
 from cluster.extensions.container import ContainerOptions, container_options
 from cluster.extensions.hooks import Hook
 from cluster.extensions.readiness import Readiness, readiness
-from shoal.stack.node import ComposeError
+from shoal.compose.syntax.node import ComposeError
 from tests.unit.stack.compose import container, service, stack
 
 SECOND = 10**9

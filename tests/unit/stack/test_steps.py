@@ -3,8 +3,8 @@
 import pytest
 
 from cluster.api.spec_json import spec_json
-from shoal.stack.profiles import with_profiles
-from shoal.stack.steps import explained, first_services
+from shoal.compose.profiles import with_profiles
+from shoal.compose.steps import explained, first_services
 from tests.unit.stack.compose import stack
 
 DONE = "{condition: service_completed_successfully}"

@@ -9,8 +9,8 @@ from click.testing import CliRunner, Result
 from cluster.errors import NotFound, ShoalError
 from cluster.extensions.depends_on import COMPLETED
 from shoal.cli.progress import wait_for_services
-from shoal.cli.rollback import rollback
 from shoal.cli.session import Session
+from shoal.commands.stacks.rollback import rollback
 from shoal.stack.waiting import Waiter
 from shoal.top.screen import _why
 

@@ -4,7 +4,7 @@ import io
 import tarfile
 from pathlib import Path
 
-from shoal.cli.unpacking import unpack
+from shoal.commands.tasks.unpacking import unpack
 
 Entry = tuple[str, bytes, str]
 

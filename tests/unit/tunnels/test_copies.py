@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument, ShoalError
-from shoal.cli.cp import Side, goes_inside, split
-from shoal.cli.forward import Forward, parse
-from shoal.cli.unpacking import BadArchive, parts_below
+from shoal.commands.tasks.cp import Side, goes_inside, split
+from shoal.commands.tasks.forward import Forward, parse
+from shoal.commands.tasks.unpacking import BadArchive, parts_below
 from tests.unit.tunnels.tars import Entry, tar_of, unpacked
 
 TOP: Entry = ("top", tarfile.DIRTYPE, "")

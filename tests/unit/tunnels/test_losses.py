@@ -7,10 +7,10 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from cluster.errors import ShoalError
-from shoal.cli import run, terminal
-from shoal.cli.client import EngineError, Unreachable
-from shoal.cli.tunnel import Lost
-from shoal.cli.tunnel_loss import cause
+from shoal.client.engine.requests import EngineError, Unreachable
+from shoal.client.engine.tunnel import Lost
+from shoal.client.engine.tunnel_loss import cause
+from shoal.commands.tasks import run, terminal
 
 WHOLE = {"begun": True, "ended": True, "delivered": True}
 

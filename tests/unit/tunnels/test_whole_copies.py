@@ -16,10 +16,10 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
-from shoal.cli.client import json_body
-from shoal.cli.decompression import plain_tar
 from shoal.cli.signals import exit_on_signals
-from shoal.cli.unpacking import unpack
+from shoal.client.engine.requests import json_body
+from shoal.commands.tasks.decompression import plain_tar
+from shoal.commands.tasks.unpacking import unpack
 from tests.unit.tunnels.tars import tar_of, unpacked
 from worker.containers import archive
 from worker.runtime.rootfs import Credentials, Root

@@ -5,7 +5,7 @@ import pytest
 from cluster.extensions.registry import OPTIONS
 from cluster.objects.formats import NEWEST_FORMAT, Format
 from cluster.spec import ServiceSpec
-from shoal.cli.typed import typed
+from shoal.client.typed import typed
 from shoal.upgrade.changes import Stored, changes
 
 

@@ -1,0 +1,188 @@
+"""These pure functions measure a service's convergence to its spec, from the Engine API's answers."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cluster.extensions.cron import LABEL as SCHEDULE
+from cluster.states import TaskState
+from shoal.client.engine.requests import Json
+from shoal.client.task_ends import (
+    failure_text,
+    given_up,
+    has_finished,
+    is_job,
+    is_retired,
+    newest_tasks,
+    promotion_text,
+    slot_key,
+    trial_text,
+)
+
+STEPS = ("new", "pending", "assigned", "accepted", "preparing", "ready", "starting", "running")
+"""A task passes through these states on its way to running."""
+
+_COMPLETE = TaskState.COMPLETE.word
+_STOPPED_UPDATES = ("paused", "rollback_paused", "rollback_completed")
+
+
+@dataclass(frozen=True)
+class Slot:
+    """A slot shows the newest task of one replica or, for a global service, of one node."""
+
+    name: str
+    state: str
+    node: str
+    error: str
+
+    @property
+    def steps(self) -> int:
+        """Return how many of STEPS the task has passed; 0 when it has failed."""
+        if self.state == _COMPLETE:
+            return len(STEPS)
+        return STEPS.index(self.state) + 1 if self.state in STEPS else 0
+
+
+@dataclass(frozen=True)
+class Convergence:
+    """A convergence is a service's progress towards its spec at one instant."""
+
+    wanted: int
+    running: int
+    """This many tasks run, or have completed for good; of a job only the latter count."""
+    slots: tuple[Slot, ...]
+    updating: bool
+    stopped: str
+    """This is why the update or rollback has stopped, or empty."""
+    job: bool = False
+    stuck: str = ""
+    """This is why the service will not converge without a person, or empty."""
+    trial: str = ""
+    """This says what a canary waits for and how to end that, or is empty."""
+    unproven: bool = False
+    """A task runs, but not yet for long enough to rule out a crash loop."""
+    abandoned: int = 0
+    """This many of the wanted tasks will not come, and are not waited for."""
+
+    @property
+    def done(self) -> bool:
+        """Return true when everything wanted runs and no update is under way."""
+        enough = self.running + self.abandoned >= self.wanted
+        return enough and not self.updating and not self.stopped and not self.stuck
+
+
+def combined(states: Mapping[str, Convergence]) -> Convergence:
+    """Combine the convergence of several services into one; slots are named after their service."""
+    stopped = [f"{name}: {state.stopped}" for name, state in states.items() if state.stopped]
+    return Convergence(
+        wanted=sum(state.wanted for state in states.values()),
+        running=sum(min(state.running, state.wanted) for state in states.values()),
+        slots=tuple(
+            replace(slot, name=f"{name}.{slot.name}")
+            for name, state in states.items()
+            for slot in state.slots
+        ),
+        updating=any(state.updating for state in states.values()),
+        stopped="; ".join(stopped),
+        stuck="; ".join(f"{name}: {state.stuck}" for name, state in states.items() if state.stuck),
+        trial="; ".join(state.trial for state in states.values() if state.trial),
+        unproven=any(state.unproven for state in states.values()),
+        abandoned=sum(state.abandoned for state in states.values()),
+    )
+
+
+def measure(
+    service: Json, tasks: Sequence[Json], nodes: Mapping[str, Json], *, rollback: bool = False
+) -> Convergence:
+    """Return a service's convergence, from its tasks.
+
+    Args:
+        service: as GET /services/{id} or, better, GET /services?status=true answers.
+        tasks: its tasks that are of its present specification (filter `_up-to-date`).
+        nodes: all nodes, by id.
+        rollback: a roll-back was asked for, so that a completed one is no failure.
+    """
+    newest = newest_tasks(service, tasks)
+    latest_error: dict[tuple[int, str], tuple[str, str]] = {}
+    for task in tasks:
+        key = slot_key(service, task)
+        if message := (task["Status"].get("Err") or ""):
+            latest_error[key] = max(
+                latest_error.get(key, ("", "")), (str(task.get("CreatedAt", "")), message)
+            )
+    finished = {key for key, task in newest.items() if has_finished(service, task)}
+    live = {key: task for key, task in newest.items() if key in finished or not is_retired(task)}
+    slots = tuple(
+        _slot(key, task, nodes, latest_error.get(key, ("", ""))[1]) for key, task in sorted(live.items())
+    )
+    job = is_job(service)
+    update = service.get("UpdateStatus") or {}
+    state = update.get("State", "")
+    stopped = state in _STOPPED_UPDATES and not (rollback and state == "rollback_completed")
+    wanted = _wanted(service, len(slots), len(finished))
+    running = len(finished) + (0 if job else sum(slot.state == "running" for slot in slots))
+    updating = state in ("updating", "rollback_started")
+    stuck = promotion_text(service, list(newest.values()))
+    # An update has its own way with failures, and a cron job is not waited for.
+    if not updating and (running < wanted or not _is_numbered(service)) and not _is_scheduled(service):
+        counted = (task for key, task in newest.items() if not key[1] or _takes_tasks(nodes.get(key[1])))
+        if (failed := given_up(service, counted)) is not None:
+            stuck = failure_text(service, failed, nodes)
+    return Convergence(
+        wanted=wanted,
+        running=running,
+        stuck=stuck,
+        trial=trial_text(service, list(newest.values())),
+        slots=slots,
+        updating=updating,
+        job=job,
+        stopped=_why_stopped(state, update) if stopped else "",
+    )
+
+
+def _takes_tasks(node: Json | None) -> bool:
+    if node is None:
+        return False
+    return node["Status"]["State"] == "ready" and (node.get("Spec") or {}).get("Availability") != "drain"
+
+
+def _slot(key: tuple[int, str], task: Json, nodes: Mapping[str, Json], error: str) -> Slot:
+    node = nodes.get(str(task.get("NodeID", "")), {})
+    hostname = str((node.get("Description") or {}).get("Hostname", ""))
+    state = str(task["Status"]["State"])
+    if state == TaskState.RUNNING.word and task.get("DesiredState") not in ("running", None):
+        state = "shutdown"
+    if node and node["Status"]["State"] == "down" and state != _COMPLETE:
+        state, error = "pending", f"node {hostname} is down"
+    return Slot(
+        (hostname or key[1]) if key[1] else str(key[0]),
+        state,
+        hostname,
+        "" if state in ("running", _COMPLETE) else error,
+    )
+
+
+def _is_numbered(service: Json) -> bool:
+    return not {"Global", "GlobalJob"} & (service["Spec"].get("Mode") or {}).keys()
+
+
+def _is_scheduled(service: Json) -> bool:
+    return SCHEDULE in (service["Spec"].get("Labels") or {})
+
+
+def _wanted(service: Json, tasks: int, finished: int) -> int:
+    mode = service["Spec"].get("Mode") or {}
+    if _is_scheduled(service):
+        return 0  # it runs when its time comes
+    if (job := mode.get("ReplicatedJob")) is not None:
+        return int(job.get("TotalCompletions", job.get("MaxConcurrent", 1)))
+    replicated = mode.get("Replicated")
+    if replicated is not None:
+        return int(replicated.get("Replicas", 1))
+    status = service.get("ServiceStatus") or {}
+    wanted = int(status.get("DesiredTasks", tasks))
+    return wanted + int(status.get("CompletedTasks", 0)) if "GlobalJob" in mode else wanted + finished
+
+
+def _why_stopped(state: str, update: Mapping[str, str]) -> str:
+    cause = f", because of this: {update['Cause']}" if update.get("Cause") else ""
+    return f"{state}: {update.get('Message', '')}{cause}"

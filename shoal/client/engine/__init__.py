@@ -1,0 +1,1 @@
+"""Requests to the Engine API, and the connections that carry them."""

@@ -1,0 +1,72 @@
+"""Images are pinned to the registry's current digest, so that all nodes run the same image."""
+
+from cluster.api.spec_json import spec_json
+from cluster.errors import InvalidArgument
+from cluster.spec import ContainerSpec, Placement, Platform, TaskSpec
+from cluster.values.reference import Reference
+from shoal.cli.output import say
+from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.typed import changed, typed
+
+_ADVICE = "a login is sent only when you deploy, create or update with --with-registry-auth"
+
+
+def whole_name(image: str) -> str:
+    """Add the default tag (`nginx:latest`); an invalid name stays as it is, for the managers to refuse."""
+    try:
+        return Reference.parse(image).familiar
+    except InvalidArgument:
+        return image
+
+
+def pinned(engine: Engine, task: TaskSpec, auth: str = "", kept: str = "", advice: str = _ADVICE) -> TaskSpec:
+    """Return the task spec with its image pinned to the current digest, and with the image's platforms.
+
+    `auth` is an X-Registry-Auth header. Where the registry can't tell, the image stays as it is, with a
+    remark. `kept` is the image that the service then goes on with, if it has one.
+    `advice` says how to send a login.
+    """
+    container = task.container_spec or ContainerSpec()
+    image = container.image
+    headers = {"X-Registry-Auth": auth} if auth else {}
+    try:
+        found = engine.request("GET", f"/distribution/{image}/json", headers=headers)
+    except EngineError as error:
+        _, _, digest = kept.partition("@")
+        outcome = f"the service keeps its old one ({digest})" if digest else "nodes may run different ones"
+        say(f"warning: image {image} could not be pinned to a digest, {outcome}: {error}")
+        if not auth and _wants_login(error):
+            say(advice)
+        return task
+    if "@" not in image:
+        container = changed(container, image=f"{image}@{found['Descriptor']['digest']}")
+    platforms = [_platform(each) for each in found.get("Platforms") or () if "unknown" not in each.values()]
+    placement = task.placement
+    if platforms:
+        placement = changed(placement or Placement(), platforms=list(dict.fromkeys(platforms)))
+    return changed(task, container_spec=container, placement=placement)
+
+
+def _wants_login(error: EngineError) -> bool:
+    """A repository that the registry hides has the status 404, like a missing tag."""
+    return error.status == 401 or "access denied" in str(error)
+
+
+def _platform(found: Json) -> Platform:
+    """As docker asks for it: nodes name ARM with its version, images don't."""
+    architecture = str(found.get("architecture", ""))
+    return Platform(
+        architecture="" if architecture.lower() == "arm" else architecture, os=str(found.get("os", ""))
+    )
+
+
+def pin(engine: Engine, spec: Json, auth: str = "", kept: str = "", advice: str = _ADVICE) -> bool:
+    """Pin the image of a service's spec in the API's JSON. Return whether it is now pinned."""
+    if "@" in spec["TaskTemplate"]["ContainerSpec"]["Image"]:
+        return True
+    before = typed(spec["TaskTemplate"], TaskSpec)
+    after = pinned(engine, before, auth, kept, advice)
+    if after == before:
+        return False
+    spec["TaskTemplate"] = spec_json(after)
+    return True

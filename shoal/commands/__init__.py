@@ -1,0 +1,1 @@
+"""The commands of `shoal`, by subject. `shoal.cli.main` loads each when it is called."""

@@ -1,0 +1,1 @@
+"""`shoal user`, `quota` and `audit`."""

@@ -1,0 +1,51 @@
+"""`shoal audit` shows the audit log."""
+
+import click
+
+from cluster.template import Record
+from shoal.cli.filters import filter_option, filters_of
+from shoal.cli.formats import Columns, format_option, show_list
+from shoal.cli.forms import Count, value
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+from shoal.commands.logs import moment
+
+_COLUMNS = Columns(
+    {
+        "Time": "TIME",
+        "User": "USER",
+        "Address": "FROM",
+        "Action": "ACTION",
+        "Kind": "KIND",
+        "Name": "NAME",
+        "Differences": "DIFFERENCES",
+    },
+    "{{.Time}}\t{{.User}}\t{{.Address}}\t{{.Action}}\t{{.Kind}}\t{{.Name}}\t{{.Differences}}",
+)
+
+
+@click.command()
+@format_option
+@filter_option("user=, action=create, kind=service, name=")
+@click.option(
+    "--since",
+    type=value("time", moment),
+    help="Only changes since this time (2026-01-02T15:04) or age (10m).",
+)
+@click.option("--until", type=value("time", moment), help="Only changes until this time or age.")
+@click.option(
+    "-n", "--tail", type=Count(0), default=50, show_default=True, help="How many entries to show; 0: all."
+)
+@pass_session
+def audit(
+    session: Session, form: str, filters: tuple[str, ...], since: str | None, until: str | None, tail: int
+) -> None:
+    """Show the audit log: who changed what in the cluster, the latest change last."""
+    found = session.engine.get(
+        "/shoal/audit", filters=filters_of(filters) or None, since=since, until=until, limit=tail
+    )
+    show_list(form, _COLUMNS, [_row(each) for each in found], found)
+
+
+def _row(found: Json) -> Record:
+    return Record({**found, "Time": found["Time"][:19] + "Z", "Differences": "; ".join(found["Differences"])})

@@ -1,0 +1,141 @@
+"""`shoal quota …` sets, lists and removes the quotas of stacks."""
+
+from collections.abc import Callable
+
+import click
+
+from cluster.errors import InvalidArgument
+from cluster.quotas.measures import (
+    ADDRESSES,
+    CPUS,
+    MEASURES,
+    MEMORY,
+    PORTS,
+    SUBNETS,
+    TASKS,
+    VOLUME_SIZE,
+    Measure,
+    cpus_text,
+    size_text,
+)
+from cluster.template import Record
+from cluster.values.quantities import nano_cpus, size, whole
+from shoal.cli.formats import Columns, format_option, show_list
+from shoal.cli.forms import Group, Option, one, value
+from shoal.cli.output import say
+from shoal.cli.removing import remove_each
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+
+_NONE = -1
+"""A flag has this value when it says `none`."""
+_BOUNDS = {
+    "tasks": TASKS,
+    "cpus": CPUS,
+    "memory": MEMORY,
+    "addresses": ADDRESSES,
+    "subnets": SUBNETS,
+    "ports": PORTS,
+    "volume_size": VOLUME_SIZE,
+}
+_DEFAULTS = {"default_cpu": "NanoCPUs", "default_memory": "MemoryBytes", "default_pids": "Pids"}
+_HEADINGS = {
+    "Stack": "STACK",
+    "Tasks": "TASKS",
+    "CPUs": "CPUS",
+    "Memory": "MEMORY",
+    "Addresses": "ADDRESSES",
+    "Subnets": "SUBNETS",
+    "Ports": "PORTS",
+    "Volumes": "VOLUMES",
+    "Priority": "PRIORITY",
+    "Defaults": "DEFAULTS",
+}
+_COLUMNS = Columns(_HEADINGS, "\t".join(f"{{{{.{name}}}}}" for name in _HEADINGS))
+
+
+def _number(text: str) -> int:
+    if (found := whole(text)) is None:
+        raise InvalidArgument(f"{text!r} is no whole number: write for example 20, or none")
+    return found
+
+
+def _flag(name: str, help: str, kind: str = "number", read: Callable[[str], int] = _number) -> Option:
+    return one(name, help, value(kind, lambda text: _NONE if text.lower() == "none" else read(text)))
+
+
+@click.group(cls=Group)
+def quota() -> None:
+    """Manage resource quotas of stacks."""
+
+
+@quota.command(name="set")
+@click.argument("stack")
+@_flag("--tasks", "Tasks of all its services")
+@_flag("--cpus", "CPUs of all its tasks, by their limits or else their reservations", "decimal", nano_cpus)
+@_flag("--memory", "Memory of all its tasks, by their limits or else their reservations", "bytes", size)
+@_flag("--addresses", "Addresses in shared networks and in ingress")
+@_flag("--subnets", "Subnets of its own networks")
+@_flag("--ports", "Published ports")
+@_flag("--volume-size", "Size of its replicated and cluster volumes", "bytes", size)
+@_flag("--priority", "Highest priority that its deployers may give")
+@_flag("--default-cpu", "CPU limit of a task that names none", "decimal", nano_cpus)
+@_flag("--default-memory", "Memory limit of a task that names none", "bytes", size)
+@_flag("--default-pids", "Limit of processes of a task that names none")
+@pass_session
+def set_quota(session: Session, /, stack: str, **flags: int | None) -> None:
+    """Set a stack's quota. What you leave out stays as it is, and the value `none` lifts it."""
+    given = {name: amount for name, amount in flags.items() if amount is not None}
+    if not given:
+        raise click.UsageError("say what to set, for example --tasks 20")
+    known: Json = next((each for each in session.engine.get("/shoal/quotas") if each["Stack"] == stack), {})
+    bounds = known.get("Bounds", {}) | {_BOUNDS[name].key: given[name] for name in given.keys() & _BOUNDS}
+    defaults = {_DEFAULTS[name]: max(0, given[name]) for name in given.keys() & _DEFAULTS}
+    wanted = {
+        "Bounds": {key: bound for key, bound in bounds.items() if bound != _NONE},
+        "Priority": max(0, given["priority"] if "priority" in given else known.get("Priority", 0)),
+        "DefaultLimits": known.get("DefaultLimits", {}) | defaults,
+    }
+    found = session.engine.post(f"/shoal/quotas/{stack}", wanted)
+    click.echo(stack)
+    _warn(found)
+
+
+@quota.command(name="ls")
+@format_option
+@pass_session
+def list_quotas(session: Session, form: str) -> None:
+    """List quotas, with each stack's usage and limits."""
+    found = session.engine.get("/shoal/quotas")
+    show_list(form, _COLUMNS, [_row(each) for each in found], found)
+    for each in found:
+        _warn(each)
+
+
+@quota.command(name="rm")
+@click.argument("stacks", metavar="STACK…", nargs=-1, required=True)
+@pass_session
+def remove(session: Session, stacks: tuple[str, ...]) -> None:
+    """Remove the quotas of stacks."""
+    remove_each(stacks, lambda stack: session.engine.delete(f"/shoal/quotas/{stack}"))
+
+
+def _share(found: Json, measure: Measure) -> str:
+    used, bound = measure.text(found["Used"][measure.key]), found["Bounds"].get(measure.key)
+    return used if bound is None else f"{used}/{measure.text(bound)}"
+
+
+def _row(found: Json) -> Record:
+    limits = found["DefaultLimits"]
+    kinds = (("cpu", "NanoCPUs", cpus_text), ("memory", "MemoryBytes", size_text), ("pids", "Pids", str))
+    defaults = ",".join(f"{name}={text(limits[key])}" for name, key, text in kinds if limits[key])
+    cells = (found["Stack"], *(_share(found, each) for each in MEASURES), str(found["Priority"]), defaults)
+    return Record(dict(zip(_HEADINGS, cells, strict=True)))
+
+
+def _warn(found: Json) -> None:
+    used, bounds = found["Used"], found["Bounds"]
+    over = [each for each in MEASURES if each.key in bounds and used[each.key] > bounds[each.key]]
+    if over:
+        shares = ", ".join(f"{each.noun} {_share(found, each)}" for each in over)
+        say(f"stack {found['Stack']} is over its quota ({shares}): what runs goes on, and it gets no more")

@@ -1,0 +1,199 @@
+"""`shoal user` manages users, their RBAC roles and their tokens."""
+
+import time
+
+import click
+
+from cluster.errors import InvalidArgument, Unavailable
+from cluster.objects import EVERYBODY
+from cluster.rbac import RIGHTS, ROLES, UserRole, rights_named
+from cluster.template import Record
+from cluster.validation.user import WITH_STACKS
+from cluster.values.age import in_words
+from cluster.values.quantities import duration
+from cluster.values.timestamps import parse_timestamp
+from shoal.cli.formats import Columns, format_option, show_list
+from shoal.cli.forms import Group
+from shoal.cli.output import say
+from shoal.cli.removing import remove_each
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+
+_COLUMNS = Columns(
+    {
+        "Name": "NAME",
+        "Role": "ROLE",
+        "Stacks": "STACKS",
+        "Allow": "ALLOW",
+        "Token": "TOKEN",
+        "CreatedAt": "CREATED",
+        "Expires": "EXPIRES",
+        "LastUsed": "LAST USED",
+    },
+    "{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Token}}\t{{.Expires}}\t{{.LastUsed}}\t{{.Allow}}",
+)
+_role = click.option(
+    "--role",
+    type=click.Choice(ROLES, case_sensitive=False),
+    help="The user's RBAC role.",
+)
+_stacks = click.option("--stack", "stacks", multiple=True, help="Limit the user to this stack; repeatable.")
+_allow = click.option(
+    "--allow",
+    metavar="RIGHTS",
+    multiple=True,
+    help="The user's rights in the tasks of its stacks: exec, cp, forward and run, with commas; or none.",
+)
+_expires = click.option(
+    "--expires", metavar="DURATION", help="Let the token expire after this time, such as 720h; 0: never."
+)
+
+
+def _row(found: Json) -> Record:
+    stacks, token = ", ".join(found["Stacks"]) or "all", "yes" if found["Token"] else "no"
+    now, used = time.time_ns(), found.get("LastUsedAt")
+    expires = _expiry(found.get("ExpiresAt"), now) if found["Token"] else ""
+    last_used = f"{in_words(now - parse_timestamp(used))} ago" if used else ""
+    allow = ",".join(RIGHTS if found["Role"] == UserRole.ADMIN.word else found.get("Allow", ()))
+    shown = {"Stacks": stacks, "Allow": allow, "Token": token, "Expires": expires, "LastUsed": last_used}
+    return Record({**found, **shown})
+
+
+def _expiry(at: str | None, now: int) -> str:
+    if not at:
+        return "never"
+    left = parse_timestamp(at) - now
+    return f"in {in_words(left).lower()}" if left > 0 else "expired"
+
+
+def _lifetime(expires: str | None) -> Json:
+    """Return the field for `--expires`. Raises InvalidArgument."""
+    return {} if expires is None else {"ExpiresIn": duration(expires)}
+
+
+def _rights(session: Session, allow: tuple[str, ...]) -> Json:
+    """Return the field for `--allow`. Raises InvalidArgument; Unavailable if a manager would pass over it."""
+    if not allow:
+        return {}
+    words = [word for each in allow for word in each.replace(",", " ").split()]
+    rights = () if [word.lower() for word in words] == ["none"] else rights_named(words)
+    if rights and (older := session.engine.get("/shoal/cluster/format")["OlderManagers"]):
+        raise Unavailable(
+            f"manager {', '.join(older)} is an older Shoal and knows no rights: upgrade it first"
+        )
+    return {"Allow": rights}
+
+
+@click.group(cls=Group)
+def user() -> None:
+    """Manage users, roles and tokens (RBAC)."""
+
+
+def _print_token(answer: Json, wanted: Json) -> None:
+    if wanted.get("ExpiresIn") and "ExpiresAt" not in answer:
+        raise Unavailable(
+            "the leader's version of Shoal lets no token expire, so the new one is not shown: upgrade the "
+            f"managers, or run `shoal user token {answer['Name']}` without --expires"
+        )
+    if answer["Token"]:
+        click.echo(answer["Token"])
+        say("this is shown only once: SHOAL_TOKEN=… shoal, or the header `Authorization: Bearer …`")
+    if answer.get("ExpiresAt"):
+        say(f"it expires at {answer['ExpiresAt']}")
+
+
+@user.command()
+@click.argument("name")
+@_role
+@_stacks
+@_allow
+@click.option("--no-token", is_flag=True, help="Create no token: the user has a client certificate for NAME.")
+@_expires
+@pass_session
+def create(
+    session: Session,
+    name: str,
+    role: str | None,
+    stacks: tuple[str, ...],
+    allow: tuple[str, ...],
+    no_token: bool,
+    expires: str | None,
+) -> None:
+    """Add a user, who is a viewer of all stacks unless you say otherwise, and print the user's token.
+
+    `*` stands for every client certificate that names no other user.
+    """
+    wanted: Json = {
+        "Name": name,
+        "Role": role or "viewer",
+        "Stacks": stacks,
+        "Token": not no_token and name != "*",
+    }
+    wanted |= _lifetime(expires) | _rights(session, allow)
+    _print_token(session.engine.post("/shoal/users/create", wanted), wanted)
+
+
+@user.command(name="ls")
+@format_option
+@pass_session
+def list_users(session: Session, form: str) -> None:
+    """List users."""
+    found = session.engine.get("/shoal/users")
+    show_list(form, _COLUMNS, [_row(each) for each in found], found)
+
+
+@user.command()
+@click.argument("name")
+@_role
+@_stacks
+@_allow
+@click.option("--all-stacks", is_flag=True, help="Give the user access to every stack.")
+@pass_session
+def update(
+    session: Session,
+    name: str,
+    role: str | None,
+    stacks: tuple[str, ...],
+    allow: tuple[str, ...],
+    all_stacks: bool,
+) -> None:
+    """Give a user another role, other stacks or other rights; what you leave out stays.
+
+    Operators and admins always have all stacks.
+    """
+    if stacks and all_stacks:
+        raise InvalidArgument("--stack and --all-stacks contradict each other: give one of them")
+    known = next((each for each in session.engine.get("/shoal/users") if each["Name"] == name), None)
+    before = known or {"Role": "viewer", "Stacks": []}
+    wanted: Json = {"Role": role or before["Role"], **_rights(session, allow)}
+    if stacks or all_stacks:
+        wanted["Stacks"] = stacks
+    elif wanted["Role"] in WITH_STACKS and wanted["Role"] != UserRole.NONE.word:
+        wanted["Stacks"] = before["Stacks"]  # a leader of an earlier release does not keep them by itself
+    session.engine.post(f"/shoal/users/{name}/update", wanted)
+    click.echo(name)
+
+
+@user.command()
+@click.argument("name")
+@_expires
+@pass_session
+def token(session: Session, name: str, expires: str | None) -> None:
+    """Print a new token for a user, and revoke the old one.
+
+    Without --expires it lasts as long as the old one did.
+    """
+    wanted = _lifetime(expires)
+    _print_token(session.engine.post(f"/shoal/users/{name}/token", wanted), wanted)
+
+
+@user.command(name="rm")
+@click.argument("names", metavar="NAME…", nargs=-1, required=True)
+@pass_session
+def remove(session: Session, names: tuple[str, ...]) -> None:
+    """Remove users. Their tokens and certificates are refused, and their open streams end."""
+    remove_each(names, lambda name: session.engine.delete(f"/shoal/users/{name}"))
+    if EVERYBODY in names:
+        say(
+            "client certificates that name no user may do everything now: `shoal user create '*' --role none`"
+        )

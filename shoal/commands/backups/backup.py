@@ -1,0 +1,238 @@
+"""`shoal backup …` sets up scheduled backups, and makes, lists and checks them."""
+
+import json
+import time
+from typing import Any
+
+import click
+
+from cluster.errors import NotFound, Unavailable
+from cluster.values.records import Record
+from shoal.cli.archive_files import archive_target, download
+from shoal.cli.formats import Columns, format_option, show_list
+from shoal.cli.forms import Group, flag, one
+from shoal.cli.output import ago, parse_time, print_json, print_line, say, size
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import EngineError, Json
+from shoal.commands.backups.backup_restore import restore
+from shoal.commands.backups.backup_store import store_options, store_request
+
+_POLL_SECONDS = 0.5
+_ELECTION_SECONDS = 60
+"""A command that waits for a run outlasts this long a time without a leader."""
+_LACKS = (("failed", "Failed"), ("left out", "LeftOut"))
+_COUNT = click.IntRange(0)
+_DETACH = flag("-d --detach", "Don't wait for the end")
+
+
+def _columns(*names: str) -> Columns:
+    return Columns({name: name.upper() for name in names}, "\t".join(f"{{{{.{name}}}}}" for name in names))
+
+
+_BACKUPS = _columns("ID", "Time", "Cluster", "Volumes", "Images", "Size", "Status")
+_PARTS = _columns("Kind", "Name", "Stack", "Node", "Size", "Snapshot")
+
+
+@click.group(cls=Group)
+def backup() -> None:
+    """Manage scheduled backups."""
+
+
+backup.add_command(restore)
+
+
+@backup.command()
+@click.argument("repository", required=False)
+@store_options
+@flag("--shared", "All managers have the folder, as on NFS (default: only the manager that you ask)")
+@one("--schedule", "Cron schedule of backups (default: 0 3 * * *)")
+@one("--check-schedule", "Cron schedule of checks (default: 0 5 * * 0)")
+@one("--timezone", "Time zone of the schedules (default: UTC)")
+@one("--keep-last", "Keep this many of the latest backups (default: 3)", click.IntRange(1))
+@one("--keep-daily", "Keep the last backup of this many days (default: 7)", _COUNT)
+@one("--keep-weekly", "Keep the last backup of this many weeks (default: 4)", _COUNT)
+@one("--keep-monthly", "Keep the last backup of this many months (default: 6)", _COUNT)
+@pass_session
+def setup(session: Session, /, repository: str | None, **given: Any) -> None:
+    """Set up backups to a restic repository, change their settings, or resume them.
+
+    REPOSITORY is s3:https://HOST/BUCKET, sftp:USER@HOST:/PATH, or a folder of the manager. It is created if
+    it does not exist. What you leave out stays as it is.
+    """
+    files = {name: given.pop(name) for name in ("passphrase_file", "env_file", "ssh_key", "known_hosts")}
+    wanted = {name.title().replace("_", ""): value for name, value in given.items()}
+    wanted["Store"] = store_request(repository, confirm=True, **files)
+    created = _slowly(session, "/shoal/backup/setup", wanted)["Created"]
+    _show(session.engine.get("/shoal/backup"))
+    if created:
+        say("the repository was created: keep its passphrase outside the cluster, or nothing can be restored")
+        say("`shoal backup now` makes the first backup")
+
+
+@backup.command()
+@click.option("--format", "form", type=click.Choice(["text", "json"]), default="text", help="text or json.")
+@pass_session
+def status(session: Session, form: str) -> None:
+    """Show the settings, and the results of the last backup and check."""
+    found = session.engine.get("/shoal/backup")
+    print_json(found) if form == "json" else _show(found)
+
+
+@backup.command()
+@_DETACH
+@pass_session
+def now(session: Session, detach: bool) -> None:
+    """Make a backup now, and print its id. The exit status is 1 if any part failed."""
+    print_line(id := session.engine.post("/shoal/backup/runs", {"Kind": "backup"})["ID"])
+    if detach:
+        return
+    run = _wait(session, id, "LastBackup")
+    for line in run["LeftOut"]:
+        say(f"left out: {line}")
+    for line in run["Warnings"]:
+        say(f"failed: {line}")
+    if run["Error"]:
+        raise Unavailable(f"the backup failed: {run['Error']}")
+    if run["Warnings"]:
+        raise Unavailable("the backup was stored, but with errors")
+
+
+@backup.command()
+@_DETACH
+@pass_session
+def check(session: Session, detach: bool) -> None:
+    """Read all backups back from the repository, and verify them."""
+    id = session.engine.post("/shoal/backup/runs", {"Kind": "check"})["ID"]
+    if detach:
+        return
+    if error := _wait(session, id, "LastCheck")["Error"]:
+        raise Unavailable(f"the check failed: {error}. `shoal top` says what to do")
+    print_line("The repository was read back without errors.")
+
+
+@backup.command(name="ls")
+@click.argument("id", metavar="[BACKUP]", required=False)
+@one("--repository", "List this repository, also on a node outside a cluster")
+@store_options
+@format_option
+@pass_session
+def list_backups(
+    session: Session, /, id: str | None, repository: str | None, form: str, **files: Any
+) -> None:
+    """List the backups, newest first, or the parts of one."""
+    found = _slowly(session, "/shoal/backup/list", {"Store": store_request(repository, **files)})
+    if id is None:
+        show_list(form, _BACKUPS, [_row(each) for each in found], found)
+        return
+    if (one_backup := next((each for each in found if each["ID"] == id), None)) is None:
+        raise NotFound(f"the repository has no backup {id}: `shoal backup ls` lists them")
+    parts = one_backup["Parts"]
+    rows = [Record(part | {"Size": size(part["Size"]), "Snapshot": part["Snapshot"][:8]}) for part in parts]
+    show_list(form, _PARTS, rows, one_backup)
+    for word, key in _LACKS:
+        for line in one_backup[key]:
+            say(f"{word}: {line}")
+
+
+@backup.command()
+@click.argument("id", metavar="BACKUP")
+@click.argument("service")
+@click.argument("file", default="-", type=click.Path())
+@one("--repository", "Read this repository, also on a node outside a cluster")
+@store_options
+@pass_session
+def dump(session: Session, /, id: str, service: str, file: str, repository: str | None, **files: Any) -> None:
+    """Write the dump of SERVICE in BACKUP to FILE (default: standard output).
+
+    FILE (mode 0600) is written whole or not at all. Load it with `shoal exec`.
+    """
+    if not id:
+        raise NotFound("name a backup: `shoal backup ls` lists them")
+    asked = {"Backup": id, "Service": service, "Store": store_request(repository, **files)}
+    with (
+        archive_target(file) as target,
+        session.engine.stream("POST", "/shoal/backup/dump", body=asked) as response,
+    ):
+        download(response, target)
+
+
+@backup.command(name="rm")
+@pass_session
+def remove(session: Session) -> None:
+    """Remove the settings, so that no more backups are made. The repository and its backups stay."""
+    session.engine.delete("/shoal/backup")
+    print_line("Backups are off. The repository was not changed.")
+
+
+def _slowly(session: Session, path: str, body: Json) -> Any:
+    """Send a POST without the usual time limit: shoald has its own for the store."""
+    with session.engine.stream("POST", path, body=body) as response:
+        return json.loads(response.read())
+
+
+def _wait(session: Session, id: str, last: str) -> Json:
+    """Wait until a run is over, and return its result."""
+    answered = time.monotonic()
+    while True:
+        time.sleep(_POLL_SECONDS)
+        try:
+            found = session.engine.get("/shoal/backup")
+        except EngineError as error:
+            if error.status != Unavailable.status or time.monotonic() - answered > _ELECTION_SECONDS:
+                raise
+            continue
+        answered = time.monotonic()
+        if not any(run and run["ID"] == id for run in (found["Running"], *found["Waiting"])):
+            if not found[last]:
+                raise Unavailable("the repository was changed meanwhile: try again")
+            return dict(found[last])
+
+
+def _row(found: Json) -> Record:
+    kinds = [part["Kind"] for part in found["Parts"]]
+    cells = (
+        found["ID"],
+        _time(found["Time"]),
+        found["ClusterID"][:12],
+        str(sum(kind not in ("state", "image", "dump") for kind in kinds)),
+        str(kinds.count("image")),
+        size(sum(part["Size"] for part in found["Parts"])),
+        backup_status(found),
+    )
+    return Record(dict(zip(_BACKUPS.headings, cells, strict=True)))
+
+
+def backup_status(found: Json) -> str:
+    """Return what a listed backup lacks, or "complete"."""
+    return ", ".join(f"{len(found[key])} {word}" for word, key in _LACKS if found[key]) or "complete"
+
+
+def _time(text: str) -> str:
+    return f"{text[:19].replace('T', ' ')} UTC"
+
+
+def _show(found: Json) -> None:
+    def schedule(times: str, following: str | None) -> str:
+        return f"{times} ({found['Timezone']}), " + (f"next at {_time(following)}" if following else "paused")
+
+    lines = [
+        ("Repository", found["Repository"] + (f" on {found['Node']}" if found["Node"] else "")),
+        ("Backups", schedule(found["Schedule"], found["NextBackupAt"])),
+        ("Checks", schedule(found["CheckSchedule"], found["NextCheckAt"])),
+        ("Keep", ", ".join(f"{name.lower()} {count}" for name, count in found["Keep"].items())),
+    ]
+    if damage := found.get("Damage"):
+        lines.append(("Damaged", f"{damage}. New backups may be damaged too, and none expires."))
+    if run := found["Running"]:
+        lines.append(
+            ("Running", f"{run['Kind']} on {run['Node']}, begun {ago(parse_time(run['StartedAt']))}")
+        )
+    for name, run in (("Last backup", found["LastBackup"]), ("Last check", found["LastCheck"])):
+        if run:
+            outcome = (
+                f"failed: {run['Error']}" if run["Error"] else "with errors" if run["Warnings"] else "ok"
+            )
+            lines.append((name, f"{_time(run['StartedAt'])}, {outcome}"))
+            lines += [("  Failed", line) for line in run["Warnings"]]
+            lines += [("  Left out", line) for line in run["LeftOut"]]
+    print_line(*(f"{name + ':':<13}{text}" for name, text in lines))

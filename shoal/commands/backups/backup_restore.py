@@ -1,0 +1,183 @@
+"""`shoal backup restore …` brings a volume, a stack or the whole cluster back from a backup."""
+
+import time
+from typing import Any
+from urllib.parse import quote
+
+import click
+from click.core import ParameterSource
+
+from cluster.errors import Unavailable
+from shoal.cli.forms import Command, Group, flag, one, options
+from shoal.cli.output import print_line, say, table
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json, json_lines
+from shoal.commands.address_options import address_options
+from shoal.commands.backups.backup_store import store_options, store_request
+
+_PATH = "/shoal/backup/restore"
+_POLL_SECONDS = 1.0
+_NEXT = "`shoal backup restore resume` continues it, and `shoal backup restore abort` ends it"
+_BACKUP = one("--backup", "The backup's id (default: the newest)")
+_IN_A_CLUSTER = options(
+    one("--repository", "Read this repository instead of the cluster's own"),
+    flag("-f --force", "Replace replicated volumes whose node is down; its machine must be off"),
+)
+_COMMON = options(
+    click.option(
+        "--node",
+        multiple=True,
+        metavar="[OLD=]NEW",
+        help="Put the data of the node with hostname OLD on node NEW; without OLD, of all that are not up",
+    ),
+    store_options,
+)
+
+
+class _Command(Command):
+    """This command refuses blank values, as an unset shell variable must not choose what is replaced."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        rest = super().parse_args(ctx, args)
+        for param in self.params:
+            value = ctx.params.get(param.name or "")
+            given = ctx.get_parameter_source(param.name or "") is ParameterSource.COMMANDLINE
+            if given and isinstance(value, str) and not value.strip() and not ctx.resilient_parsing:
+                raise click.BadParameter("it is empty", ctx, param)
+        return rest
+
+
+class _Group(Group):
+    command_class = _Command
+
+
+@click.group(cls=_Group)
+def restore() -> None:
+    """Restore a volume, a stack or the cluster from a backup."""
+
+
+@restore.command()
+@click.argument("name", metavar="VOLUME")
+@one("--as", "Restore it as a new volume with this name, beside the present one")
+@one("--from-node", "The hostname of the node that had it, if several had a volume of this name")
+@_BACKUP
+@_IN_A_CLUSTER
+@_COMMON
+@pass_session
+def volume(session: Session, /, name: str, backup: str | None, from_node: str | None, **given: Any) -> None:
+    """Restore a volume. Its services stop meanwhile, and its present data is set aside."""
+    own = {"Backup": backup, "FromNode": from_node, "Target": given.pop("as")}
+    _restore(session, f"volumes/{quote(name, safe='')}", _common(**given), own)
+
+
+@restore.command()
+@click.argument("name", metavar="STACK")
+@_BACKUP
+@_IN_A_CLUSTER
+@_COMMON
+@pass_session
+def stack(session: Session, /, name: str, backup: str | None, **given: Any) -> None:
+    """Restore a stack's services and volumes. The volumes' present data is set aside."""
+    _restore(session, f"stacks/{quote(name, safe='')}", _common(**given), {"Backup": backup})
+
+
+@restore.command()
+@click.argument("repository")
+@_BACKUP
+@_COMMON
+@address_options
+@flag("--state-only", "Restore only the managers' state, for workers that still have their data")
+@flag("-f --force", "Leave the cluster that this node is in")
+@flag("-d --detach", "Don't wait for other nodes to join")
+@pass_session
+def cluster(session: Session, /, backup: str | None, detach: bool, **given: Any) -> None:
+    """Restore a whole cluster on new machines, with this node as its first manager."""
+    names = ("advertise_addr", "listen_addr", "data_path_addr", "state_only")
+    own = {name.title().replace("_", ""): given.pop(name) or None for name in names}
+    _restore(session, "cluster", _common(**given), own | {"Backup": backup}, detach)
+    say("scheduled backups are paused: when the original cluster is gone for good, run `shoal backup setup`")
+
+
+@restore.command()
+@_IN_A_CLUSTER
+@_COMMON
+@flag("-d --detach", "Don't wait for other nodes to join")
+@pass_session
+def resume(session: Session, /, detach: bool, **given: Any) -> None:
+    """Continue an unfinished restore."""
+    _restore(session, "resume", _common(**given), {}, detach)
+
+
+@restore.command()
+@pass_session
+def status(session: Session) -> None:
+    """Show the steps of an unfinished restore."""
+    if (found := session.engine.get(_PATH)) is None:
+        print_line("No restore is under way.")
+        return
+    print_line(f"Restoring {found['Subject']} from backup {found['Backup']}.")
+    rows = [[s["Kind"], s["Name"], s["Node"], "done" if s["Done"] else "pending"] for s in found["Steps"]]
+    table(["STEP", "NAME", "FROM NODE", "STATE"], rows)
+    print_line(f"Waiting services: {', '.join(found['WaitingServices']) or 'none'}")
+    if found["StoppedBecause"]:
+        print_line(f"Stopped: {found['StoppedBecause']}")
+
+
+@restore.command()
+@pass_session
+def abort(session: Session) -> None:
+    """End an unfinished restore. Its services start with the data that is there, or with empty volumes."""
+    services = session.engine.delete(_PATH)["Services"]
+    print_line("The restore is aborted.")
+    if services:
+        say(f"these services start without all of the backup's data: {', '.join(services)}")
+
+
+def _common(node: tuple[str, ...], repository: str | None, force: bool, **files: Any) -> Json:
+    nodes: dict[str, str] = {}
+    for each in node:
+        old, equals, new = (part.strip() for part in each.rpartition("="))
+        if not new or (equals and not old):
+            raise click.UsageError(f"--node takes a hostname, or OLD=NEW, not {each!r}")
+        if nodes.setdefault(old, new) != new:
+            raise click.UsageError(f"--node names both {nodes[old]} and {new} for {old or 'the same data'}")
+    return {"Store": store_request(repository, **files), "Nodes": nodes, "Force": force}
+
+
+def _restore(session: Session, path: str, common: Json, own: Json, detach: bool = False) -> None:
+    """Send the request, and resume the restore whenever a node that it waits for has joined."""
+    left = _follow(session, path, common | own)
+    while (absent := left["AbsentNodes"]) and not left["Errors"]:
+        token = session.engine.get("/swarm")["JoinTokens"]["Worker"]
+        address = session.engine.get("/info")["Swarm"]["RemoteManagers"][0]["Addr"]
+        say(f"the restore waits for nodes with the hostnames {', '.join(absent)}. Join them with:")
+        print_line(f"    docker swarm join --token {token} {address}")
+        say("for other hostnames, run `shoal backup restore resume --node OLD=NEW`")
+        if detach:
+            return
+        while not _ready(session) & set(absent):
+            time.sleep(_POLL_SECONDS)
+        left = _follow(session, "resume", common | {"Force": False} if path == "cluster" else common)
+    for line in left["Errors"]:
+        say(f"failed: {line}")
+    if left["Errors"]:
+        raise Unavailable(f"the restore is not finished, and services may wait for it: {_NEXT}")
+    print_line("The restore is complete.")
+
+
+def _ready(session: Session) -> set[str]:
+    nodes = session.engine.get("/nodes")
+    return {node["Description"]["Hostname"] for node in nodes if node["Status"]["State"] == "ready"}
+
+
+def _follow(session: Session, path: str, body: Json) -> Json:
+    with session.engine.stream("POST", f"{_PATH}/{path}", body=body) as response:
+        for line in json_lines(response):
+            if "Error" in line:
+                raise Unavailable(line["Error"])
+            if "Status" not in line:
+                for warning in line["Warnings"]:
+                    say(f"warning: {warning}")
+                return line
+            print_line(line["Status"])
+    raise Unavailable(f"the connection broke off. If the restore is not finished, {_NEXT}")

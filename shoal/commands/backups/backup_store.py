@@ -1,0 +1,69 @@
+"""These options give a backup repository's passphrase and credentials, none of them on the command line."""
+
+import getpass
+import os
+import sys
+from pathlib import Path
+
+import click
+
+from cluster.errors import InvalidArgument
+from cluster.values import env_file, text_file
+from shoal.cli.forms import one, options
+from shoal.client.engine.requests import Json
+
+PASSPHRASE = "SHOAL_BACKUP_PASSPHRASE"  # noqa: S105 (a variable's name)
+_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
+
+store_options = options(
+    one("--passphrase-file", f"The passphrase is in this file (default: {PASSPHRASE}, or asked for)", _FILE),
+    one("--env-file", "For S3: a file with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", _FILE),
+    one("--ssh-key", "For SFTP: a private key without a passphrase (default: root's on the manager)", _FILE),
+    one("--known-hosts", "For SFTP: a file with the server's key (default: root's on the manager)", _FILE),
+)
+
+
+def store_request(
+    repository: str | None,
+    *,
+    passphrase_file: Path | None,
+    env_file: Path | None,
+    ssh_key: Path | None,
+    known_hosts: Path | None,
+    confirm: bool = False,
+) -> Json | None:
+    """Return the `Store` of a request from the values of `store_options`; None without a repository."""
+    if not repository:
+        if passphrase_file or env_file or ssh_key or known_hosts:
+            raise click.UsageError("name the repository that the passphrase and credentials are for")
+        return None
+    return {
+        "Repository": repository.strip(),
+        "Passphrase": read_passphrase(passphrase_file, confirm).strip(),  # as restic reads its file
+        "Environment": _variables(env_file),
+        "SSHKey": text_file.read(ssh_key) if ssh_key else "",
+        "KnownHosts": text_file.read(known_hosts) if known_hosts else "",
+    }
+
+
+def read_passphrase(file: Path | None, confirm: bool) -> str:
+    """Return the passphrase from the file, the environment, or the person at the terminal."""
+    if file is not None:
+        return text_file.read(file).rstrip("\n")
+    if given := os.environ.get(PASSPHRASE):
+        return given
+    if not sys.stdin.isatty():
+        raise InvalidArgument(f"there is no passphrase: use --passphrase-file or the variable {PASSPHRASE}")
+    found = getpass.getpass("Passphrase of the backup: ")
+    if confirm and getpass.getpass("Once more: ") != found:
+        raise InvalidArgument("the two passphrases differ")
+    return found
+
+
+def _variables(file: Path | None) -> dict[str, str]:
+    """Read the file. Files for restic are mostly written for a shell, with `export` and quotes."""
+    if file is None:
+        return {}
+    lines = (line.strip().removeprefix("export ") for line in text_file.read(file).splitlines())
+    found = env_file.parse("\n".join(lines), str(file), os.environ)
+    return {name: value.strip().strip("\"'") for name, value in found.items()}

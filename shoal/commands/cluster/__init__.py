@@ -1,0 +1,1 @@
+"""`shoal swarm`, `cluster`, `node` and `notify`."""

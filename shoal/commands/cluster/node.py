@@ -1,0 +1,145 @@
+"""`shoal node` adds, lists, updates, promotes, demotes and removes nodes."""
+
+import click
+
+from cluster.api.spec_json import spec_json
+from cluster.spec import NodeSpec
+from cluster.states import Availability, Role
+from shoal.cli.formats import inspect_option
+from shoal.cli.forms import Group
+from shoal.cli.inspecting import show_objects
+from shoal.cli.output import print_line, say
+from shoal.cli.removing import remove_each
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+from shoal.client.typed import changed, typed
+from shoal.commands.listing import lists
+from shoal.earlier.command_lines import labels, warn
+
+
+@click.group(cls=Group)
+def node() -> None:
+    """Manage the nodes of the cluster."""
+
+
+node.add_command(lists.list_nodes)
+
+
+@node.command()
+@click.argument("hosts", metavar="[USER@]HOST[:PORT]…", nargs=-1, required=True)
+@click.option(
+    "--manager/--worker", default=None, help="The role (default: managers for a cluster's first three nodes)."
+)
+@click.option("--advertise-addr", default="", help="The address or interface that other nodes reach it at.")
+@click.option("--new-cluster", is_flag=True, help="Create a cluster, although this client already uses one.")
+@pass_session
+def add(
+    session: Session, hosts: tuple[str, ...], manager: bool | None, advertise_addr: str, new_cluster: bool
+) -> None:
+    """Install Shoal on machines over ssh, and join them to the cluster.
+
+    USER is root, or may use sudo. If this client uses no cluster yet, the first machine creates one, and
+    later commands go there. Machines that are already in the cluster stay as they are.
+    """
+    from shoal.provision import adding  # other commands don't wait for it
+
+    adding.add(session, hosts, manager, advertise_addr, new_cluster)
+
+
+@node.command()
+@click.argument("names", metavar="self|NODE…", nargs=-1, required=True)
+@inspect_option
+@click.option("--pretty", is_flag=True, help="Print it in a form that is easy to read.")
+@pass_session
+def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
+    """Show details of nodes, as JSON; `self` is the engine's own node."""
+    found = [session.engine.get(f"/nodes/{session.node_id(name)}") for name in names]
+    show_objects(form, found, NodeSpec, pretty=pretty)
+
+
+def _post(session: Session, found: Json, spec: NodeSpec) -> None:
+    """Change a node that was read before."""
+    path = f"/nodes/{found['ID']}/update"
+    session.engine.post(path, spec_json(spec), version=found["Version"]["Index"])
+
+
+@node.command()
+@click.argument("name", metavar="NODE")
+@click.option(
+    "--availability",
+    type=click.Choice(["active", "pause", "drain"], case_sensitive=False),
+    help="active takes new tasks, pause takes none, drain also moves its tasks away.",
+)
+@click.option(
+    "--role", type=click.Choice(["worker", "manager"], case_sensitive=False), help="The node's role."
+)
+@click.option("--label-add", multiple=True, help="Add or change a label: NAME=VALUE; repeatable.")
+@click.option("--label-rm", multiple=True, help="Remove a label; repeatable.")
+@pass_session
+def update(
+    session: Session,
+    name: str,
+    availability: str | None,
+    role: str | None,
+    label_add: tuple[str, ...],
+    label_rm: tuple[str, ...],
+) -> None:
+    """Update NODE."""
+
+    found = session.engine.get(f"/nodes/{session.node_id(name)}")
+    spec = typed(found["Spec"], NodeSpec)
+    there = (spec.labels or {}) | labels(label_add, "--label-add")
+    for key in label_rm:
+        if there.pop(key, None) is None:
+            warn(f"--label-rm {key}: node {name} has no such label")
+    wanted = Availability(availability) if availability else None
+    _post(session, found, changed(spec, availability=wanted, role=Role(role) if role else None, labels=there))
+    print_line(name)
+
+
+@node.command()
+@click.argument("names", metavar="NODE…", nargs=-1, required=True)
+@pass_session
+def promote(session: Session, names: tuple[str, ...]) -> None:
+    """Promote nodes to managers."""
+    for name in names:
+        _set_role(session, name, "manager", f"Node {name} promoted to a manager in the swarm.")
+
+
+@node.command()
+@click.argument("names", metavar="NODE…", nargs=-1, required=True)
+@pass_session
+def demote(session: Session, names: tuple[str, ...]) -> None:
+    """Demote managers to workers."""
+    for name in names:
+        _set_role(session, name, "worker", f"Manager {name} demoted in the swarm.")
+
+
+def _set_role(session: Session, name: str, role: str, done: str) -> None:
+    found = session.engine.get(f"/nodes/{session.node_id(name)}")
+    spec = typed(found["Spec"], NodeSpec)
+    if spec.role == role:
+        print_line(f"Node {name} is already a {role}.")
+        return
+    _post(session, found, changed(spec, role=Role(role)))
+    print_line(done)
+
+
+@node.command()
+@click.argument("names", metavar="NODE…", nargs=-1, required=True)
+@click.option(
+    "-f", "--force", is_flag=True, help="Remove it even if it is not down, or has the last copy of an image."
+)
+@pass_session
+def rm(session: Session, names: tuple[str, ...], force: bool) -> None:
+    """Remove nodes from the cluster."""
+
+    def remove(name: str) -> None:
+        answer = session.engine.delete(f"/nodes/{session.node_id(name)}", force=force)
+        for warning in (answer or {}).get("Warnings", ()):
+            say(f"warning: {warning}")
+
+    remove_each(names, remove)
+
+
+node.add_command(lists.list_node_tasks)

@@ -1,0 +1,286 @@
+"""`shoal swarm` creates, joins, leaves, updates and unlocks a cluster."""
+
+import sys
+from typing import Any
+
+import click
+
+from cluster.defaults import CLUSTER_PORT
+from cluster.errors import InvalidArgument, Unavailable
+from cluster.values import text_file
+from shoal.cli.output import print_line, say
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+from shoal.commands.address_options import address_options
+from shoal.commands.cluster import join_check
+from shoal.commands.cluster.swarm_ca import ca
+from shoal.commands.cluster.swarm_settings import settings_flags, with_settings
+
+_START_SECONDS = 720.0
+"""shoald waits up to eleven minutes for a manager that starts slowly."""
+
+
+@click.group()
+def swarm() -> None:
+    """Manage the cluster: create, join, leave, unlock."""
+
+
+swarm.add_command(ca)
+
+
+@swarm.command()
+@address_options
+@click.option(
+    "--default-addr-pool", "pools", multiple=True, help="An address pool for networks' subnets; repeatable."
+)
+@click.option(
+    "--force-new-cluster",
+    is_flag=True,
+    help="Make a new cluster of this manager alone, when the quorum is lost.",
+)
+@click.option(
+    "--default-addr-pool-mask-length",
+    "mask_length",
+    type=int,
+    default=0,
+    help="The prefix length of subnets from the pool (default 24).",
+)
+@click.option(
+    "--data-path-port", type=int, default=0, help="The UDP port of overlay (VXLAN) traffic (default 4789)."
+)
+@click.option("--autolock", is_flag=True, help="Keep managers locked after a restart, until `swarm unlock`.")
+@click.option(
+    "--availability",
+    type=click.Choice(["active", "pause", "drain"], case_sensitive=False),
+    default="active",
+    help="The node's availability.",
+)
+@settings_flags
+@pass_session
+def init(
+    session: Session,
+    /,
+    advertise_addr: str,
+    listen_addr: str,
+    data_path_addr: str,
+    pools: tuple[str, ...],
+    mask_length: int,
+    data_path_port: int,
+    force_new_cluster: bool,
+    autolock: bool,
+    availability: str,
+    **flags: Any,
+) -> None:
+    """Create a new cluster, with this engine as its first manager."""
+    body = {
+        "ListenAddr": listen_addr,
+        "AdvertiseAddr": advertise_addr,
+        "DataPathAddr": data_path_addr,
+        "ForceNewCluster": force_new_cluster,
+        "AutoLockManagers": autolock,
+        "Availability": availability,
+        "DataPathPort": data_path_port,
+        "SubnetSize": mask_length,
+        "Spec": with_settings({}, flags),
+    }
+    if pools:
+        body["DefaultAddrPool"] = list(pools)
+    node = session.engine.request("POST", "/swarm/init", body=body, timeout=_START_SECONDS)
+    print_line(f"Swarm initialized: current node ({node}) is now a manager.")
+    _print_join(session, "worker")
+    say("`shoal swarm join-token manager` shows how a manager joins.")
+    if autolock:
+        _print_unlock_key(session)
+
+
+@swarm.command()
+@click.option("--autolock", type=bool, help="Whether managers stay locked after a restart.")
+@click.option(
+    "--default-addr-pool",
+    "pools",
+    multiple=True,
+    help="An address pool for new networks' subnets; repeatable.",
+)
+@click.option(
+    "--default-addr-pool-mask-length",
+    "mask_length",
+    type=int,
+    help="The prefix length of subnets from the pool.",
+)
+@settings_flags
+@pass_session
+def update(
+    session: Session,
+    /,
+    autolock: bool | None,
+    pools: tuple[str, ...],
+    mask_length: int | None,
+    **flags: Any,
+) -> None:
+    """Change the cluster's settings."""
+    found = session.engine.get("/swarm")
+    before = _autolock(found)
+    spec = with_settings(found["Spec"], flags)
+    if autolock is not None:
+        spec["EncryptionConfig"] = {"AutoLockManagers": autolock}
+    query: Json = {"defaultAddrPool": ",".join(pools)} if pools else {}
+    if mask_length is not None:
+        query["subnetSize"] = mask_length
+    if spec == found["Spec"] and autolock is None and not query:
+        raise InvalidArgument("nothing to change: `shoal swarm update --help` shows what can be")
+    session.engine.post("/swarm/update", spec, version=found["Version"]["Index"], **query)
+    print_line("Swarm updated.")
+    if autolock and not before:
+        _print_unlock_key(session)
+
+
+@swarm.command()
+@pass_session
+def unlock(session: Session) -> None:
+    """Unlock this node's manager; asks for the key, or reads it from a pipe."""
+    terminal = sys.stdin.isatty()
+    key = click.prompt("Unlock key", hide_input=True, err=True) if terminal else sys.stdin.readline()
+    session.engine.post("/swarm/unlock", {"UnlockKey": key.strip()})
+
+
+@swarm.command(name="unlock-key")
+@click.option(
+    "--rotate", is_flag=True, help="Create a new key; keep the old one until all managers have the new one."
+)
+@click.option("-q", "--quiet", is_flag=True, help="Show only the key.")
+@pass_session
+def unlock_key(session: Session, rotate: bool, quiet: bool) -> None:
+    """Show the key that unlocks managers."""
+    if rotate:
+        found = session.engine.get("/swarm")
+        if not _autolock(found):
+            raise InvalidArgument("autolock is off: `shoal swarm update --autolock true` turns it on")
+        query = {"rotateManagerUnlockKey": True, "version": found["Version"]["Index"]}
+        session.engine.post("/swarm/update", found["Spec"], **query)
+    if quiet:
+        print_line(_unlock_key(session))
+    else:
+        _print_unlock_key(session)
+
+
+@swarm.command()
+@click.argument("address")
+@click.option(
+    "--token", help="From `shoal swarm join-token`. Others on this machine can see it: --token-file."
+)
+@click.option(
+    "--token-file",
+    "file",
+    type=click.Path(),
+    help="The token is in this file; - reads it from standard input.",
+)
+@address_options
+@click.option(
+    "--availability",
+    type=click.Choice(["active", "pause", "drain"], case_sensitive=False),
+    default="active",
+    help="The node's availability.",
+)
+@click.option(
+    "--check/--no-check", default=True, help="Probe the paths to other nodes afterwards, for some seconds."
+)
+@pass_session
+def join(
+    session: Session,
+    address: str,
+    token: str | None,
+    file: str | None,
+    advertise_addr: str,
+    listen_addr: str,
+    data_path_addr: str,
+    availability: str,
+    check: bool,
+) -> None:
+    """Join the cluster that the manager at ADDRESS belongs to.
+
+    A node that was off until its certificate expired comes back in the same way, as the node it was.
+    """
+    if (token is None) == (file is None):
+        raise InvalidArgument("give the join token with --token or with --token-file")
+    if file is not None:
+        token = (
+            text_file.decode(sys.stdin.buffer.read(), "standard input")
+            if file == "-"
+            else text_file.read(file)
+        ).strip()
+    remote = address if ":" in address else f"{address}:{CLUSTER_PORT}"
+    body = {
+        "ListenAddr": listen_addr,
+        "AdvertiseAddr": advertise_addr,
+        "DataPathAddr": data_path_addr,
+        "RemoteAddrs": [remote],
+        "JoinToken": token,
+        "Availability": availability,
+    }
+    session.engine.request("POST", "/swarm/join", body=body, timeout=_START_SECONDS)
+    info = session.engine.get("/info")["Swarm"]
+    role = "manager" if info.get("ControlAvailable") else "worker"
+    print_line(f"This node joined a swarm as a {role}.")
+    for warning in join_check.warnings(session.engine) if check else ():
+        say(f"warning: {warning}")
+
+
+@swarm.command()
+@click.option("-f", "--force", is_flag=True, help="Leave even if the cluster may lose its quorum.")
+@pass_session
+def leave(session: Session, force: bool) -> None:
+    """Leave the cluster."""
+    for warning in (session.engine.post("/swarm/leave", force=force) or {}).get("Warnings", ()):
+        say(f"warning: {warning}")
+    print_line("Node left the swarm.")
+
+
+@swarm.command(name="join-token")
+@click.argument("role", type=click.Choice(["worker", "manager"], case_sensitive=False))
+@click.option("--rotate", is_flag=True, help="Create a new token; the old one stops working.")
+@click.option("-q", "--quiet", is_flag=True, help="Show only the token.")
+@pass_session
+def join_token(session: Session, role: str, rotate: bool, quiet: bool) -> None:
+    """Show the command by which a worker or manager joins."""
+    if rotate:
+        found = session.engine.get("/swarm")
+        query = {f"rotate{role.capitalize()}Token": True, "version": found["Version"]["Index"]}
+        session.engine.post("/swarm/update", found["Spec"], **query)
+    if quiet:
+        print_line(session.engine.get("/swarm")["JoinTokens"][role.capitalize()])
+    else:
+        _print_join(session, role)
+
+
+def _autolock(swarm: Json) -> bool:
+    return bool(swarm["Spec"].get("EncryptionConfig", {}).get("AutoLockManagers"))
+
+
+def _unlock_key(session: Session) -> str:
+    key: str = session.engine.get("/swarm/unlockkey")["UnlockKey"]
+    if not key:
+        raise InvalidArgument("autolock is off, so there is no unlock key")
+    return key
+
+
+def _print_unlock_key(session: Session) -> None:
+    print_line(
+        "To unlock a manager after it restarts, run `shoal swarm unlock` there and give this key:",
+        "",
+        f"    {_unlock_key(session)}",
+        "",
+        "Keep it in a safe place: without it no restarted manager can be unlocked.",
+    )
+
+
+def _print_join(session: Session, role: str) -> None:
+    token = session.engine.get("/swarm")["JoinTokens"][role.capitalize()]
+    managers = session.engine.get("/info")["Swarm"].get("RemoteManagers") or []
+    if not managers:
+        raise Unavailable("this node knows no manager: is it a manager itself? See `shoal info`")
+    print_line(
+        f"To add a {role} to this swarm, run there:",
+        "",
+        f"    shoal swarm join --token {token} {managers[0]['Addr']}",
+        "",
+    )

@@ -1,0 +1,92 @@
+"""`shoal swarm init`, `update` and `ca` take the cluster's settings as these flags."""
+
+from collections.abc import Callable
+from typing import Any
+
+import click
+
+from cluster.errors import InvalidArgument
+from cluster.values import text_file
+from cluster.values.pairs import fields
+from cluster.values.quantities import duration
+from shoal.cli.forms import Count
+from shoal.client.engine.requests import Json
+
+_ca = (
+    click.option("--cert-expiry", help="How long nodes' certificates last, such as 720h (at least 1h)."),
+    click.option(
+        "--external-ca",
+        multiple=True,
+        metavar="protocol=cfssl,url=URL[,cacert=FILE]",
+        help="A CA outside the cluster that signs for it; repeatable.",
+    ),
+)
+_others = (
+    click.option("--task-history-limit", type=int, help="How many old tasks to keep for each replica."),
+    click.option(
+        "--dispatcher-heartbeat", help="The nodes' heartbeat period, such as 5s; 0s: the managers choose."
+    ),
+    click.option("--snapshot-interval", type=Count(1), help="Raft log entries between two snapshots."),
+    click.option("--max-snapshots", type=Count(0), help="How many old Raft snapshots managers keep."),
+)
+
+
+def ca_flags(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the flags for certificates: --cert-expiry and --external-ca."""
+    for option in reversed(_ca):
+        command = option(command)
+    return command
+
+
+def settings_flags(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the flags of all cluster settings but autolock."""
+    for option in reversed(_others):
+        command = option(command)
+    return ca_flags(command)
+
+
+def with_settings(spec: Json, flags: dict[str, Any]) -> Json:
+    """Return the spec with the flags that were given. Raises InvalidArgument."""
+    settings = {
+        "Orchestration": {"TaskHistoryRetentionLimit": flags.get("task_history_limit")},
+        "Dispatcher": {"HeartbeatPeriod": _nanoseconds(flags.get("dispatcher_heartbeat"))},
+        "Raft": {
+            "SnapshotInterval": flags.get("snapshot_interval"),
+            "KeepOldSnapshots": flags.get("max_snapshots"),
+        },
+        "CAConfig": {
+            "NodeCertExpiry": _nanoseconds(flags.get("cert_expiry")),
+            "ExternalCAs": [external_ca(text) for text in flags.get("external_ca") or ()] or None,
+        },
+    }
+    result = dict(spec)
+    for part, values in settings.items():
+        given = {name: value for name, value in values.items() if value is not None}
+        if given:
+            result[part] = {**(spec.get(part) or {}), **given}
+    return result
+
+
+def external_ca(text: str) -> Json:
+    """Parse `protocol=cfssl,url=…,cacert=FILE` into the API's form; other keys are options.
+
+    Raises:
+        InvalidArgument: it is none, or the file can't be read.
+    """
+    given: dict[str, str] = {}
+    for key, value in fields(text, "--external-ca"):
+        if value is None:
+            raise InvalidArgument(f"--external-ca: {key!r} is not KEY=VALUE")
+        given[key] = value.strip()
+    found: Json = {"Protocol": given.pop("protocol", ""), "URL": given.pop("url", "")}
+    if not found["Protocol"] or not found["URL"]:
+        raise InvalidArgument("--external-ca needs protocol=cfssl and url=https://…")
+    if file := given.pop("cacert", ""):
+        found["CACert"] = text_file.read(file)
+    if given:
+        found["Options"] = given
+    return found
+
+
+def _nanoseconds(text: str | None) -> int | None:
+    return None if text is None else duration(text)

@@ -1,0 +1,122 @@
+"""This module implements `shoal info`, `shoal version`, `shoal ps` and `shoal logs`."""
+
+from datetime import UTC, datetime
+from typing import Any
+
+import click
+
+from cluster.api.versions import MAX_API_VERSION, written
+from cluster.errors import ShoalError
+from cluster.values.version import shoal_version_in
+from shoal.cli.formats import no_trunc_option
+from shoal.cli.output import ago, print_json, print_line, say, size, table
+from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
+from shoal.client.engine.requests import Json
+from shoal.commands.logs import log_options, stream_container_logs
+from shoal.version import own_version
+
+_COMMAND_WIDTH = 20
+_WITH_ALL_FIELDS = (1, 51)
+"""Later versions of the API drop fields of /info that the first release printed."""
+
+
+def _with_own_version(answer: Json, field: str) -> Json:
+    """Return an engine's answer with Shoal's own version in place of the one for Docker's tools."""
+    return {**answer, field: shoal_version_in(answer[field])} if field in answer else answer
+
+
+@click.command()
+@format_option
+@pass_session
+def info(session: Session, form: str) -> None:
+    """Show the engine's settings and its role in the cluster."""
+    session.engine.newest_version = _WITH_ALL_FIELDS
+    found = _with_own_version(session.engine.get("/info"), "ServerVersion")
+    if form == "json":
+        print_json(found)
+        return
+    swarm = found.get("Swarm") or {}
+    rows = [
+        ("Name", found.get("Name", "")),
+        ("Server version", found.get("ServerVersion", "")),
+        ("Kernel", f"{found.get('KernelVersion', '')} ({found.get('Architecture', '')})"),
+        ("System", found.get("OperatingSystem", "")),
+        ("CPUs, memory", f"{found.get('NCPU', 0)}, {size(found.get('MemTotal', 0))}"),
+        ("Cgroups", f"v{found.get('CgroupVersion', '?')} ({found.get('CgroupDriver', '')})"),
+        ("Data", found.get("DockerRootDir", "")),
+        ("Containers", f"{found.get('ContainersRunning', 0)} running of {found.get('Containers', 0)}"),
+        ("Images", str(found.get("Images", 0))),
+        ("Swarm", swarm.get("LocalNodeState", "inactive")),
+    ]
+    if swarm.get("LocalNodeState") == "active":
+        rows.append(("Node", f"{swarm.get('NodeID', '')} at {swarm.get('NodeAddr', '')}"))
+        rows.append(("Manager", "yes" if swarm.get("ControlAvailable") else "no"))
+        if swarm.get("ControlAvailable"):
+            rows.append(("Nodes, managers", f"{swarm.get('Nodes', 0)}, {swarm.get('Managers', 0)}"))
+    if swarm.get("Error"):
+        rows.append(("Swarm error", swarm["Error"]))
+    for name, value in rows:
+        print_line(f"{name + ':':<18}{value}")
+    for warning in found.get("Warnings") or ():
+        say(f"WARNING: {warning}")
+
+
+@click.command()
+@format_option
+@pass_session
+def version(session: Session, form: str) -> None:
+    """Show the versions of this command and of the engine."""
+    client: Json = {"Version": own_version(), "ApiVersion": written(MAX_API_VERSION)}
+    try:
+        server, problem = _with_own_version(session.engine.get("/version"), "Version"), None
+    except ShoalError as error:
+        server, problem = None, error
+    if form == "json":
+        print_json({"Client": client, "Server": server})
+    else:
+        print_line(f"Client: {client['Version']} (API {client['ApiVersion']})")
+        if server:
+            print_line(
+                f"Server: {server['Version']} (API {server['ApiVersion']}, from {server['MinAPIVersion']})"
+            )
+    if problem:
+        raise problem
+
+
+@click.command()
+@format_option
+@click.option("-a", "--all", "everything", is_flag=True, help="Include stopped containers.")
+@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@no_trunc_option
+@pass_session
+def ps(session: Session, form: str, everything: bool, quiet: bool, no_trunc: bool) -> None:
+    """List the containers on this node."""
+    containers = session.engine.get("/containers/json", all=everything)
+    if quiet:
+        for found in containers:
+            print_line(found["Id"] if no_trunc else found["Id"][:ID_WIDTH])
+    elif form == "json":
+        print_json(containers)
+    else:
+        header = ["CONTAINER ID", "IMAGE", "COMMAND", "CREATED", "STATUS", "NAMES"]
+        table(header, [_container_row(found, no_trunc) for found in containers])
+
+
+def _container_row(found: Json, whole: bool) -> list[str]:
+    command = found.get("Command", "")
+    if not whole and len(command) > _COMMAND_WIDTH:
+        command = command[: _COMMAND_WIDTH - 1] + "…"
+    names = ", ".join(name.removeprefix("/") for name in found.get("Names") or ())
+    created = ago(datetime.fromtimestamp(found["Created"], UTC))
+    image = found["Image"].partition("@")[0]
+    id = found["Id"] if whole else found["Id"][:ID_WIDTH]
+    return [id, image, f'"{command}"', created, found.get("Status", ""), names]
+
+
+@click.command()
+@click.argument("container")
+@log_options
+@pass_session
+def logs(session: Session, /, container: str, **options: Any) -> None:
+    """Show the logs of CONTAINER."""
+    stream_container_logs(session, container, options)

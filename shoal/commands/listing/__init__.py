@@ -1,0 +1,1 @@
+"""The lists of services, tasks, stacks, nodes, networks, secrets and configs."""

@@ -1,0 +1,173 @@
+"""These are the lists that people type all day: `service ls`, `stack ps` and the like.
+
+They stand apart from their groups so that they start quickly. Nothing that this module imports may need
+specifications, Compose files, msgspec or YAML.
+"""
+
+from typing import Any
+
+import click
+
+from cluster.errors import NotFound
+from shoal.cli.filters import filter_option, filters_of
+from shoal.cli.formats import format_option, no_trunc_option, show_list, whole_ids_option
+from shoal.cli.forms import Command, Group
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+from shoal.commands.listing.rows import (
+    NETWORKS,
+    NODES,
+    PAYLOADS,
+    SERVICES,
+    STACKS,
+    natural,
+    network_row,
+    node_row,
+    payload_row,
+    service_row,
+    stack_rows,
+)
+from shoal.commands.listing.tasks import ps_options, show_tasks
+from shoal.compose.sections.namespace import NAMESPACE, Namespace
+
+
+@click.command("ls", cls=Command)
+@format_option
+@filter_option("id=, label=, mode=global, name=")
+@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@no_trunc_option
+@pass_session
+def list_services(session: Session, form: str, filters: tuple[str, ...], quiet: bool, no_trunc: bool) -> None:
+    """List services."""
+    found = session.engine.get("/services", filters=filters_of(filters) or None, status=True)
+    show_services(found, form, quiet, no_trunc)
+
+
+def show_services(found: list[Json], form: str, quiet: bool, no_trunc: bool = False) -> None:
+    """Print services in the order of their names."""
+    services = sorted(found, key=lambda one: natural(one["Spec"]["Name"]))
+    show_list(form, SERVICES, [service_row(one, whole=no_trunc) for one in services], services, quiet=quiet)
+
+
+@click.command("ps", cls=Command)
+@click.argument("names", metavar="SERVICE…", nargs=-1, required=True)
+@ps_options
+@pass_session
+def list_service_tasks(session: Session, /, names: tuple[str, ...], **options: Any) -> None:
+    """Show the tasks of services."""
+    show_tasks(session, {"service": [session.service(name)["ID"] for name in names]}, options)
+
+
+@click.command("ls", cls=Command)
+@format_option
+@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@whole_ids_option
+@filter_option("id=, membership=, name=, node.label=, role=manager")
+@pass_session
+def list_nodes(session: Session, form: str, quiet: bool, filters: tuple[str, ...]) -> None:
+    """List nodes."""
+    found = session.engine.get("/nodes", filters=filters_of(filters) or None)
+    nodes = sorted(found, key=lambda one: natural(one["Description"]["Hostname"]))
+    swarm = session.engine.get("/info").get("Swarm") or {} if nodes and not quiet else {}
+    show_list(form, NODES, [node_row(one, swarm) for one in nodes], nodes, quiet=quiet)
+
+
+@click.command("ps", cls=Command)
+@click.argument("names", metavar="[NODE…]", nargs=-1)
+@ps_options
+@pass_session
+def list_node_tasks(session: Session, /, names: tuple[str, ...], **options: Any) -> None:
+    """Show the tasks on nodes (default: the engine's own)."""
+    show_tasks(session, {"node": [session.node_id(name) for name in names or ("self",)]}, options)
+
+
+@click.command("ls", cls=Command)
+@format_option
+@pass_session
+def list_stacks(session: Session, form: str) -> None:
+    """List stacks."""
+    services = session.engine.get("/services", filters={"label": [NAMESPACE]})
+    rows = stack_rows(services, NAMESPACE)
+    show_list(
+        form, STACKS, rows, [{"Name": row["Name"], "Services": int(str(row["Services"]))} for row in rows]
+    )
+
+
+def _services(session: Session, name: str, given: tuple[str, ...] = ()) -> list[Json]:
+    filters = filters_of(given)
+    filters["label"] = [*filters.get("label", ()), *Namespace(name).filter["label"]]
+    found: list[Json] = session.engine.get("/services", filters=filters, status=True)
+    if not found:
+        raise NotFound(f"nothing found in stack: {name}")
+    return found
+
+
+@click.command("services", cls=Command)
+@click.argument("name", metavar="STACK")
+@format_option
+@filter_option("id=, label=, mode=global, name=")
+@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@no_trunc_option
+@pass_session
+def list_stack_services(
+    session: Session, name: str, form: str, filters: tuple[str, ...], quiet: bool, no_trunc: bool
+) -> None:
+    """List the services of STACK."""
+    show_services(_services(session, name, filters), form, quiet, no_trunc)
+
+
+@click.command("ps", cls=Command)
+@click.argument("name", metavar="STACK")
+@ps_options
+@pass_session
+def list_stack_tasks(session: Session, /, name: str, **options: Any) -> None:
+    """Show the tasks of STACK."""
+    _services(session, name)  # or it is said that there is no such stack
+    show_tasks(session, Namespace(name).filter, options)
+
+
+@click.command("ls", cls=Command)
+@format_option
+@filter_option("driver=overlay, id=, label=, name=, scope=swarm, type=custom")
+@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@no_trunc_option
+@pass_session
+def list_networks(session: Session, form: str, filters: tuple[str, ...], quiet: bool, no_trunc: bool) -> None:
+    """List networks."""
+    listed = session.engine.get("/networks", filters=filters_of(filters) or None)
+    found = sorted(listed, key=lambda one: natural(one["Name"]))
+    show_list(form, NETWORKS, [network_row(one, whole=no_trunc) for one in found], found, quiet=quiet)
+
+
+def _list_payloads(kind: str) -> click.Command:
+    """Return `ls` for secrets or for configs."""
+
+    @click.command("ls", cls=Command, help=f"List {kind}s.")
+    @format_option
+    @click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+    @whole_ids_option
+    @filter_option("id=, name=, names= or label=")
+    @pass_session
+    def ls(session: Session, form: str, quiet: bool, filters: tuple[str, ...]) -> None:
+        listed = session.engine.get(f"/{kind}s", filters=filters_of(filters) or None)
+        found = sorted(listed, key=lambda one: natural(one["Spec"]["Name"]))
+        show_list(form, PAYLOADS, [payload_row(one) for one in found], found, quiet=quiet)
+
+    return ls
+
+
+LISTS: dict[str, list[click.Command]] = {
+    "config": [_list_payloads("config")],
+    "network": [list_networks],
+    "node": [list_nodes, list_node_tasks],
+    "secret": [_list_payloads("secret")],
+    "service": [list_services, list_service_tasks],
+    "stack": [list_stacks, list_stack_services, list_stack_tasks],
+}
+"""Each group has these commands, beside those of its own module."""
+
+
+def group_for(name: str, command: str) -> click.Group | None:
+    """Return the group of that name with its lists alone, if the command is one of them."""
+    group = Group(name, LISTS.get(name, []))
+    return group if Group.aliases.get(command, command) in group.commands else None

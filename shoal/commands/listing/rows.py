@@ -1,0 +1,278 @@
+"""These pure functions build list rows with docker's fields, for services, tasks, nodes and the rest."""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from cluster.errors import InvalidArgument
+from cluster.values.records import Record, Sourced
+from cluster.values.reference import Reference
+from shoal.cli.formats import Columns
+from shoal.cli.output import ago, parse_time
+from shoal.client.engine.requests import Json
+
+ID_WIDTH = 12
+_ERROR_WIDTH = 30
+_PIECES = re.compile(r"(\d+)")
+
+SERVICES = Columns(
+    {
+        "ID": "ID",
+        "Name": "NAME",
+        "Mode": "MODE",
+        "Replicas": "REPLICAS",
+        "Image": "IMAGE",
+        "Ports": "PORTS",
+    },
+    "{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}",
+)
+TASKS = Columns(
+    {
+        "ID": "ID",
+        "Name": "NAME",
+        "Image": "IMAGE",
+        "Node": "NODE",
+        "DesiredState": "DESIRED STATE",
+        "CurrentState": "CURRENT STATE",
+        "Error": "ERROR",
+        "Ports": "PORTS",
+    },
+    "{{.ID}}\t{{.Name}}\t{{.Image}}\t{{.Node}}\t{{.DesiredState}}\t{{.CurrentState}}\t{{.Error}}\t{{.Ports}}",
+)
+NODES = Columns(
+    {
+        "ID": "ID",
+        "Self": "",
+        "Hostname": "HOSTNAME",
+        "Status": "STATUS",
+        "Availability": "AVAILABILITY",
+        "ManagerStatus": "MANAGER STATUS",
+        "TLSStatus": "TLS STATUS",
+        "EngineVersion": "ENGINE VERSION",
+    },
+    "{{.ID}} {{if .Self}}*{{else}} {{end}}\t{{.Hostname}}\t{{.Status}}\t{{.Availability}}\t{{.ManagerStatus}}"
+    "\t{{.TLSStatus}}\t{{.EngineVersion}}",
+)
+PAYLOADS = Columns(
+    {
+        "ID": "ID",
+        "Name": "NAME",
+        "Version": "VERSION",
+        "Driver": "DRIVER",
+        "CreatedAt": "CREATED",
+        "UpdatedAt": "UPDATED",
+        "Labels": "LABELS",
+    },
+    "{{.ID}}\t{{.Name}}\t{{.Version}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}",
+)
+NETWORKS = Columns(
+    {
+        "ID": "NETWORK ID",
+        "Name": "NAME",
+        "Driver": "DRIVER",
+        "Scope": "SCOPE",
+        "IPv4": "IPV4",
+        "IPv6": "IPV6",
+        "Internal": "INTERNAL",
+        "Labels": "LABELS",
+        "CreatedAt": "CREATED AT",
+    },
+    "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}",
+)
+STACKS = Columns({"Name": "NAME", "Services": "SERVICES"}, "{{.Name}}\t{{.Services}}")
+
+_MODES = {
+    "Replicated": "replicated",
+    "Global": "global",
+    "ReplicatedJob": "replicated job",
+    "GlobalJob": "global job",
+}
+
+
+def natural(text: str) -> list[tuple[bool, int, str]]:
+    """Return a key for natural sorting, which puts web2 before web10."""
+    return [
+        (piece.isdigit(), int(piece) if piece.isdigit() else 0, piece)
+        for piece in _PIECES.split(text)
+        if piece
+    ]
+
+
+def _tagged(image: str) -> str:
+    """An image's name with its tag, without a digest."""
+    try:
+        found = Reference.parse_name(image)
+    except InvalidArgument:
+        return image.partition("@")[0]
+    return found.with_tag(found.tag).familiar if found.tag else image
+
+
+def service_row(found: Json, *, whole: bool = False) -> Record:
+    """Return the row of a service, as GET /services?status=true lists it; with `whole`, its id in full."""
+    spec = found["Spec"]
+    return Record(
+        ID=found["ID"] if whole else found["ID"][:ID_WIDTH],
+        Name=spec["Name"],
+        Mode=_MODES.get(next(iter(spec.get("Mode") or {"Replicated": None})), ""),
+        Replicas=_replicas(found),
+        Image=_tagged((spec["TaskTemplate"].get("ContainerSpec") or {}).get("Image", "")),
+        Ports=_ports((found.get("Endpoint") or {}).get("Ports") or ()),
+    )
+
+
+def _replicas(found: Json) -> str:
+    status, mode = found.get("ServiceStatus") or {}, found["Spec"].get("Mode") or {}
+    running, wanted = status.get("RunningTasks", 0), status.get("DesiredTasks", 0)
+    completed = status.get("CompletedTasks", 0)
+    if (job := mode.get("ReplicatedJob")) is not None:
+        return f"{running}/{wanted} ({completed}/{job.get('TotalCompletions', 1)} completed)"
+    if "GlobalJob" in mode:
+        return f"{running}/{wanted} ({completed}/{wanted + completed} completed)"
+    most = (found["Spec"]["TaskTemplate"].get("Placement") or {}).get("MaxReplicas", 0)
+    return f"{running}/{wanted}" + (f" (max {most} per node)" if most and "Global" not in mode else "")
+
+
+@dataclass
+class _Run:
+    """Ports that follow each other, or lead to one."""
+
+    protocol: str
+    published: range
+    target: range
+
+    def takes(self, protocol: str, published: int, target: int) -> bool:
+        """Whether this port goes on with them."""
+        ahead = target - self.target[-1]
+        return (
+            protocol == self.protocol
+            and published - self.published[-1] <= 1
+            and (ahead == 1 or (ahead == 0 and len(self.target) == 1))
+        )
+
+    def __str__(self) -> str:
+        outer, inner = (
+            f"{ports[0]}-{ports[-1]}" if len(ports) > 1 else str(ports[0])
+            for ports in (self.published, self.target)
+        )
+        return f"*:{outer}->{inner}/{self.protocol}"
+
+
+def _ports(found: Iterable[Json]) -> str:
+    """The ports that are open on every node, ranges as such."""
+    runs: list[_Run] = []
+    ports = [
+        (str(port.get("Protocol", "tcp")), int(port["PublishedPort"]), int(port["TargetPort"]))
+        for port in found
+        if port.get("PublishedPort") and port.get("PublishMode", "ingress") == "ingress"
+    ]
+    for protocol, published, target in sorted(ports):
+        if runs and runs[-1].takes(protocol, published, target):
+            run = runs[-1]
+            run.published = range(run.published[0], published + 1)
+            run.target = range(run.target[0], target + 1)
+        else:
+            runs.append(_Run(protocol, range(published, published + 1), range(target, target + 1)))
+    return ", ".join(map(str, runs))
+
+
+def task_rows(
+    tasks: Iterable[Json], names: Mapping[str, str], nodes: Mapping[str, str], *, whole: bool, tree: bool
+) -> list[Record]:
+    """Return the rows of tasks, sorted by name, the newest of each slot first.
+
+    Args:
+        names: the tasks' names by their ids; `nodes`: the nodes'.
+        whole: ids, images and errors aren't cut.
+        tree: older tasks of a slot are set off below the newest.
+    """
+    newest = sorted(tasks, key=lambda task: str(task["CreatedAt"]), reverse=True)
+    rows, before = [], ""
+    for task in sorted(newest, key=lambda task: natural(names[task["ID"]])):
+        name = names[task["ID"]]
+        rows.append(_task_row(task, f" \\_ {name}" if tree and name == before else name, nodes, whole))
+        before = name
+    return rows
+
+
+def _task_row(task: Json, name: str, nodes: Mapping[str, str], whole: bool) -> Record:
+    status = task["Status"]
+    image = ((task.get("Spec") or {}).get("ContainerSpec") or {}).get("Image", "")
+    error = str(status.get("Err") or "")
+    if not whole and len(error) > _ERROR_WIDTH:
+        error = f"{error[: _ERROR_WIDTH - 1]}…"
+    ports = (status.get("PortStatus") or {}).get("Ports") or ()
+    return Record(
+        ID=task["ID"] if whole else task["ID"][:ID_WIDTH],
+        Name=name,
+        Image=image if whole else _tagged(image),
+        Node=nodes.get(task.get("NodeID", ""), task.get("NodeID", "")),
+        DesiredState=str(task.get("DesiredState", "")).capitalize(),
+        CurrentState=f"{status['State'].capitalize()} {ago(parse_time(status.get('Timestamp', ''))).lower()}",
+        Error=f'"{error}"' if error else "",
+        Ports=",".join(
+            f"*:{port.get('PublishedPort', 0)}->{port['TargetPort']}/{port.get('Protocol', 'tcp')}"
+            for port in ports
+        ),
+    )
+
+
+def node_row(found: Json, swarm: Json) -> Record:
+    """Return the row of a node; `swarm` is the Swarm section of the engine's /info."""
+    held, right = found["Description"].get("TLSInfo"), (swarm.get("Cluster") or {}).get("TLSInfo")
+    manager = found.get("ManagerStatus") or {}
+    return Record(
+        ID=found["ID"],
+        Self=found["ID"] == swarm.get("NodeID"),
+        Hostname=found["Description"]["Hostname"],
+        Status=found["Status"]["State"].capitalize(),
+        Availability=found["Spec"]["Availability"].capitalize(),
+        ManagerStatus="Leader" if manager.get("Leader") else manager.get("Reachability", "").capitalize(),
+        TLSStatus="Unknown" if not (held and right) else "Ready" if held == right else "Needs Rotation",
+        EngineVersion=(found["Description"].get("Engine") or {}).get("EngineVersion", ""),
+    )
+
+
+def payload_row(found: Json) -> Record:
+    """Return the row of a secret or config."""
+    spec = found["Spec"]
+    labels = spec.get("Labels") or {}
+    fields = Record(
+        ID=found["ID"],
+        Name=spec["Name"],
+        Version=labels.get("shoal.version", "1"),
+        Driver=(spec.get("Driver") or {}).get("Name", ""),
+        CreatedAt=ago(parse_time(found.get("CreatedAt", ""))),
+        UpdatedAt=ago(parse_time(found.get("UpdatedAt", ""))),
+        Labels=_labels(labels),
+    )
+    return Sourced({**fields, "Label": labels}, fields)
+
+
+def network_row(found: Json, *, whole: bool) -> Record:
+    """Return the row of a network; with `whole`, its id is not truncated."""
+    labels = found.get("Labels") or {}
+    fields = Record(
+        ID=found["Id"] if whole else found["Id"][:ID_WIDTH],
+        Name=found["Name"],
+        Driver=found["Driver"],
+        Scope=found["Scope"],
+        IPv4=str(bool(found.get("EnableIPv4"))).lower(),
+        IPv6=str(bool(found.get("EnableIPv6"))).lower(),
+        Internal=str(bool(found.get("Internal"))).lower(),
+        Labels=_labels(labels),
+        CreatedAt=found.get("Created", ""),
+    )
+    return Sourced({**fields, "Label": labels}, fields)
+
+
+def _labels(labels: Mapping[str, str]) -> str:
+    return ",".join(f"{key}={labels[key]}" for key in sorted(labels))
+
+
+def stack_rows(services: Sequence[Json], label: str) -> list[Record]:
+    """Return one row for each stack that these services name in that label."""
+    counts: dict[str, int] = {}
+    for found in services:
+        name = found["Spec"]["Labels"][label]
+        counts[name] = counts.get(name, 0) + 1
+    return [Record(Name=name, Services=str(counts[name])) for name in sorted(counts, key=natural)]

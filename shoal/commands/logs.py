@@ -1,0 +1,261 @@
+"""This module streams the logs of services, tasks and containers."""
+
+import re
+import sys
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing, suppress
+from typing import Any
+from urllib.parse import parse_qsl
+
+import click
+import msgspec
+
+from cluster.errors import InvalidArgument
+from cluster.protocol.log_search import FoundLine
+from cluster.seams import SECOND
+from cluster.values.quantities import whole
+from cluster.values.timestamps import log_time, parse_spoken
+from shoal.cli.forms import value
+from shoal.cli.output import say
+from shoal.cli.session import Session
+from shoal.cli.text import plain
+from shoal.client.engine.requests import EngineError, Json, OlderEngine, json_lines, log_frames
+from shoal.commands.listing.tasks import task_name
+
+_DETAILS = re.compile(rb"(?:(?P<time>\d{4}-\S+Z) )?(?P<details>[A-Za-z][^ =]*=\S*) (?P<text>.*)", re.DOTALL)
+_TASK_LABEL = "com.docker.swarm.task.id"
+_OWN = ("com.docker.swarm.node.id", "com.docker.swarm.service.id", _TASK_LABEL)
+_PART = 1 << 20
+"""Docker's route has a longer line in parts of at least this size."""
+
+
+def moment(text: str) -> str:
+    """Convert a user's time into the API's form: Unix seconds with a fraction."""
+    seconds, rest = divmod(parse_spoken(text, time.time_ns()), SECOND)
+    return f"{seconds}.{rest:09}"
+
+
+def log_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the options of every command that shows logs."""
+    for option in (
+        click.option(
+            "--since",
+            type=value("time", moment),
+            help="Only lines since this time (2026-01-02T15:04), Unix time, or age (10m).",
+        ),
+        click.option("-t", "--timestamps", is_flag=True, help="Show when each line was written."),
+        click.option("-n", "--tail", default="all", show_default=True, help="Show only the last N lines."),
+        click.option("-f", "--follow", is_flag=True, help="Wait for new lines, and show them."),
+    ):
+        command = option(command)
+    return command
+
+
+def service_log_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the log options, with those that only services have."""
+    for option in (
+        click.option("--grep", metavar="TEXT", help="Only lines with this text, in any case."),
+        click.option("--until", type=value("time", moment), help="Only lines up to this time or age."),
+        click.option("--raw", is_flag=True, help="Show only what the containers wrote."),
+        click.option("--no-trunc", is_flag=True, help="Show the tasks' ids in full."),
+        click.option("--no-task-ids", is_flag=True, help="Don't show the tasks' ids."),
+        click.option("--no-resolve", is_flag=True, help="Show ids of services and nodes, not names."),
+        click.option("--details", is_flag=True, help="Show the attributes of each line."),
+    ):
+        command = option(command)
+    return log_options(command)
+
+
+def _query(options: Mapping[str, Any]) -> dict[str, object]:
+    wanted = {name: options[name] for name in ("follow", "timestamps", "tail", "since")}
+    return {"stdout": True, "stderr": True} | wanted
+
+
+def split_details(line: bytes) -> tuple[dict[str, str], bytes, bytes]:
+    """Split a log line into its details (such as its task), its timestamp if any, and its text."""
+    match = _DETAILS.fullmatch(line)
+    if match is None:
+        return {}, b"", line
+    details = dict(
+        parse_qsl(match["details"].decode(errors="replace").replace(",", "&"), keep_blank_values=True)
+    )
+    return details, match["time"] + b" " if match["time"] else b"", match["text"]
+
+
+def _write(stream: int, data: bytes) -> None:
+    out = sys.stderr.buffer if stream == 2 else sys.stdout.buffer
+    out.write(data)
+    out.flush()
+
+
+class _Lines:
+    """This printer keeps lines apart that lack their newline, and joins the parts of a long one."""
+
+    def __init__(self, raw: bool) -> None:
+        self._raw = raw
+        self._open: tuple[int, str, bool] | None = None  # stream, task, and whether more can follow
+
+    def write(self, stream: int, task: str, head: bytes, text: bytes) -> None:
+        """Print a line or a part of one; `head` stands before a line."""
+        if self._open == (stream, task, True):
+            head = b""
+        elif self._open is not None:
+            _write(self._open[0], b"\n")
+        _write(stream, head + text)
+        self._open = None if text.endswith(b"\n") else (stream, task, len(text) >= _PART)
+
+    def close(self) -> None:
+        """End the last line, unless the output is to be only what the containers wrote."""
+        if self._open is not None and not self._raw:
+            _write(self._open[0], b"\n")
+
+
+class _Names:
+    """How a line's task is called before it: `web.1.0123456789ab@host1`."""
+
+    def __init__(self, session: Session, options: Mapping[str, Any], tasks: Mapping[str, Json]) -> None:
+        self._session = session
+        self._options = options
+        self._tasks = dict(tasks)
+        self._known: dict[str, str] = {}
+
+    def of(self, task_id: str) -> str:
+        """The name, as wide as those of its service's other tasks."""
+        if task_id not in self._known:
+            self._known[task_id] = self._name(task_id)
+        return self._known[task_id]
+
+    def _name(self, task_id: str) -> str:
+        engine, options = self._session.engine, self._options
+        if task_id not in self._tasks:
+            try:
+                self._tasks[task_id] = engine.get(f"/tasks/{task_id}")
+            except EngineError:
+                return task_id
+        task = self._tasks[task_id]
+        service = {}
+        if not options["no_resolve"]:
+            service = {task["ServiceID"]: self._session.service(task["ServiceID"])}
+        name, node = task_name(task, service), task.get("NodeID", "")
+        if not options["no_task_ids"]:
+            name += f".{task_id if options['no_trunc'] else task_id[:12]}"
+        slots = [len(str(each.get("Slot") or 0)) for each in self._tasks.values()]
+        padding = " " * (max(slots) - len(str(task.get("Slot") or 0)))
+        return f"{name}@{node if options['no_resolve'] else self._session.node_name(node)}{padding}"
+
+
+def stream_service_logs(session: Session, name: str, options: Mapping[str, Any]) -> None:
+    """Print the lines of all tasks of a service, or of one task, each with its task and node.
+
+    Raises:
+        InvalidArgument: its containers have terminals, whose output has no lines.
+    """
+    searches = options["grep"] is not None or options["until"] is not None
+    others = [flag for flag in ("follow", "details", "no_resolve") if options[flag]]
+    if searches and others:
+        raise InvalidArgument(f"--grep and --until don't work with --{others[0].replace('_', '-')}")
+    try:
+        path, template, tasks = _source(session, name)
+    except EngineError as error:
+        if error.status == 404 and not others:
+            with suppress(OlderEngine):
+                if _search(session, name, options):
+                    return
+        raise
+    terminal = (template.get("ContainerSpec") or {}).get("TTY", False)
+    if terminal and not options["raw"]:
+        raise InvalidArgument(f"{name} has terminals: their output can be shown with --raw only")
+    if path.startswith("/services/") and (searches or (not others and options["tail"] == "all")):
+        try:
+            _search(session, session.service(name)["Spec"]["Name"], options)
+            return
+        except EngineError as error:  # an older manager has only Docker's route
+            if error.status != 404 or searches:
+                raise
+    elif searches:
+        raise InvalidArgument(f"{name} is a task: --grep and --until need a service")
+    query = _query(options) | {"details": options["details"] or not options["raw"]}
+    with session.engine.stream("GET", f"{path}/logs", query=query) as response:
+        if terminal:
+            while data := response.read1(65536):
+                _write(1, data)
+            return
+        names = _Names(session, options, tasks)
+        with closing(_Lines(options["raw"])) as lines:
+            for stream, line in log_frames(response):
+                told = ("", b"", line) if options["raw"] else _told(line, names, options["details"])
+                lines.write(stream, *told)
+
+
+def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
+    """Print the lines of a service's present and removed tasks by time; return whether there were any."""
+    tail = whole(options["tail"])
+    if tail is None and options["tail"] != "all":
+        raise InvalidArgument(f'--tail must be a number or "all": {options["tail"]!r}')
+    query = {"service": service, "text": options["grep"]} | {key: options[key] for key in ("since", "until")}
+    notes: list[FoundLine] = []
+    any_line = False
+
+    def found(objects: Iterable[Json]) -> Iterator[FoundLine]:
+        nonlocal any_line
+        for each in objects:
+            line = msgspec.convert(each, FoundLine)
+            if line.task:
+                any_line = True
+                yield line
+            else:
+                notes.append(line)
+
+    with (
+        session.engine.stream("GET", "/shoal/logs", query=query) as response,
+        closing(_Lines(options["raw"])) as printer,
+    ):
+        lines = found(json_lines(response))
+        for line in lines if tail is None else deque(lines, tail):
+            name, _, id = line.task.rpartition(".")
+            name += "" if options["no_task_ids"] else f".{id if options['no_trunc'] else id[:12]}"
+            head = "" if options["raw"] else plain(f"{name}@{line.node}    | ")
+            stamp = f"{log_time(line.time)} " if options["timestamps"] else ""
+            printer.write(line.stream, line.task, f"{stamp}{head}".encode(), line.data)
+    for note in notes:
+        if note.warning:
+            say(f"warning: {note.warning}")
+        elif note.error:
+            raise EngineError(500, note.error)
+    return any_line
+
+
+def _source(session: Session, name: str) -> tuple[str, Json, dict[str, Json]]:
+    """Where the logs are, what runs there, and the tasks known so far."""
+    try:
+        service = session.service(name)
+    except EngineError as error:
+        if error.status != 404:
+            raise
+        task = session.engine.get(f"/tasks/{name}")
+        return f"/tasks/{task['ID']}", task["Spec"], {task["ID"]: task}
+    found = session.engine.get("/tasks", filters={"service": [service["ID"]]})
+    return f"/services/{service['ID']}", service["Spec"]["TaskTemplate"], {task["ID"]: task for task in found}
+
+
+def _told(line: bytes, names: _Names, details: bool) -> tuple[str, bytes, bytes]:
+    """Return a line's task, what is to stand before it, and its text."""
+    given, moment, text = split_details(line)
+    head = f"{names.of(given.get(_TASK_LABEL, ''))}    | "
+    if details:
+        head += ",".join(f"{key}={given[key]}" for key in sorted(given) if key not in _OWN) + " "
+    return given.get(_TASK_LABEL, ""), moment + plain(head).encode(), text
+
+
+def stream_container_logs(session: Session, container: str, options: Mapping[str, Any]) -> None:
+    """Print the lines of one container; one with a terminal has a single raw stream."""
+    found = session.engine.get(f"/containers/{container}/json")
+    with session.engine.stream("GET", f"/containers/{found['Id']}/logs", query=_query(options)) as response:
+        if found["Config"].get("Tty"):
+            while data := response.read1(65536):
+                _write(1, data)
+        else:
+            for stream, line in log_frames(response):
+                _write(stream, line)

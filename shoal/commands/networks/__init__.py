@@ -1,0 +1,1 @@
+"""`shoal network`, `ingress` and `certificate`."""

@@ -1,0 +1,73 @@
+"""`shoal certificate …` lists the certificates of the HTTP ingress, and has failed ones tried again."""
+
+import click
+
+from cluster.template import Record
+from shoal.cli.formats import Columns, format_option, show_list
+from shoal.cli.forms import Group
+from shoal.cli.output import ago, parse_time, print_line, say
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+
+_HEADINGS = {
+    "Name": "NAME",
+    "State": "STATE",
+    "Issuer": "ISSUER",
+    "Expires": "EXPIRES",
+    "Secret": "SECRET",
+    "LastFailure": "LAST FAILURE",
+}
+_COLUMNS = Columns(_HEADINGS, "\t".join(f"{{{{.{name}}}}}" for name in _HEADINGS))
+
+
+@click.group(cls=Group)
+def certificate() -> None:
+    """Manage the HTTPS certificates of services."""
+
+
+@certificate.command(name="ls")
+@format_option
+@pass_session
+def list_certificates(session: Session, form: str) -> None:
+    """List host names, each with its certificate's issuer and end, and its last failure."""
+    found = session.engine.get("/shoal/certificates")
+    show_list(form, _COLUMNS, [_row(each) for each in found], found)
+
+
+@certificate.command()
+@click.argument("names", metavar="[NAME…]", nargs=-1)
+@pass_session
+def retry(session: Session, names: tuple[str, ...]) -> None:
+    """Ask the ACME authority again now, for these host names or for all that have failed."""
+    found = session.engine.post("/shoal/certificates/retry", {"Names": list(names)})
+    if not found:
+        say("no certificate has failed")
+    for each in found:
+        if each["State"] == "valid":
+            say(f"{each['Name']} has a valid certificate, and no failure")
+        elif each["NextAttempt"]:
+            say(f"{each['Name']} waits until {_time(each['NextAttempt'])}, as the authority's limits demand")
+        else:
+            print_line(each["Name"])
+
+
+def _time(text: str | None) -> str:
+    found = parse_time(text or "")
+    return f"{found:%Y-%m-%d %H:%M} UTC" if found else ""
+
+
+def _row(found: Json) -> Record:
+    failure = found["LastFailure"]
+    if found["FailedAt"]:
+        failure = f"{ago(parse_time(found['FailedAt']))}: {failure}"
+    if found["NextAttempt"]:
+        failure = f"{failure} (next attempt: {_time(found['NextAttempt'])})".strip()
+    cells = (
+        found["Name"],
+        found["State"],
+        found["Issuer"],
+        _time(found["NotAfter"]),
+        found["Secret"],
+        failure,
+    )
+    return Record(dict(zip(_HEADINGS, cells, strict=True)))

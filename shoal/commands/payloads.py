@@ -1,0 +1,167 @@
+"""`shoal secret` and `shoal config` manage secrets and configs."""
+
+import base64
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+
+from cluster.api.spec_json import spec_json
+from cluster.errors import InvalidArgument
+from cluster.spec import ConfigSpec, DriverConfig, SecretSpec
+from shoal.cli.formats import inspect_option
+from shoal.cli.forms import Command, Group
+from shoal.cli.inspecting import show_objects
+from shoal.cli.output import print_data, print_line, say
+from shoal.cli.progress import wait_for_services
+from shoal.cli.removing import remove_each
+from shoal.cli.session import Session, pass_session
+from shoal.cli.text import plain
+from shoal.client.engine.requests import Json
+from shoal.client.typed import changed
+from shoal.commands.listing import lists
+from shoal.earlier.command_lines import labels as labelled
+from shoal.stack.secret_command import output_of
+
+
+def _content(file: str | None, command: str | None) -> str:
+    """The file's bytes, or the command's output, in base64; `-` is standard input. Raises InvalidArgument."""
+    if command is not None and file is None:
+        return base64.b64encode(output_of(command, Path.cwd())).decode()
+    if command is not None or file is None:
+        raise InvalidArgument("name a FILE (- is standard input), or --command, which prints the content")
+    try:
+        data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+    except OSError as error:
+        raise InvalidArgument(f"{file}: can't be read: {error.strerror}") from error
+    return base64.b64encode(data).decode()
+
+
+def _pretty(found: Json) -> str:
+    spec = found["Spec"]
+    lines = [f"ID:          {found['ID']}", f"Name:        {spec['Name']}"]
+    labels = [f" - {key}={value}" for key, value in sorted((spec.get("Labels") or {}).items())]
+    lines += ["Labels:", *labels] if labels else ["Labels:"]
+    lines += [f"Created at:  {found['CreatedAt']}", f"Updated at:  {found['UpdatedAt']}"]
+    lines = [plain(line) for line in lines]
+    if "Data" in spec:
+        lines += ["Data:", base64.b64decode(spec["Data"]).decode(errors="replace")]
+    return "\n".join(lines)
+
+
+def _group(kind: str, words: str) -> click.Group:
+    """The commands for one kind; both work the same way."""
+    path = f"/{kind}s"
+    names = click.argument("names", metavar=f"{kind.upper()}…", nargs=-1, required=True)
+    template = click.option(
+        "--template-driver", help="The template driver: golang fills in templates for each task."
+    )
+
+    def create(
+        session: Session,
+        name: str,
+        file: str | None,
+        labels: tuple[str, ...],
+        template_driver: str | None,
+        driver: str | None = None,
+        command: str | None = None,
+    ) -> None:
+        if (file is None and command is None) is not bool(driver):
+            raise InvalidArgument("name a FILE (- is standard input), or a driver, which has the content")
+        cls = SecretSpec if kind == "secret" else ConfigSpec
+        spec = cls(
+            name=name,
+            labels=labelled(labels, "--label"),
+            data="" if driver else _content(file, command),
+            templating=DriverConfig(name=template_driver) if template_driver else None,
+        )
+        if driver:
+            spec = changed(spec, driver=DriverConfig(name=driver))
+        print_line(session.engine.post(f"{path}/create", spec_json(spec))["ID"])
+
+    def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
+        found = [session.engine.get(f"{path}/{name}") for name in names]
+        if pretty:
+            print_data("\n\n".join(_pretty(one) for one in found) + "\n")
+        else:
+            show_objects(form, found, SecretSpec if kind == "secret" else ConfigSpec)
+
+    def rm(session: Session, names: tuple[str, ...]) -> None:
+        remove_each(names, lambda name: session.engine.delete(f"{path}/{name}"))
+
+    def update(
+        session: Session,
+        name: str,
+        file: str | None,
+        labels: tuple[str, ...],
+        template_driver: str | None,
+        detach: bool,
+        quiet: bool,
+        command: str | None = None,
+    ) -> None:
+        spec: Json = {"Data": _content(file, command)}
+        if labels:
+            spec["Labels"] = labelled(labels, "--label")
+        if template_driver:
+            spec["Templating"] = {"Name": template_driver}
+        made = session.engine.post(f"/shoal/{kind}s/{name}/versions", spec, catch_up="true")
+        print_line(made["ID"])
+        rolled = made["Services"]
+        say(
+            f"{name} has version {made['Version']}"
+            + (f"; rolled to it: {', '.join(rolled)}" if rolled else "")
+        )
+        if rolled and not detach:
+            services = {service: str(session.service(service)["ID"]) for service in rolled}
+            wait_for_services(session.engine, services, quiet=quiet)
+
+    group = Group(kind, [lists.LISTS[kind][0]], help=words)
+    label = click.option("-l", "--label", "labels", multiple=True, help="A label: NAME=VALUE; repeatable.")
+    name_and_file = [click.argument("name"), click.argument("file", required=kind != "secret")]
+    new = [click.argument("name"), click.argument("file", required=False), label, template]
+    if kind == "secret":
+        printed = click.option("--command", help="A shell command that prints the content, instead of FILE.")
+        name_and_file.append(printed)
+        new.append(printed)
+        new.append(
+            click.option("-d", "--driver", help="The secret driver that has the content, instead of FILE.")
+        )
+    wait = [
+        click.option("-d", "--detach", is_flag=True, help="Don't wait until the services are updated."),
+        click.option("-q", "--quiet", is_flag=True, help="Wait without showing progress."),
+    ]
+    pretty = click.option("--pretty", is_flag=True, help="Print it in a form that is easy to read.")
+    commands: list[tuple[str, Callable[..., Any], str, list[Callable[..., Any]]]] = [
+        (
+            "create",
+            create,
+            f"Create {kind} NAME from FILE; - is standard input.",
+            new,
+        ),
+        ("inspect", inspect, f"Show details of {kind}s.", [names, inspect_option, pretty]),
+        ("rm", rm, f"Remove {kind}s that no service uses.", [names]),
+        (
+            "update",
+            update,
+            f"Replace the content of {kind} NAME with FILE, and update the services that use it.",
+            [*name_and_file, label, template, *wait],
+        ),
+    ]
+    for name, command, help_text, options in commands:
+        group.add_command(_command(name, command, help_text, options))
+    return group
+
+
+def _command(
+    name: str, command: Callable[..., Any], help_text: str, options: Sequence[Callable[..., Any]]
+) -> click.Command:
+    decorated = pass_session(command)
+    for option in reversed(options):
+        decorated = option(decorated)
+    return click.command(cls=Command, name=name, help=help_text)(decorated)
+
+
+secret = _group("secret", "Manage secrets: passwords, keys and the like for services.")
+config = _group("config", "Manage configs: files for services.")

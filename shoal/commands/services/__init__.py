@@ -1,0 +1,1 @@
+"""`shoal service` and `shoal release`."""

@@ -1,0 +1,87 @@
+"""`shoal service explain` and `shoal task explain` say why a service or task is in its state."""
+
+import textwrap
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import click
+
+from shoal.cli.output import print_json, print_line
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+
+_WIDTH = 100
+_SECTIONS = (
+    ("Why", "why"),
+    ("Placement", "where"),
+    ("History", "before"),
+    ("Next", "next"),
+    ("Advice", "do"),
+)
+
+
+def _json_option(command: Callable[..., Any]) -> Callable[..., Any]:
+    return click.option("--json", "as_json", is_flag=True, help="Print all details as JSON.")(command)
+
+
+@click.command(name="explain")
+@click.argument("name", metavar="SERVICE")
+@_json_option
+@pass_session
+def service_explain(session: Session, name: str, as_json: bool) -> None:
+    """Explain the state of SERVICE, what happens next, and what to do."""
+    told = session.engine.get(f"/shoal/services/{name}/explain")
+    if as_json:
+        print_json(told)
+        return
+    print_line(told["Summary"])
+    _say(told, indent="  ")
+    for task in told["Tasks"]:
+        print_line("", f"{task['Summary']} ({task['ID']})")
+        _say({key: value for key, value in task.items() if key != "Advice"}, indent="  ")
+
+
+@click.group()
+def task() -> None:
+    """Explain and move tasks, also by live migration."""
+
+
+@task.command()
+@click.argument("name", metavar="TASK")
+@_json_option
+@pass_session
+def explain(session: Session, name: str, as_json: bool) -> None:
+    """Say why TASK waits, runs where it does or ended, and what happens next.
+
+    TASK is an id, or a name as `docker service ps` shows it: web.3 is the latest task in that slot.
+    """
+    told = session.engine.get(f"/shoal/tasks/{name}/explain")
+    if as_json:
+        print_json(told)
+        return
+    print_line(f"{told['Summary']} ({told['ID']})")
+    _say(told, indent="  ")
+
+
+@task.command()
+@click.argument("name", metavar="TASK")
+@click.argument("node", metavar="NODE")
+@pass_session
+def move(session: Session, name: str, node: str) -> None:
+    """Move TASK to NODE, and print the id of the task that takes its place there.
+
+    The old one stops when the new one runs. `docker service ps` shows how far it is, and why it failed.
+    """
+    print_line(session.engine.post(f"/shoal/tasks/{name}/move", {"Node": node})["ID"])
+
+
+def _say(told: Json, indent: str) -> None:
+    for key, label in _SECTIONS:
+        for number, words in enumerate(_sentences(told, key)):
+            head = f"{indent}{(label + ':') if not number else '':8}"
+            print_line(*textwrap.wrap(words, _WIDTH, initial_indent=head, subsequent_indent=" " * len(head)))
+
+
+def _sentences(told: Json, key: str) -> Sequence[str]:
+    found: Sequence[str] = told.get(key) or ()
+    return found

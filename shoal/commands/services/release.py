@@ -1,0 +1,159 @@
+"""`shoal release` lists, promotes and aborts canary deployments."""
+
+import click
+from msgspec.structs import replace
+
+from cluster.api.spec_json import spec_json
+from cluster.extensions.canary import ALL, CANARY
+from cluster.extensions.registry import changed_options
+from cluster.spec import ServiceSpec
+from cluster.spec.differences import differences
+from cluster.spec.stored_form import with_defaults
+from cluster.template import Record
+from cluster.values.cluster_images import short
+from shoal.cli.formats import Columns, format_option, show_list
+from shoal.cli.forms import Group
+from shoal.cli.output import print_line, say
+from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.client.engine.requests import EngineError, Json
+from shoal.client.task_ends import is_retired, newest_tasks
+from shoal.client.typed import typed
+from shoal.commands.services.service import post, print_warnings, roll_back, write_headers
+
+_COLUMNS = Columns(
+    {
+        "Name": "SERVICE",
+        "State": "STATE",
+        "Since": "SINCE",
+        "Canary": "CANARY",
+        "Promoted": "PROMOTED",
+        "LastGood": "LAST GOOD",
+        "OnTrial": "ON TRIAL",
+        "Changes": "CHANGES",
+        "Message": "MESSAGE",
+    },
+    "{{.Name}}\t{{.State}}\t{{.Since}}\t{{.Canary}}\t{{.Promoted}}\t{{.LastGood}}\t{{.OnTrial}}\t"
+    "{{.Changes}}\t{{.Message}}",
+)
+
+
+@click.group(cls=Group)
+def release() -> None:
+    """Manage canary deployments and rolling updates: list, promote, abort."""
+
+
+@release.command(name="ls")
+@format_option
+@pass_session
+def list_releases(session: Session, form: str) -> None:
+    """List services with their last update. `service explain` says what one waits for."""
+    services = session.engine.get("/services")
+    found = [
+        each for each in services if (each.get("UpdateStatus") or {}).get("State") or each.get("Rollout")
+    ]
+    found.sort(key=_since, reverse=True)
+    show_list(form, _COLUMNS, [_row(each, _message(session, each)) for each in found], found)
+
+
+def _since(service: Json) -> str:
+    """Return when the service's last update or rollback completed, or else when it began."""
+    status = service.get("UpdateStatus") or {}
+    return str(status.get("CompletedAt") or status.get("StartedAt", ""))
+
+
+def _row(service: Json, message: str) -> Record:
+    status, rollout = service.get("UpdateStatus") or {}, service.get("Rollout") or {}
+    return Record(
+        {
+            "Name": service["Spec"]["Name"],
+            "State": status.get("State", "pending"),
+            "Since": _since(service)[:19].replace("T", " "),
+            "Canary": (service["Spec"].get("Labels") or {}).get(CANARY, ""),
+            "Promoted": rollout.get("Promoted", ""),
+            "LastGood": _version(rollout.get("LastGood")),
+            "OnTrial": _version(rollout.get("OnTrial")),
+            "Changes": ",".join(_changes(service)),
+            "Message": message,
+        }
+    )
+
+
+def _changes(service: Json) -> list[str]:
+    """Return the short names of the fields and options in which the spec differs from the previous one."""
+    if not service.get("PreviousSpec"):
+        return []
+    old, new = (with_defaults(typed(service[key], ServiceSpec)) for key in ("PreviousSpec", "Spec"))
+    options, names = changed_options(old.labels, new.labels), []
+    for each in differences(old, new):
+        names += options if options and each.path == "Labels" else [each.path.rpartition(".")[2]]
+    return list(dict.fromkeys(names))
+
+
+def _message(session: Session, service: Json) -> str:
+    """Return the update's message; during a trial, how the new version's tasks are doing."""
+    status = service.get("UpdateStatus") or {}
+    if status.get("State") != "updating" or not service.get("Rollout"):
+        return ": ".join(filter(None, (status.get("Message"), status.get("Cause"))))
+    tasks = session.engine.get("/tasks", filters={"service": [service["ID"]], "_up-to-date": ["true"]})
+    live = [task for task in newest_tasks(service, tasks).values() if not is_retired(task)]
+    running = sum(task["Status"]["State"] == "running" for task in live)
+    text = f"{running} of {len(live)} new tasks running"
+    if failed := [task for task in tasks if task["Status"]["State"] in ("failed", "rejected")]:
+        last = max(failed, key=lambda task: task.get("CreatedAt", ""))["Status"]
+        return f"{text}, {len(failed)} failed: {' '.join((last.get('Err') or last['State']).split())}"
+    return f"{text}, none failed"
+
+
+def _version(found: Json | None) -> str:
+    """Return a version's image by its tag, or with a short digest if it has none, as cluster images do."""
+    image = found["Image"] if found else ""
+    name = image.partition("@")[0]
+    return name if ":" in name.rpartition("/")[2] else short(image)
+
+
+def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -> bool:
+    """Ask the managers to promote or abort; return False if they are of a release without these routes."""
+    path = f"/shoal/services/{service['ID']}/{verb}"
+    try:
+        print_warnings(session.engine.request("POST", path, body=body, headers=write_headers(session, "")))
+    except EngineError as error:
+        if error.status != 404:  # of a service that is gone the older way says so, too
+            raise
+        return False
+    return True
+
+
+@release.command()
+@click.argument("name", metavar="SERVICE")
+@click.option("--to", default=ALL, show_default=True, help="How many tasks get the new version: 5 or 50%.")
+@pass_session
+def promote(session: Session, name: str, to: str) -> None:
+    """Promote the canary of SERVICE: update more of its tasks to the new version."""
+    found = session.service(name)
+    if not _ask(session, found, "promote", {"To": to}):
+        spec = typed(found["Spec"], ServiceSpec)
+        post(session, found, spec_json(replace(spec, labels={**(spec.labels or {}), CANARY: to})))
+        say(
+            f"warning: the managers are of an earlier release, so {CANARY} is now {to}: "
+            "set it again for the next update"
+        )
+    print_line(name)
+
+
+@release.command()
+@click.argument("name", metavar="SERVICE")
+@empty_volumes_option
+@pass_session
+def abort(session: Session, name: str) -> None:
+    """Abort the update of SERVICE, and return all its tasks to the last good version."""
+    found = session.service(name)
+    state = (found.get("UpdateStatus") or {}).get("State", "")
+    if found.get("Rollout") and _ask(session, found, "abort"):
+        print_line(name)
+    elif state in ("rollback_started", "rollback_completed"):
+        say(f"service {name} is rolled back already: there is nothing to abort")
+        print_line(name)
+    else:
+        if state == "completed":
+            say(f"warning: the update of {name} has completed, so this rolls it back to the version before")
+        roll_back(session, name, detach=True, quiet=True)

@@ -1,0 +1,271 @@
+"""The commands of `shoal service` create, change, list and remove services."""
+
+import os
+from pathlib import Path
+from typing import Any
+
+import click
+
+from cluster.api.spec_json import spec_json
+from cluster.errors import InvalidArgument
+from cluster.extensions.registry import changed_options
+from cluster.spec import ContainerSpec, ServiceSpec
+from cluster.values import env_file
+from cluster.values.quantities import whole
+from cluster.volumes import empty_volumes
+from shoal.cli.formats import inspect_option
+from shoal.cli.forms import Group
+from shoal.cli.inspecting import show_objects
+from shoal.cli.output import print_line, say
+from shoal.cli.progress import wait_for_service
+from shoal.cli.removing import remove_each
+from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.requests import Json
+from shoal.client.pinning import pinned, whole_name
+from shoal.client.typed import changed, typed
+from shoal.commands.listing import lists
+from shoal.commands.logs import service_log_options, stream_service_logs
+from shoal.commands.services import service_spec
+from shoal.commands.services.explain import service_explain
+from shoal.commands.services.references import configs, credential, network_id, networks, secrets
+from shoal.commands.services.service_changes import updated
+from shoal.commands.services.service_options import create_options, update_options, wait_options
+from shoal.commands.services.stats import service_stats
+from shoal.earlier.command_lines import warn, warn_of_update, warn_of_variables
+from shoal.earlier.older_managers import warn_of_ignored_options
+from shoal.stack.planning import show
+
+_WITH_ROLLBACK = ("rollback", "detach", "quiet")
+
+
+@click.group(cls=Group)
+def service() -> None:
+    """Manage services: containers that the cluster keeps running."""
+
+
+service.add_command(service_explain)
+service.add_command(service_stats)
+
+
+@service.command(context_settings={"allow_interspersed_args": False})
+@click.argument("image")
+@click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
+@create_options
+@empty_volumes_option
+@pass_session
+def create(session: Session, /, image: str, arguments: tuple[str, ...], **flags: Any) -> None:
+    """Create a service that runs IMAGE [ARGUMENTS…]."""
+    files = [env_file.read(Path(file), os.environ) for file in flags["env_file"]]
+    variables = [f"{name}={value}" for file in files for name, value in file.items()]
+    for name, find in (("network", networks), ("secret", secrets), ("config", configs)):
+        flags[name] = find(session.engine, flags[name])
+    if flags["credential_spec"] is not None:
+        flags["credential_spec"], further = credential(session.engine, flags["credential_spec"])
+        flags["config"] += further
+    warn_of_variables(flags["env"], "--env")
+    spec = service_spec.created(whole_name(image), arguments, flags, variables, os.environ)
+    warn_of_ignored_options(session.engine, spec.labels or ())
+    auth = _credential(flags["with_registry_auth"], image)
+    if not flags["no_resolve_image"]:
+        spec = changed(spec, task_template=pinned(session.engine, spec.task_template, auth))
+    if session.planning:
+        show(session, {"Services": [spec_json(spec)]})
+        return
+    headers = write_headers(session, auth)
+    answer = session.engine.request("POST", "/services/create", body=spec_json(spec), headers=headers)
+    print_warnings(answer)
+    print_line(answer["ID"])
+    _wait(session, answer["ID"], flags["detach"], flags["quiet"])
+
+
+def _credential(wanted: bool, image: str) -> str:
+    """X-Registry-Auth for the image's registry, if it is to be sent along."""
+    return Credentials.usual().header(image) if wanted else ""
+
+
+def write_headers(session: Session, auth: str) -> dict[str, str]:
+    """Return the headers of a request that writes a service."""
+    guard = {
+        empty_volumes.HEADER: empty_volumes.ALLOW if session.allow_empty_volumes else empty_volumes.REFUSE
+    }
+    return guard | ({"X-Registry-Auth": auth} if auth else {})
+
+
+def print_warnings(answer: Json | None) -> None:
+    """Print the warnings of the answer to a write."""
+    for warning in (answer or {}).get("Warnings") or ():
+        say(f"warning: {warning}")
+
+
+def _wait(session: Session, service_id: str, detach: bool, quiet: bool, *, rollback: bool = False) -> None:
+    if not detach:
+        wait_for_service(session.engine, service_id, quiet=quiet, rollback=rollback)
+
+
+@service.command()
+@click.argument("name", metavar="SERVICE")
+@update_options
+@empty_volumes_option
+@pass_session
+def update(session: Session, /, name: str, **flags: Any) -> None:
+    """Update SERVICE."""
+    if flags["rollback"]:
+        others = [name for name in flags if name not in _WITH_ROLLBACK and _given(flags[name])]
+        if others:
+            ignored = ", ".join(f"--{other.replace('_', '-')}" for other in others)
+            warn(f"with --rollback, these have no effect: {ignored}")
+        roll_back(session, name, flags["detach"], flags["quiet"])
+        return
+    found = session.service(name)
+    engine = session.engine
+    flags["network_rm"] = {*flags["network_rm"], *(network_id(engine, one) for one in flags["network_rm"])}
+    for what, find in (("network_add", networks), ("secret_add", secrets), ("config_add", configs)):
+        flags[what] = find(engine, flags[what])
+    if flags["credential_spec"] is not None:
+        flags["credential_spec"], further = credential(engine, flags["credential_spec"])
+        flags["config_add"] += further
+    if flags["image"]:
+        flags["image"] = whole_name(flags["image"])
+    spec = typed(found["Spec"], ServiceSpec)
+    warn_of_update(spec, flags)
+    before, spec = spec.labels, updated(spec, flags, os.environ)
+    warn_of_ignored_options(engine, set(spec.labels or ()).intersection(changed_options(before, spec.labels)))
+    container = spec.task_template.container_spec or ContainerSpec()
+    auth = _credential(flags["with_registry_auth"], container.image)
+    if flags["image"] and not flags["no_resolve_image"]:
+        spec = changed(spec, task_template=pinned(engine, spec.task_template, auth))
+    if session.planning:
+        show(session, {"Services": [spec_json(spec)]})
+        return
+    post(session, found, spec_json(spec), auth)
+    print_line(name)
+    _wait(session, found["ID"], flags["detach"], flags["quiet"])
+
+
+def _given(value: object) -> bool:
+    return value is not None and value is not False and value != ()
+
+
+def post(session: Session, found: Json, spec: Json, auth: str = "", **query: object) -> None:
+    """Change a service that was read before."""
+    path = f"/services/{found['ID']}/update"
+    query |= {"version": found["Version"]["Index"]}
+    print_warnings(
+        session.engine.request("POST", path, query=query, body=spec, headers=write_headers(session, auth))
+    )
+
+
+def roll_back(session: Session, name: str, detach: bool, quiet: bool) -> None:
+    """Return a service to its previous spec, and wait for that unless `detach` is set."""
+    found = session.service(name)
+    if not found.get("PreviousSpec"):
+        if (found.get("UpdateStatus") or {}).get("State", "").startswith("rollback"):
+            raise InvalidArgument(
+                f"service {name} was rolled back already, and the version that it left is not kept as the "
+                f"previous one: `shoal history {name}` lists its versions"
+            )
+        raise InvalidArgument(f"service {name} has no previous version: there is nothing to roll back to")
+    if session.planning:
+        show(session, {"Services": [found["PreviousSpec"]]})
+        return
+    post(session, found, found["Spec"], rollback="previous")
+    print_line(name)
+    _wait(session, found["ID"], detach, quiet, rollback=True)
+
+
+@service.command()
+@click.argument("name", metavar="SERVICE")
+@wait_options
+@empty_volumes_option
+@pass_session
+def rollback(session: Session, name: str, detach: bool, quiet: bool) -> None:
+    """Return SERVICE to its specification before the last update."""
+    roll_back(session, name, detach, quiet)
+
+
+@service.command(name="refresh-auth")
+@click.argument("names", metavar="SERVICE…", nargs=-1, required=True)
+@pass_session
+def refresh_auth(session: Session, names: tuple[str, ...]) -> None:
+    """Update the registry login that SERVICE pulls its image with.
+
+    Its tasks go on as they are; tasks to come pull with it.
+    """
+    for name in names:
+        found = session.service(name)
+        image = found["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
+        auth = Credentials.usual().header(image)
+        if not auth:
+            raise InvalidArgument(f"no credential for the registry of {image}: log in with `docker login`")
+        path, query = f"/services/{found['ID']}/update", {"version": found["Version"]["Index"]}
+        session.engine.request(
+            "POST", path, query=query, body=found["Spec"], headers=write_headers(session, auth)
+        )
+        print_line(name)
+
+
+@service.command()
+@click.argument("targets", metavar="SERVICE=REPLICAS…", nargs=-1, required=True)
+@wait_options
+@empty_volumes_option
+@pass_session
+def scale(session: Session, targets: tuple[str, ...], detach: bool, quiet: bool) -> None:
+    """Change the number of tasks of services."""
+    wanted = []
+    for target in targets:
+        name, _, text = target.partition("=")
+        count = whole(text)
+        if not name or count is None:
+            raise InvalidArgument(f"{target!r}: write SERVICE=REPLICAS, for example web=5")
+        wanted.append((name, count))
+    changes = []
+    for name, replicas in wanted:
+        found = session.service(name)
+        spec = service_spec.with_replicas(typed(found["Spec"], ServiceSpec), replicas)
+        changes.append((name, replicas, found, spec_json(spec)))
+    if session.planning:
+        show(session, {"Services": [spec for *_, spec in changes]})
+        return
+    for name, replicas, found, spec in changes:
+        post(session, found, spec)
+        print_line(f"{name} scaled to {replicas}")
+    for _, _, found, _ in changes:
+        _wait(session, found["ID"], detach, quiet)
+
+
+service.add_command(lists.list_services)
+
+
+@service.command()
+@click.argument("names", metavar="SERVICE…", nargs=-1, required=True)
+@inspect_option
+@click.option("--pretty", is_flag=True, help="Print it in a form that is easy to read.")
+@pass_session
+def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
+    """Show details of services, as JSON."""
+    found = [session.engine.get(f"/services/{name}", insertDefaults=True) for name in names]
+    show_objects(form, found, ServiceSpec, pretty=pretty)
+
+
+@service.command()
+@click.argument("names", metavar="SERVICE…", nargs=-1, required=True)
+@pass_session
+def rm(session: Session, names: tuple[str, ...]) -> None:
+    """Remove services and stop their tasks."""
+    if session.planning:
+        show(session, {"Remove": list(names)})
+        return
+    remove_each(names, lambda name: session.engine.delete(f"/services/{name}"))
+
+
+service.add_command(lists.list_service_tasks)
+
+
+@service.command()
+@click.argument("name", metavar="SERVICE|TASK")
+@service_log_options
+@pass_session
+def logs(session: Session, /, name: str, **options: Any) -> None:
+    """Show the output of a service's tasks, or of one task."""
+    stream_service_logs(session, name, options)

@@ -1,0 +1,92 @@
+"""`shoal service stats` shows the resource usage of services and their tasks on all nodes.
+
+`docker stats` shows the same of the containers of one node.
+"""
+
+import time
+
+import click
+
+from cluster.template import Record
+from shoal.cli.formats import Columns, format_option, show_list
+from shoal.cli.output import binary_size, say, size
+from shoal.cli.session import ID_WIDTH, Session, pass_session
+from shoal.client.engine.requests import Json
+
+_USED = {
+    "CPUPerc": "CPU %",
+    "MemUsage": "MEM USAGE / LIMIT",
+    "MemPerc": "MEM %",
+    "NetIO": "NET I/O",
+    "BlockIO": "BLOCK I/O",
+    "PIDs": "PIDS",
+}
+_FORM = "\t".join(f"{{{{.{name}}}}}" for name in _USED)
+SERVICES = Columns(
+    {"ID": "ID", "Name": "NAME", "Replicas": "REPLICAS", **_USED},
+    "{{.ID}}\t{{.Name}}\t{{.Replicas}}\t" + _FORM,
+)
+TASKS = Columns(
+    {"ID": "ID", "Name": "NAME", "Node": "NODE", **_USED},
+    "{{.ID}}\t{{.Name}}\t{{.Node}}\t" + _FORM,
+)
+REFRESH_SECONDS = 2.0
+"""The display is refreshed at this interval; the nodes take a new sample each time."""
+
+
+@click.command(name="stats")
+@click.argument("names", metavar="[SERVICE]...", nargs=-1)
+@format_option
+@click.option("--no-stream", is_flag=True, help="Show the first result, and end.")
+@click.option("--no-trunc", is_flag=True, help="Show ids in full.")
+@pass_session
+def service_stats(
+    session: Session, names: tuple[str, ...], form: str, no_stream: bool, no_trunc: bool
+) -> None:
+    """Show the live resource usage of services on all nodes; with SERVICE, of each running task.
+
+    CPU is in percent of one CPU. NET I/O and BLOCK I/O are bytes a second: received and sent, read and
+    written. The limit of a task that has none is its node's memory; its service then has none.
+    """
+    columns = TASKS if names else SERVICES
+    if note := session.engine.get("/shoal/overview").get("Note"):
+        say(note)
+    for _ in range(2):  # what is used is the difference of two counts
+        _look(session, names)
+        time.sleep(REFRESH_SECONDS)
+    while True:
+        found = _look(session, names)
+        if not no_stream:
+            click.clear()  # on a terminal
+        show_list(form, columns, [_row(each, whole=no_trunc) for each in found], found)
+        if no_stream:
+            return
+        time.sleep(REFRESH_SECONDS)
+
+
+def _look(session: Session, names: tuple[str, ...]) -> list[Json]:
+    """The services, or the running tasks of those that are named."""
+    if not names:
+        services: list[Json] = session.engine.get("/shoal/overview")["Services"]
+        return services
+    found = [session.engine.get("/shoal/overview", service=name)["Tasks"] for name in names]
+    return [task for tasks in found for task in tasks if task["State"] == "running"]
+
+
+def _row(found: Json, *, whole: bool) -> Record:
+    """A service or a task, under the names that `docker stats` has for its columns."""
+    memory, limit = found["Memory"], found["MemoryLimit"]
+    return Record(
+        {
+            "ID": found["ID"] if whole else found["ID"][:ID_WIDTH],
+            "Name": found["Name"],
+            "Node": found.get("Node", ""),
+            "Replicas": f"{found['Running']}/{found['Desired']}" if "Running" in found else "",
+            "CPUPerc": f"{found['CPU'] * 100:.2f}%",
+            "MemUsage": f"{binary_size(memory)} / {binary_size(limit) if limit else '--'}",
+            "MemPerc": f"{memory / limit:.2%}" if limit else "--",
+            "NetIO": f"{size(found['Received'])}/s / {size(found['Sent'])}/s",
+            "BlockIO": f"{size(found['Read'])}/s / {size(found['Written'])}/s",
+            "PIDs": found["PIDs"],
+        }
+    )

@@ -1,0 +1,1 @@
+"""`shoal stack`, `plan`, `history` and `rollback`."""

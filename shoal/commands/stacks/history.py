@@ -1,0 +1,110 @@
+"""`shoal history` shows the revision history: what changed, and the specs at any moment."""
+
+from collections.abc import Iterator
+
+import click
+
+from cluster.errors import InvalidArgument, NotFound
+from cluster.template import Record
+from shoal.cli.formats import TABLE, Columns, show_list
+from shoal.cli.forms import Count, value
+from shoal.cli.output import print_json, print_line, say
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+from shoal.commands.logs import moment
+
+_COLUMNS = Columns(
+    {
+        "Version": "VERSION",
+        "Time": "TIME",
+        "User": "USER",
+        "Action": "ACTION",
+        "Kind": "KIND",
+        "Name": "NAME",
+        "Differences": "DIFFERENCES",
+    },
+    "{{.Version}}\t{{.Time}}\t{{.User}}\t{{.Action}}\t{{.Kind}}\t{{.Name}}\t{{.Differences}}",
+)
+_ACTIONS = {"create": "is new", "remove": "is gone"}
+
+
+def _point(text: str) -> str:
+    """A version's number, or a time as the API takes it."""
+    return text if text.isascii() and text.isdigit() else moment(text)
+
+
+point = value("moment", _point)
+
+
+def clock_time(found: Json) -> str:
+    """Return a revision's time in UTC, to the second."""
+    return f"{found['Time'][:19]}Z"
+
+
+@click.command()
+@click.argument("service", required=False)
+@click.option("--stack", help="Only what belongs to this stack.")
+@click.option("--at", type=point, help="Show all specifications as they were at this version or time.")
+@click.option(
+    "--diff", nargs=2, type=point, metavar="A B", help="Show what differs between two versions or times."
+)
+@click.option("--since", type=value("time", moment), help="List only changes since this time.")
+@click.option("--until", type=value("time", moment), help="List only changes until this time.")
+@click.option(
+    "-n", "--tail", type=Count(0), default=50, show_default=True, help="How many entries to show; 0: all."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print all details as JSON.")
+@pass_session
+def history(
+    session: Session,
+    service: str | None,
+    stack: str | None,
+    at: str | None,
+    diff: tuple[str, str] | None,
+    since: str | None,
+    until: str | None,
+    tail: int,
+    as_json: bool,
+) -> None:
+    """Show the revision history of SERVICE, of a stack or of all, the latest last.
+
+    A time is an age (2h, 3d), "yesterday 14:00" or "2026-01-02 15:04" in this machine's time zone, or RFC
+    3339 with a zone (2026-01-02T15:04Z).
+    """
+    if at and diff:
+        raise InvalidArgument("--at does not go with --diff")
+    if at:
+        found = session.engine.get("/shoal/history/state", at=at, service=service, stack=stack)
+        say(f"version {found['Version']}, of {clock_time(found)}")
+        print_json(found["Services"] if service else found)
+        return
+    if diff:
+        begin, end = diff
+        found = session.engine.get(
+            "/shoal/history/changes", **{"from": begin, "to": end, "service": service, "stack": stack}
+        )
+        if as_json:
+            print_json(found)
+        else:
+            print_line(*(list(differences(found["Changes"])) or ["Nothing differs."]))
+        return
+    found = session.engine.get(
+        "/shoal/history", service=service, stack=stack, since=since, until=until, limit=tail
+    )
+    if not found and service and not (since or until):
+        raise NotFound(f"no version of a service {service} is kept: `shoal history` lists all that are")
+    show_list("json" if as_json else TABLE, _COLUMNS, [_row(each) for each in found], found)
+
+
+def _row(found: Json) -> Record:
+    return Record({**found, "Time": clock_time(found), "Differences": "; ".join(found["Differences"])})
+
+
+def differences(changes: list[Json]) -> Iterator[str]:
+    """Yield one line for each difference in these changes."""
+    for change in changes:
+        name = f"{change['Kind']} {change['Name']}"
+        if change["Action"] in _ACTIONS:
+            yield f"{name} {_ACTIONS[change['Action']]}"
+        for each in change["Differences"] if change["Action"] == "update" else ():
+            yield f"{name}: {each}"

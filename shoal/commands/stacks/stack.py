@@ -1,0 +1,214 @@
+"""`shoal stack` deploys, lists and removes stacks."""
+
+import os
+import sys
+from pathlib import Path
+from typing import ClassVar
+
+import click
+
+from cluster.errors import InvalidArgument
+from shoal.cli.forms import Group
+from shoal.cli.output import print_data, print_line, say
+from shoal.cli.progress import wait_for_services
+from shoal.cli.seconds import SECONDS
+from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.client.engine.credentials import Credentials
+from shoal.commands.listing import lists
+from shoal.compose.compose_file import read, read_files, without_collector
+from shoal.compose.profiles import with_profiles
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.syntax.node import Remarks
+from shoal.compose.syntax.yaml_text import yaml_text
+from shoal.earlier.new_reading import confirm, new_reading_option
+from shoal.earlier.older_managers import warn_of_ignored_options
+from shoal.stack.deploy import RESOLVE, Deployment, Options
+from shoal.stack.failovers import failover_warnings
+from shoal.stack.interference import check_untouched
+from shoal.stack.planning import show_stack
+from shoal.stack.probation import Probation
+from shoal.stack.remove import remove
+from shoal.stack.secret_commands import commands_option, with_values
+from shoal.stack.stack import Stack, examine, load
+from shoal.stack.state import name_of
+
+files_option = click.option(
+    "-c", "--compose-file", "files", multiple=True, help="A Compose file, - for standard input; repeatable."
+)
+profile_option = click.option(
+    "--profile",
+    "profiles",
+    multiple=True,
+    help="Also deploy the services of this profile, * for all; repeatable.",
+)
+
+
+class Stacks(Group):
+    """The stack group accepts docker's aliases for two more commands."""
+
+    aliases: ClassVar = {**Group.aliases, "up": "deploy", "down": "rm"}
+
+
+@click.group(cls=Stacks)
+def stack() -> None:
+    """Manage stacks: the services of a Compose file."""
+
+
+def files_and_name(files: tuple[str, ...], arguments: tuple[str, ...]) -> tuple[list[str], str]:
+    """Return the files and name of `deploy FILE… NAME` or `deploy -c FILE NAME`. Raises InvalidArgument."""
+    *named, name = arguments
+    given = ([file] if Path(file).is_file() else file.split(",") for file in files)  # as docker takes them
+    paths = [*(file for several in given for file in several), *named]
+    if not paths:
+        usual = [
+            path for path in ("compose.yaml", "compose.yml", "docker-compose.yml") if Path(path).is_file()
+        ]
+        paths = usual[:1]
+    if not paths:
+        raise InvalidArgument("no Compose file: write FILE NAME, or -c FILE NAME")
+    return paths, name
+
+
+def read_stack(
+    session: Session,
+    files: tuple[str, ...],
+    arguments: tuple[str, ...],
+    profiles: tuple[str, ...],
+    allow_commands: bool = False,
+) -> Stack:
+    """Load the stack that a command line names, print its warnings, and get its secrets' values."""
+    paths, name = files_and_name(files, arguments)
+    source = read_files(paths, os.environ, sys.stdin.buffer.read() if "-" in paths else b"")
+    found = load(source, name)
+    if any(service.profiles for service in found.services):
+        active = profiles or [
+            each.strip() for each in source.variables.get("COMPOSE_PROFILES", "").split(",")
+        ]
+        existing = session.engine.get("/services", filters=found.namespace.filter)
+        found = with_profiles(found, active, set(map(name_of, existing)))
+    for warning in found.warnings:
+        say(f"warning: {warning}")
+    return with_values(found, source.folder, allowed=allow_commands)
+
+
+@stack.command()
+@click.argument("arguments", metavar="[FILE…] NAME", nargs=-1, required=True)
+@files_option
+@profile_option
+@click.option("--prune", is_flag=True, help="Remove services that the files no longer have.")
+@click.option(
+    "--resolve-image",
+    "resolve",
+    type=click.Choice(RESOLVE),
+    default=RESOLVE[0],
+    show_default=True,
+    help="When to ask the registry for an image's digest.",
+)
+@click.option(
+    "--with-registry-auth", is_flag=True, help="Give the nodes your credentials for the registries."
+)
+@click.option("--wait", is_flag=True, help="Wait until all services have converged.")
+@click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
+@click.option("--timeout", type=SECONDS, default="10m", show_default=True,
+              help="How long to wait for each dependency, and with --wait.")  # fmt: skip
+@empty_volumes_option
+@new_reading_option
+@commands_option
+@click.option("--dry-run", is_flag=True, help="Only show what would happen, as `shoal plan stack` does.")
+@click.option("-q", "--quiet", is_flag=True, help="Print only warnings and errors.")
+@pass_session
+def deploy(
+    session: Session,
+    arguments: tuple[str, ...],
+    files: tuple[str, ...],
+    profiles: tuple[str, ...],
+    prune: bool,
+    resolve: str,
+    with_registry_auth: bool,
+    wait: bool,
+    detach: bool,
+    timeout: float,
+    allow_new_reading: bool,
+    allow_commands: bool,
+    dry_run: bool,
+    quiet: bool,
+) -> None:
+    """Create or update stack NAME from Compose files; unchanged services go on.
+
+    Services start in the order of depends_on. The command may be broken off and run again.
+    """
+    found = read_stack(session, files, arguments, profiles, allow_commands)
+    if dry_run:
+        show_stack(session, found, prune, "table")
+        return
+    confirm(session.engine, found, allow_new_reading)
+    warn_of_ignored_options(
+        session.engine, {key for each in found.services for key in each.spec.labels or ()}
+    )
+    credentials = Credentials.usual()
+    options = Options(
+        prune=prune,
+        resolve=resolve,
+        auth=credentials.header if with_registry_auth else lambda image: "",
+        timeout=timeout,
+        allow_empty_volumes=session.allow_empty_volumes,
+        read_back=wait or not detach,
+        tell=(lambda words: None) if quiet else print_line,
+        warn=lambda words: say(f"warning: {words}"),
+    )
+    deployment = Deployment(session.engine, found, options)
+    try:
+        deployment.run()
+        if wait or not detach:
+            awaited, unproven = deployment.awaited, Probation(session.engine).lasts
+            wait_for_services(session.engine, awaited, quiet=quiet, timeout=timeout, unproven=unproven)
+            check_untouched(session.engine, found.namespace, deployment.written)
+    except KeyboardInterrupt:
+        say("interrupted: what is deployed stays, and a step that runs goes on. The same command resumes")
+        raise
+    finally:
+        for warning in failover_warnings(session.engine, found):  # last, where it is read
+            say(f"warning: {warning}")
+
+
+stack.add_command(lists.list_stacks)
+stack.add_command(lists.list_stack_services)
+stack.add_command(lists.list_stack_tasks)
+
+
+@stack.command()
+@click.argument("names", metavar="STACK…", nargs=-1, required=True)
+@click.option("--wait", is_flag=True, help="Wait until the last task has stopped.")
+@click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
+@pass_session
+def rm(session: Session, names: tuple[str, ...], wait: bool, detach: bool) -> None:
+    """Remove stacks. Services go before those that they depend on."""
+    for name in names:
+        remove(session.engine, Namespace(name), print_line, wait=wait or not detach)
+
+
+@stack.command()
+@click.argument("arguments", metavar="[FILE…]", nargs=-1)
+@files_option
+@click.option("--skip-interpolation", is_flag=True, help="Leave variables as they are written.")
+@click.option("-q", "--quiet", is_flag=True, help="Print nothing, only check the files.")
+def config(arguments: tuple[str, ...], files: tuple[str, ...], skip_interpolation: bool, quiet: bool) -> None:
+    """Print the Compose files as one, with variables replaced and short forms written out.
+
+    What would keep them from being deployed is told as a warning, and with --quiet as an error.
+    """
+    paths, _ = files_and_name(files, (*arguments, "stack"))
+    source = read_files(paths, os.environ, sys.stdin.buffer.read() if "-" in paths else b"")
+    if skip_interpolation:
+        remarks, readable = Remarks(), False
+        with without_collector():
+            found = read(source, remarks, interpolated=False)
+    else:
+        examined = examine(source, Namespace("stack"))
+        found, remarks, readable = examined.files, examined.remarks, examined.readable
+    if quiet or not readable:
+        remarks.check()
+    for warning in (*remarks.warnings, *(str(mistake) for mistake in remarks.mistakes)):
+        say(f"warning: {warning}")
+    if not quiet:
+        print_data(yaml_text(found.config))

@@ -1,0 +1,1 @@
+"""The commands that reach into a task: `exec`, `run`, `cp` and `forward`."""

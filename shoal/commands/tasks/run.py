@@ -1,0 +1,156 @@
+"""`shoal run` runs a one-off command with a service's settings (cluster/protocol/one_offs.py)."""
+
+import os
+import time
+from contextlib import suppress
+
+import click
+
+from cluster.errors import NotFound, ShoalError, Unavailable
+from cluster.protocol.one_offs import RUN_TIMEOUT
+from cluster.seams import SECOND
+from shoal.cli.output import say
+from shoal.cli.session import Session, pass_session
+from shoal.cli.signals import exit_on_signals
+from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.engine.tunnel import Lost, Tunnel
+from shoal.commands.tasks.exec import variables
+from shoal.commands.tasks.terminal import Input, converse, has_terminal, window_size
+
+_POLL_SECONDS, _RETRY_SECONDS = 0.05, 1.0
+_PLACEMENT_SECONDS = 10.0
+"""So long a one-off may find no node: one may be about to have room."""
+_UNPLACED = ("new", "pending")
+_CHECK = "check what it did before you run it again"
+
+
+@click.command(context_settings={"allow_interspersed_args": False})
+@click.argument("service", metavar="SERVICE[.SLOT]")
+@click.argument("command", metavar="[COMMAND…]", nargs=-1, type=click.UNPROCESSED)
+@click.option(
+    "-e", "--env", multiple=True, help="A variable: NAME=VALUE, or NAME for your value; repeatable."
+)
+@click.option("-u", "--user", default="", help="Run as this user instead of the service's.")
+@click.option("-w", "--workdir", default="", help="Run in this directory instead of the service's.")
+@click.option("--entrypoint", default="", help="Run this program instead of the service's entrypoint.")
+@click.option(
+    "-t/-T",
+    "--tty/--no-tty",
+    default=None,
+    help="Give the command a terminal, or none. By default it has one if input and output are a terminal.",
+)
+@click.option("-i", "--interactive", is_flag=True, expose_value=False, help="No effect: input always passes.")
+@click.option("--rm", is_flag=True, expose_value=False, help="No effect: the container is always removed.")
+@click.option("--no-volumes", is_flag=True, help="Leave the service's named volumes out.")
+@pass_session
+def run(
+    session: Session,
+    service: str,
+    command: tuple[str, ...],
+    env: tuple[str, ...],
+    user: str,
+    workdir: str,
+    entrypoint: str,
+    tty: bool | None,
+    no_volumes: bool,
+) -> int:
+    """Run a one-off COMMAND in a new container with the image, settings, secrets and networks of SERVICE.
+
+    It runs once, gets none of the service's traffic, and is removed afterwards. Its exit code passes.
+    """
+    name, dot, slot = service.rpartition(".")
+    has_slot = bool(dot) and slot.isascii() and slot.isdigit()
+    terminal = has_terminal() if tty is None else tty
+    height, width = window_size() if terminal else (0, 0)
+    body = {
+        "Command": command[1:] if command[:1] == ("--",) else command,
+        "Entrypoint": [entrypoint] if entrypoint else [],
+        "Env": variables(env),
+        "User": user,
+        "WorkingDir": workdir,
+        "Tty": terminal,
+        "Height": height,
+        "Width": width,
+        "Slot": int(slot) if has_slot else 1,
+        "NoVolumes": no_volumes,
+    }
+    engine = session.engine
+    made = _create(engine, session.service(name if has_slot else service)["Spec"]["Name"], body)
+    try:
+        for warning in made["Warnings"]:
+            say(f"warning: {warning}")
+        with exit_on_signals():
+            _wait_for_node(engine, made["ID"])
+            return _attend(engine, made["ID"], terminal)
+    finally:
+        with suppress(ShoalError):  # the cluster removes it by itself
+            if why := engine.request("DELETE", f"/shoal/runs/{made['ID']}")["Reason"]:
+                say(f"the command was stopped: {why}")
+
+
+def _create(engine: Engine, service: str, body: Json) -> Json:
+    try:
+        return dict(engine.post(f"/shoal/services/{service}/run", body))
+    except EngineError as error:
+        if error.status == NotFound.status and f"service {service}" not in str(error):
+            raise ShoalError("this manager's release has no one-off commands: upgrade it") from error
+        raise
+
+
+def _wait_for_node(engine: Engine, task_id: str) -> None:
+    """Return when the task has a node. Raises ShoalError with the scheduler's reason if it finds none."""
+    deadline = time.monotonic() + _PLACEMENT_SECONDS
+    while (status := engine.get(f"/tasks/{task_id}")["Status"])["State"] in _UNPLACED:
+        if time.monotonic() > deadline:
+            raise ShoalError(f"the command was not run: {status.get('Err') or status['Message']}")
+        time.sleep(_POLL_SECONDS)
+
+
+def _attend(engine: Engine, task_id: str, terminal: bool) -> int:
+    """Stay attached until the command ends, also over a lost connection; return its exit code."""
+    tunnel, stdin, was_lost = _attach(engine, task_id), True, False
+    source = Input(tunnel.main)
+    typed = terminal and source.is_terminal
+    while True:
+        try:
+            with tunnel:
+                code = converse(tunnel.main, terminal=terminal, stdin=stdin, source=source)
+            if was_lost and not code and (what := _missing(source, terminal)):
+                raise ShoalError(f"the command exited with 0, but {what} with the connection: {_CHECK}")
+            return code
+        except Lost as error:
+            if source.begun and not source.delivered and not typed:
+                raise ShoalError(
+                    f"a part of the command's input was lost with the connection: {_CHECK}"
+                ) from error
+            was_lost = True
+            say("the connection was lost: attaching again. Output of the meantime is missing")
+        try:
+            tunnel, stdin = _attach(engine, task_id), typed
+        except ShoalError as error:
+            why = "the cluster no longer has it" if error.status == NotFound.status else str(error)
+            raise ShoalError(f"the command's exit code is unknown ({why}): {_CHECK}") from error
+
+
+def _missing(source: Input, terminal: bool) -> str:
+    """Return what a lost connection has cost that nobody saw on a terminal, or ""."""
+    if source.dropped:
+        return "a part of its input was lost"
+    if not (source.ended or source.is_terminal):
+        return "its input was cut off"
+    if not (os.isatty(1) and (terminal or os.isatty(2))):
+        return "a part of its output may have been lost"
+    return ""
+
+
+def _attach(engine: Engine, task_id: str) -> Tunnel:
+    """Open the tunnel, for as long as the node waits for it."""
+    request = {"Purpose": "attach", "Target": task_id}
+    deadline = time.monotonic() + RUN_TIMEOUT / SECOND
+    while True:
+        try:
+            return Tunnel.open(engine, request)
+        except ShoalError as error:
+            if error.status != Unavailable.status or time.monotonic() > deadline:
+                raise
+        time.sleep(_RETRY_SECONDS)

@@ -1,0 +1,301 @@
+"""`shoal volume` manages replicated volumes, from any manager."""
+
+import json
+
+import click
+
+from cluster.errors import InvalidArgument, NotFound
+from cluster.seams import SECOND
+from cluster.template import Record
+from cluster.values.quantities import duration_text
+from shoal.cli.archive_files import archive_source, archive_target, download
+from shoal.cli.formats import Columns, format_option, inspect_option, show_list
+from shoal.cli.forms import Group, flag, many
+from shoal.cli.inspecting import show_objects
+from shoal.cli.output import print_line, say, size
+from shoal.cli.removing import remove_each
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Json
+
+_COLUMNS = Columns(
+    {
+        "Name": "NAME",
+        "Node": "NODE",
+        "Size": "SIZE",
+        "Storage": "STORAGE",
+        "Copies": "COPIES",
+        "Services": "SERVICES",
+        "SetAside": "SET ASIDE",
+        "Status": "STATUS",
+    },
+    "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Copies}}\t{{.Services}}\t{{.SetAside}}\t{{.Status}}",
+)
+
+
+@click.group(cls=Group)
+def volume() -> None:
+    """Manage replicated volumes: those of the driver shoal."""
+
+
+def _segment(name: str, what: str = "volume") -> str:
+    """Return a name as a part of a path. Raises NotFound for one that would lead to another route."""
+    if name.endswith("/export") or not name or {".", ".."} & set(name.split("/")):
+        raise NotFound(f"no {what} can have the name {name!r}")
+    return name
+
+
+def _path(name: str, action: str = "") -> str:
+    if set(name) & set("/{}"):
+        raise NotFound(f"no volume can have the name {name!r}")
+    return f"/shoal/volumes/{_segment(name)}" + (f"/{action}" if action else "")
+
+
+def _post(session: Session, name: str, action: str, body: object, **query: object) -> Json:
+    """POST without a timeout: the answer comes when all data is copied."""
+    headers = {} if isinstance(body, dict) else {"Content-Type": "application/x-tar"}
+    path = _path(name, action)
+    with session.engine.stream("POST", path, query=query, body=body, headers=headers) as response:
+        return dict(json.loads(response.read()))
+
+
+def _tell_result(name: str, answer: Json) -> None:
+    print_line(name)
+    say(f"its data is on {answer['Node']}")
+    if kept := answer.get("SetAside"):
+        say(
+            f"the data before is set aside: `shoal volume restore {name} {kept}` brings it back, "
+            f"`shoal volume rm {name} --set-aside {kept}` deletes it"
+        )
+    for warning in answer.get("Warnings", ()):
+        say(f"warning: {warning}")
+
+
+def _node(session: Session, node: str) -> str:
+    return session.node_id(node) if node == "self" else node
+
+
+@volume.command(name="ls")
+@format_option
+@flag("-q --quiet", "Show only names")
+@pass_session
+def list_volumes(session: Session, form: str, quiet: bool) -> None:
+    """List replicated volumes: where the data is, and how old each copy is."""
+    found = session.engine.get("/shoal/volumes")
+    show_list(form, _COLUMNS, [_row(each) for each in found], found, quiet=quiet)
+    if form == "table" and not quiet:
+        for problem in (problem for each in found for problem in each["Problems"]):
+            say(f"warning: {problem_text(problem)}")
+
+
+def problem_text(problem: Json) -> str:
+    """Return a volume's problem with its advice."""
+    return ". ".join(filter(None, (problem["Message"], problem["Advice"])))
+
+
+def _row(found: Json) -> Record:
+    fields = {
+        "ID": found["Name"],
+        "Name": found["Name"],
+        "Node": found["Node"],
+        "Size": size(found["Size"]) if found["Storage"] or found["Size"] else "",
+        "Storage": found["Storage"],
+        "Copies": ", ".join(map(_copy, found["Copies"])) or "none",
+        "Services": ", ".join(found["Services"]),
+        "SetAside": ", ".join(each["ID"] for each in found["SetAside"]),
+        "Status": ", ".join(dict.fromkeys(each["Kind"] for each in found["Problems"])) or "ok",
+    }
+    if sync := found.get("Sync"):
+        fields["Size"] = f"{size(found['Size'])} / {size(sync['Capacity'])}"
+        fields["Copies"] = _secondary(sync)
+    return Record(fields)
+
+
+def _secondary(sync: Json) -> str:
+    done = f" {sync['Percent']}%" if sync["State"] == "syncing" and sync["Percent"] is not None else ""
+    return f"{sync['Secondary']} ({sync['State']}{done})" if sync["Secondary"] else "none"
+
+
+def _copy(copy: Json) -> str:
+    age = "not yet" if copy["Age"] is None else duration_text(copy["Age"] // SECOND * SECOND)
+    return f"{copy['Node']} ({age}{', failing' if copy['Error'] else ''})"
+
+
+@volume.command()
+@click.argument("names", metavar="VOLUME…", nargs=-1, required=True)
+@inspect_option
+@flag("--pretty", "Print it in a form that is easy to read")
+@pass_session
+def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
+    """Show volumes in full: copies, failovers, data that is set aside, problems."""
+    found = []
+    for name in names:
+        found.append(session.engine.get(_path(name)))
+    show_objects(form, [_readable(each) for each in found] if pretty else found, pretty=pretty)
+
+
+def _readable(found: Json) -> Json:
+    """Return the object with its durations and sizes in words."""
+    shown = dict(found)
+    for key, value in found.items():
+        if key in ("Age", "Every", "MaxAge", "Missing", "RebuildAfter") and value is not None:
+            shown[key] = duration_text(value // SECOND * SECOND)
+        elif key in ("Size", "Capacity", "WantedCapacity", "ToCopy", "Different"):
+            shown[key] = size(value)
+        elif key in ("Sync", "Verification") and value is not None:
+            shown[key] = _readable(value)
+        elif key in ("Copies", "Failovers", "SetAside"):
+            shown[key] = [_readable(each) for each in value]
+    return shown
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@click.argument("file", default="-", type=click.Path())
+@click.option("--set-aside", metavar="ID", help="Export this set-aside data, not the present data.")
+@pass_session
+def export(session: Session, name: str, file: str, set_aside: str | None) -> None:
+    """Write the data of VOLUME to FILE as a tar archive (default: standard output).
+
+    The archive is of one moment, also while a task writes. FILE (mode 0600) is written whole or not at all.
+    """
+    if set_aside == "":
+        raise InvalidArgument("--set-aside needs an id: `shoal volume ls` shows them")
+    path, query = _path(name, "export"), {"set-aside": set_aside}
+    with (
+        archive_target(file) as target,
+        session.engine.stream("GET", path, query=query) as response,
+    ):
+        download(response, target)
+
+
+@volume.command(name="import")
+@click.argument("name", metavar="VOLUME")
+@click.argument("file", default="-", type=click.Path())
+@flag("-f --force", "Go on although the volume's node is down; its machine must be off")
+@pass_session
+def import_(session: Session, name: str, file: str, force: bool) -> None:
+    """Make the tar archive FILE the data of VOLUME (default: standard input).
+
+    The archive may be compressed. A new volume is created; the data of one that exists is set aside. No task
+    may use the volume meanwhile.
+    """
+    with archive_source(file) as source:
+        _tell_result(name, _post(session, name, "import", source, force=1 if force else None))
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@click.option("--node", default="", help="The node whose local volume has the data, if several have one.")
+@many(
+    "-o --opt",
+    "An option of the driver shoal: copies=2, storage=folder, replication=sync, size=10g",
+)
+@pass_session
+def convert(session: Session, name: str, node: str, opt: tuple[str, ...]) -> None:
+    """Make the local volume VOLUME a replicated one, with its data.
+
+    A replicated volume in a plain folder moves into a disk image. With the option replication, a replicated
+    volume becomes a sync or an async one, and a copy of its data is set aside.
+    """
+    options = {}
+    for given in opt:
+        key, equals, value = given.partition("=")
+        if not key or not equals:
+            raise InvalidArgument(f"--opt {given!r}: write NAME=VALUE, for example copies=2")
+        options[key] = value
+    _tell_result(name, _post(session, name, "convert", {"Node": _node(session, node), "Options": options}))
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@click.option("--node", default="", help="The node whose copy takes over (default: the newest copy).")
+@flag("-f --force", "Don't wait for the old node to stop writing; its machine must be off")
+@pass_session
+def failover(session: Session, name: str, node: str, force: bool) -> None:
+    """Fail VOLUME over to a copy, and print the span of time whose writes are missing.
+
+    The data that it overtakes is set aside when its node is back.
+    """
+    done = session.engine.post(_path(name, "failover"), {"Node": _node(session, node), "Force": force})
+    print_line(f"Volume {name} {done['Message']}.")
+    if not done.get("Lossless"):
+        say(f"it counts as a problem until `shoal volume acknowledge {name}`")
+
+
+@volume.command()
+@click.argument("names", metavar="VOLUME…", nargs=-1, required=True)
+@pass_session
+def acknowledge(session: Session, names: tuple[str, ...]) -> None:
+    """Accept what failovers have lost: they are no longer problems. Set-aside data stays."""
+
+    def one(name: str) -> None:
+        failovers = session.engine.post(_path(name, "acknowledge"))["Failovers"]
+        for each in failovers:
+            say(f"acknowledged: volume {name} {each['Message']}")
+        if not failovers:
+            say(f"volume {name} has no failover to acknowledge")
+
+    remove_each(names, one)
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@click.argument("wanted", metavar="SIZE")
+@pass_session
+def resize(session: Session, name: str, wanted: str) -> None:
+    """Grow the sync volume VOLUME to SIZE, such as 20g, while it is in use."""
+    answer = session.engine.post(_path(name, "resize"), {"Size": wanted})
+    print_line(name)
+    say(f"it grows to {size(answer['Size'])} once both nodes have room: see `shoal volume inspect {name}`")
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@pass_session
+def verify(session: Session, name: str) -> None:
+    """Compare the two copies of the sync volume VOLUME block by block, while it is in use."""
+    session.engine.post(_path(name, "verify"))
+    print_line(name)
+    say(f"its copies are being compared: `shoal volume inspect {name}` shows the result")
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@pass_session
+def repair(session: Session, name: str) -> None:
+    """Make the differing copies of the sync volume VOLUME equal: the secondary's is set aside and rebuilt."""
+    answer = session.engine.post(_path(name, "repair"))
+    print_line(name)
+    say(f"{answer['Secondary']} sets its copy aside and gets a new one: see `shoal volume inspect {name}`")
+
+
+@volume.command()
+@click.argument("name", metavar="VOLUME")
+@click.argument("id")
+@flag("-f --force", "Go on although the volume's node is down; its machine must be off")
+@pass_session
+def restore(session: Session, name: str, id: str, force: bool) -> None:
+    """Make the set-aside data ID the present data of VOLUME; what is present now is set aside."""
+    _tell_result(name, _post(session, name, "restore", {"ID": id, "Force": force}))
+
+
+@volume.command(name="rm")
+@click.argument("names", metavar="VOLUME…", nargs=-1, required=True)
+@click.option("--set-aside", metavar="ID", multiple=True, help="Delete only this set-aside data; repeatable.")
+@flag("-f --force", "Remove volumes that have set-aside data, with that data")
+@pass_session
+def remove(session: Session, names: tuple[str, ...], set_aside: tuple[str, ...], force: bool) -> None:
+    """Remove volumes with their copies, as `docker volume rm` does; or only data that is set aside."""
+    engine = session.engine
+    if not set_aside:
+        remove_each(
+            names, lambda name: engine.delete(f"/volumes/{_segment(name)}", force=1 if force else None)
+        )
+        return
+    if len(names) > 1:
+        raise InvalidArgument("--set-aside goes with one volume")
+
+    def one(id: str) -> None:
+        engine.delete(_path(names[0], f"set-aside/{_segment(id, 'set-aside data')}"))
+
+    remove_each(set_aside, one)

@@ -1,0 +1,48 @@
+"""The first service of an affinity group chooses its node, perhaps before the others exist. Pure."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import msgspec
+
+from cluster.extensions.affinity import CONSTRAINTS, VOLUMES, affinity
+from cluster.extensions.failover import AFTER
+from cluster.spec import Placement, ServiceSpec
+from cluster.volumes.local_data import local_volumes
+from shoal.compose.sections.services import Service
+
+
+def with_group_needs(services: Sequence[Service]) -> list[Service]:
+    """Return the services, each with labels for what the others in its group need and it does not.
+
+    Only groups with `depends_on` get them: the services of others are created together.
+    """
+    groups: dict[str, list[Service]] = {}
+    for each in services:
+        if _group(each.spec):
+            groups.setdefault(_group(each.spec), []).append(each)
+    found = []
+    for service in services:
+        members = groups.get(_group(service.spec), [])
+        labels = {}
+        for label, needs in ((VOLUMES, _volumes), (CONSTRAINTS, _constraints)):
+            others = {need for each in members for need in needs(each.spec)} - needs(service.spec)
+            if others and any(each.depends_on for each in members):
+                labels[label] = ",".join(sorted(others))
+        spec = msgspec.structs.replace(service.spec, labels=labels | (service.spec.labels or {}))
+        found.append(replace(service, spec=spec) if labels else service)
+    return found
+
+
+def _group(spec: ServiceSpec) -> str:
+    return affinity(spec.labels) if spec.mode.global_ is None and spec.mode.global_job is None else ""
+
+
+def _volumes(spec: ServiceSpec) -> set[str]:
+    mounts = local_volumes(spec.task_template.container_spec) if AFTER.get(spec.labels) != 0 else ()
+    names = (mount.source.replace("{{.Task.Slot}}", "1") for mount in mounts)
+    return {name for name in names if "{{" not in name}
+
+
+def _constraints(spec: ServiceSpec) -> set[str]:
+    return set((spec.task_template.placement or Placement()).constraints or ())

@@ -1,0 +1,190 @@
+"""Translate how the containers of a project reach each other, and how they are reached."""
+
+import re
+from collections.abc import Collection
+
+from cluster.extensions.publish import LABEL as PUBLISH
+from shoal.compose.order import Circle, start_order
+from shoal.compose.project.translation import Translation
+from shoal.compose.sections import ports
+from shoal.compose.sections.networks import DEFAULT, PREDEFINED, used
+from shoal.compose.syntax.reading import Config
+
+_OF_ONE_NODE = ("host", "none", "bridge")
+_BRIDGE = "com.docker.network.bridge."
+_AS_OVERLAYS_ARE = {f"{_BRIDGE}enable_icc": "true", f"{_BRIDGE}enable_ip_masquerade": "true"}
+
+
+def translate(work: Translation, left_out: Collection[str]) -> None:
+    """Translate the whole project. `left_out` are the services of inactive profiles."""
+    for name, given in work.services.items():
+        _network_mode(work, name, given)
+    for name, given in work.services.items():
+        _dependencies(work, name, given, left_out)
+        for step in (_names, _links, _addresses, _ports):
+            step(work, name, given)
+    for key in used(work.services.values()):
+        if not (network := work.part("networks").get(key, {})).get("external"):
+            _network(work, key, network)
+    try:
+        start_order({name: given.get("depends_on", ()) for name, given in work.services.items()})
+    except Circle as circle:
+        work.refuse(work.at(circle.names[0], "depends_on"), f"services depend on each other: {circle}")
+
+
+def _network_mode(work: Translation, name: str, given: Config) -> None:
+    mode, node = given.pop("network_mode", DEFAULT), work.at(name, "network_mode")
+    if mode == DEFAULT:
+        given.setdefault("networks", {DEFAULT: None})
+        return
+    if "networks" in given:
+        work.refuse(node, "network_mode and networks exclude each other: leave one out")
+    if mode.startswith(("service:", "container:")):
+        words = "tasks can't share a network namespace: put both services on a network, and connect by name"
+        work.refuse(node, words)
+    given["networks"] = {f":{mode}": None}  # no key of the file's own networks has a colon
+    work.part("networks")[f":{mode}"] = {"external": True, "name": mode}
+    work.note(
+        name,
+        node,
+        f"tasks join the network {mode}" + " of the node that they run on" * (mode in _OF_ONE_NODE),
+    )
+    if mode in ("host", "none") and given.pop("ports", None):
+        work.note(name, work.at(name, "ports"), f"no effect with network_mode {mode}, as with Compose")
+
+
+def _dependencies(work: Translation, name: str, given: Config, left_out: Collection[str]) -> None:
+    """Check `depends_on`, and add the services that `links` and `volumes_from` name."""
+    written = given.get("depends_on", ())
+    waits = dict(written) if isinstance(written, dict) else {other: {} for other in written}
+    keys = dict.fromkeys(waits, "depends_on")
+    for key, how in (("links", {"restart": True}), ("volumes_from", {})):
+        for other in (
+            each.partition(":")[0] for each in given.get(key, ()) if not each.startswith("container:")
+        ):
+            waits.setdefault(other, how)
+            keys.setdefault(other, key)
+    for other in [each for each in waits if each not in work.services]:
+        node = work.at(name, keys[other])
+        if not waits.pop(other).get("required", True):
+            work.note(name, node, f"{other} is not deployed, and not waited for")
+        elif other in left_out:
+            work.refuse(
+                node, f"service {other} has no active profile: add --profile, or write `required: false`"
+            )
+        else:
+            work.refuse(node, f"the project has no service {other!r}")
+    if waits or written:
+        given["depends_on"] = waits
+
+
+def _add_alias(work: Translation, service: str, alias: str, among: Collection[str]) -> bool:
+    """Give a service another name on those of its networks; return whether any of them has names."""
+    attached, added = work.services[service]["networks"], False
+    for key in among:
+        if key in attached and work.part("networks").get(key, {}).get("name") not in PREDEFINED:
+            aliases = (attached[key] or {}).get("aliases", [])
+            if alias != service and alias not in aliases:
+                attached[key] = {**(attached[key] or {}), "aliases": [*aliases, alias]}
+            added = True
+    return added
+
+
+def _names(work: Translation, name: str, given: Config) -> None:
+    if alias := given.pop("container_name", ""):
+        reached = _add_alias(work, name, alias, given["networks"])
+        words = (
+            "the cluster names containers itself" + ", and others reach the service by this name" * reached
+        )
+        work.note(name, work.at(name, "container_name"), words)
+    if (host := given.get("hostname", "")) and "{{" not in host:
+        _add_alias(work, name, host, given["networks"])
+    if domain := given.pop("domainname", ""):
+        given["hostname"] = f"{host or name}.{domain}"
+        work.note(name, work.at(name, "domainname"), f"the host name becomes {given['hostname']}")
+
+
+def _links(work: Translation, name: str, given: Config) -> None:
+    for link in given.pop("links", ()):
+        other, _, alias = link.partition(":")
+        if other not in work.services:
+            continue
+        words = "the service starts after those that it links to"
+        if alias and alias != other:
+            words = f"{alias} is a name of {other} for all services on the networks that the two share"
+            if alias in work.services:
+                work.refuse(work.at(name, "links"), f"{words}, and a service has that name: choose another")
+            if not _add_alias(work, other, alias, given["networks"]):
+                work.refuse(work.at(name, "links"), f"{name} and {other} share no network: give them one")
+        work.note(name, work.at(name, "links"), words)
+    for link in given.pop("external_links", ()):
+        other, _, alias = link.partition(":")
+        node = work.at(name, "external_links")
+        if alias and alias != other:
+            work.refuse(
+                node, f"a stack can't name what is outside it: give {other} the network alias {alias}"
+            )
+        work.note(
+            name, node, "no effect: these are reached by name on a network that the service shares with them"
+        )
+
+
+def _addresses(work: Translation, name: str, given: Config) -> None:
+    """Drop fixed addresses, unless the project relies on them."""
+    for network, attachment in given["networks"].items():
+        if (attachment or {}).pop("priority", None):
+            node = work.at(name, "networks", network, "priority")
+            work.note(name, node, "no effect: tasks join their networks in the order of the names")
+        for key in ("ipv4_address", "ipv6_address"):
+            if not (address := (attachment or {}).pop(key, "")):
+                continue
+            node = work.at(name, "networks", network, key)
+            pattern = re.compile(rf"(?<![\w.]){re.escape(address)}(?!\w|\.\d)")
+            if user := next((other for other, each in work.services.items() if _names_it(each, pattern)), ""):
+                words = (
+                    f"tasks have no fixed addresses, and service {user} uses this one: use the name {name}"
+                )
+                work.refuse(node, words)
+            work.note(name, node, "tasks have no fixed addresses: reach the service by its name")
+
+
+def _names_it(given: Config, address: re.Pattern[str]) -> bool:
+    keys = ("command", "dns", "entrypoint", "environment", "extra_hosts", "healthcheck", "labels")
+    return any(address.search(str(given.get(key, ""))) for key in keys)
+
+
+def _ports(work: Translation, name: str, given: Config) -> None:
+    places: dict[str, dict[str, None]] = {}
+    for port in given.get("ports", ()):
+        for label in ports.address_labels([{**port, "host_ip": "::"}]):
+            places.setdefault(label, {})[ports.address_labels([port]).get(label, "")] = None
+        if port.get("mode", "ingress") == "ingress":
+            words = "ports are published on every node, through the routing mesh"
+            if "published" not in port:
+                words = "the cluster chooses the published port: `shoal service ls` shows it"
+            work.note(name, work.at(name, "ports"), words)
+        if "name" in port or "app_protocol" in port:
+            work.note(name, work.at(name, "ports"), "name and app_protocol of a port have no effect")
+        if port.pop("host_ip", "") not in ("", "0.0.0.0", "::"):
+            work.note(
+                name, work.at(name, "ports"), "a port with an address is open on the nodes that have it"
+            )
+    for label, addresses in places.items():
+        if "" not in addresses and label.startswith(PUBLISH):
+            given.setdefault("deploy", {}).setdefault("labels", {}).setdefault(label, ",".join(addresses))
+
+
+def _network(work: Translation, key: str, network: Config) -> None:
+    if network.get("driver") == "bridge":
+        del network["driver"]
+        work.note(
+            key, work.files.at("networks", key, "driver"), "becomes an overlay network, across all nodes"
+        )
+    options = network.get("driver_opts", {})
+    for option in [each for each in options if each.startswith(_BRIDGE)]:
+        node = work.files.at("networks", key, "driver_opts", option)
+        if options.pop(option) != _AS_OVERLAYS_ARE.get(option) and option != f"{_BRIDGE}name":
+            work.refuse(
+                node, "the network becomes an overlay network, which has no such option: leave it out"
+            )
+        work.note(key, node, "no effect on an overlay network")

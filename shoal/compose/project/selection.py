@@ -1,0 +1,43 @@
+"""Select the services of the active profiles, and the secrets and configs that they use. Pure."""
+
+import re
+from collections.abc import Collection, Iterator
+
+from shoal.compose.profiles import ALL
+from shoal.compose.syntax import reading
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.reading import X_SHOAL
+
+
+def with_profiles(root: Node, active: Collection[str], remarks: Remarks) -> tuple[Node, list[str]]:
+    """Return the tree without the services of inactive profiles, and their names. Raises ComposeError."""
+    if (services := root.items.get("services")) is None:
+        return root, []
+    kept, left_out = {}, []
+    for name, service in services.items.items():
+        node = service.items.get("profiles")
+        profiles = reading.one_or_more(node) if node is not None else []
+        if not profiles or ALL in active or any(each in active for each in profiles):
+            kept[name] = service
+        else:
+            left_out.append(name)
+            remarks.warn(service, f"left out: add --profile {profiles[0]} to deploy it")
+    if left_out and not kept:
+        raise ComposeError(services, "every service has a profile, and none is active: add --profile NAME")
+    return root.of({**root.items, "services": services.of(kept)}), left_out
+
+
+def used_payloads(config: reading.Config, part: str) -> reading.Config:
+    """Return the secrets or configs that services use. Compose reads no others, nor does a deployment."""
+    names = {name for service in config["services"].values() for name in _names(service, part)}
+    return {key: payload for key, payload in config.get(part, {}).items() if key in names}
+
+
+def _names(service: reading.Config, part: str) -> Iterator[str]:
+    yield from (reference.get("source", "") for reference in service.get(part, ()))
+    if part == "secrets":
+        for text in (
+            *service.get(X_SHOAL, {}).values(),
+            *service.get("deploy", {}).get("labels", {}).values(),
+        ):
+            yield from re.split(r"[\s,=]+", text or "")

@@ -1,0 +1,225 @@
+"""Read a service with every key of the Compose specification. What a cluster can't honour is refused."""
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from cluster.errors import InvalidArgument
+from cluster.values import env_file, quantities
+from cluster.values.ports import port_range, published
+from shoal.compose.project.origin import origin, path
+from shoal.compose.project.variables import read_env
+from shoal.compose.sections import mounts, networks, ports
+from shoal.compose.sections.service_section import BEFORE_START, KEPT, SERVICE
+from shoal.compose.syntax import reading
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.reading import Config
+
+
+def refused(why: str, *harmless: object) -> reading.Reader:
+    """Return a reader that refuses every value but empty ones, and those that change nothing."""
+
+    def read(node: Node) -> None:
+        if node.value and node.value not in harmless:
+            raise ComposeError(node, f"this is not supported in a cluster: {why}")
+
+    return read
+
+
+_NO_SUCH = "services have no such setting, so leave it out"
+_CPUS = (
+    "services have no such setting; limit them with cpus, or reserve CPUs in deploy.resources.reservations"
+)
+_BY_NAME = "tasks get their addresses from the cluster, and are reached by name"
+REFUSED: dict[str, reading.Reader] = {
+    **dict.fromkeys(("blkio_config", "cgroup_parent", "storage_opt", "uts"), refused(_NO_SUCH)),
+    **dict.fromkeys(
+        ("cpu_count", "cpu_percent", "cpu_rt_period", "cpu_rt_runtime", "cpuset"), refused(_CPUS)
+    ),
+    "annotations": refused("services have none; write labels"),
+    "cpu_shares": refused(_CPUS, 1024),
+    "device_cgroup_rules": refused("name each device under devices"),
+    "mac_address": refused(_BY_NAME),
+    "models": refused("run the model's server as a service"),
+    "oom_kill_disable": refused("write oom_score_adj", "false"),
+    "pre_start": refused(BEFORE_START),
+    "provider": refused("write a service with an image"),
+    "use_api_socket": refused("bind /var/run/docker.sock under volumes", "false"),
+    "userns_mode": refused("userns-remap is a setting of the whole node"),
+    "volume_driver": refused("write the driver under volumes at the top"),
+}
+
+
+def _amount(node: Node) -> int:
+    return -1 if node.value in (-1, "-1") else int(reading.size(node))
+
+
+def _cpus(node: Node) -> str:
+    return reading.cpus(node) if reading.located(node, quantities.nano_cpus) else ""
+
+
+def variable_pairs(node: Node) -> dict[str, str | None]:
+    """Read variables; one without a value takes the project's, if that has one."""
+    return {
+        name: _origin_of(node, name).get(name) if value is None else value
+        for name, value in reading.pairs(node).items()
+    }
+
+
+def _origin_of(node: Node, name: str) -> Mapping[str, str]:
+    return origin(node.items.get(name, node)).variables
+
+
+_WORD = re.compile(r"""(\s+)|"((?:[^"\\]|\\.)*)"|'([^']*)'|\\(.)|([^\s"'\\;&|<>]+)""", re.DOTALL | re.ASCII)
+
+
+class ServiceReader:
+    """This reader reads services into the long form; what it changes on the way becomes a remark."""
+
+    def __init__(self, remarks: Remarks) -> None:
+        self._remarks = remarks
+        self._fields: dict[str, reading.Reader] = {
+            **SERVICE,
+            **REFUSED,
+            **dict.fromkeys(("attach", "build", "develop"), lambda node: True),
+            **dict.fromkeys(("env_file", "label_file"), lambda node: node),
+            **dict.fromkeys(("cpu_period", "cpu_quota", "pids_limit"), reading.integer),
+            **dict.fromkeys(("mem_limit", "mem_reservation", "memswap_limit"), _amount),
+            **dict.fromkeys(("platform", "pull_policy", "pull_refresh_after", "runtime"), reading.text),
+            **dict.fromkeys(("command", "entrypoint"), self._command),
+            "cpus": _cpus,
+            "environment": variable_pairs,
+            "mem_swappiness": reading.count,
+            "networks": self._attachments,
+            "ports": lambda node: [port for each in reading.items(node, self._ports) for port in each],
+            "scale": reading.count,
+            "shm_size": reading.size,
+            "volumes": lambda node: reading.items(node, self._mount),
+            "volumes_from": reading.strings,
+        }
+
+    def __call__(self, key: str, node: Node) -> Config:
+        """The service in full. Raises ComposeError for all its mistakes."""
+        found = reading.section(node, self._fields, (*KEPT, "entrypoint", "mem_swappiness", "scale"))
+        for files, own in (("env_file", "environment"), ("label_file", "labels")):
+            if files in found:
+                given = found.get(own, {})
+                found[own] = {**self._files(found.pop(files), given), **given}
+        if "environment" in found:
+            found["environment"] = {k: v for k, v in found["environment"].items() if v is not None}
+        return found | reading.extensions(node)
+
+    def _files(self, node: Node, own: Mapping[str, str | None]) -> dict[str, str]:
+        """Read `env_file` or `label_file`; later files win, and may use what earlier ones set."""
+        found: dict[str, str] = {}
+        for item in node.value if isinstance(node.value, list) else [node]:
+            fields = {"path": path, "required": reading.truth, "format": reading.choice("raw")}
+            given = reading.section(item, fields, ("required",)) if item.items else {"path": path(item)}
+            if "path" not in given:
+                raise ComposeError(item, "path is missing")
+            file: Path = given["path"]
+            if not given.get("required", True) and not file.exists():
+                continue
+            known = {**{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
+            try:
+                if "format" in given:
+                    found |= env_file.read(file, found | known)
+                else:
+                    found |= read_env(file, known, self._remarks, found)
+            except InvalidArgument as error:
+                raise ComposeError(item, str(error)) from error
+        return found
+
+    def _command(self, node: Node) -> list[str]:
+        """Read a command. As in Compose, `#` begins no comment, and a shell's operator ends the text."""
+        if isinstance(node.value, list):
+            return reading.strings(node)
+        text, at = reading.text(node), 0
+        words: list[str | None] = [None]
+        while found := _WORD.match(text, at):
+            at = found.end()
+            if found[1]:
+                words.append(None)
+            else:
+                piece = re.sub(r"\\(.)", r"\1", found[2], flags=re.DOTALL) if found[2] else ""
+                words[-1] = (words[-1] or "") + (piece or found[3] or found[4] or found[5] or "")
+        if at < len(text):
+            if text[at] in "\"'\\":
+                raise ComposeError(node, f"the quote or backslash in {text[at : at + 20]!r} has no end")
+            if text[at] == ">" and (words[-1] or "")[:1].isdigit():
+                words.pop()
+            self._remarks.warn(node, f"the command ends before {text[at]!r}, as with Compose: use sh -c '…'")
+        return [word for word in words if word is not None]
+
+    def _ports(self, item: Node) -> list[Config]:
+        """Read one item of `ports`. Of several published ports for one target, Compose takes any one."""
+        given = item.items.get("published")
+        if given is not None and isinstance(given.value, str):
+            choice = reading.located(given, port_range) if given.value else range(1)
+            found = ports.read(item.of([item.of({**item.items, "published": given.of(choice[0])})]))
+        else:
+            found, choice = ports.read(item.of([item])), range(1)
+            if not item.items and len((short := reading.located(item, published)).target) == 1:
+                found, choice = found[:1], short.published
+        if len(choice) > 1:
+            self._remarks.warn(item, f"port {choice[0]} of this range is published")
+        if any(port.get("host_ip", "0.0.0.0") != "0.0.0.0" and "published" not in port for port in found):
+            raise ComposeError(
+                item, "a port that is open at one address only needs a published port: write it"
+            )
+        return found
+
+    def _mount(self, item: Node) -> Config:
+        """Read a mount. A bind has its `place`, its `source` as it is written, and its `path` here."""
+        if isinstance(item.value, dict):
+            found = reading.section(item, _MOUNT, mounts.OPTIONS)
+        else:
+            found = mounts.short(item)
+            if re.match("[A-Za-z]:/", text := reading.text(item)) and not found["target"].startswith("/"):
+                words = (
+                    f"{text[:2]} is read as a Windows drive: give the volume a name of two letters or more"
+                )
+                raise ComposeError(item, words)
+            if {"z", "Z"} & set(reading.text(item).rpartition(":")[2].split(",")):
+                found.setdefault("bind", {})["selinux"] = "z"
+        if found.setdefault("type", "volume") != "bind":
+            found.pop("bind", None)
+        elif "source" not in found:
+            raise ComposeError(item, "invalid bind source: source cannot be empty")
+        else:
+            found.pop("volume", None)
+            found["path"] = path(item.items.get("source", item).of(found["source"]))
+        if "target" not in found:
+            raise ComposeError(item, "target is missing: the path inside the container")
+        return {**found, "target": found["target"].rstrip("/") or "/", "place": item}
+
+    def _attachments(self, node: Node) -> dict[str, Config | None]:
+        if isinstance(node.value, list):
+            return networks.read_attachments(node)
+        return reading.entries(node, lambda item: reading.section(item, _ATTACHMENT) or None)
+
+
+_ATTACHMENT: dict[str, reading.Reader] = {
+    **networks.ATTACHMENT,
+    "priority": reading.integer,
+    "gw_priority": refused("tasks reach the outside through their node, not through one of their networks"),
+    "interface_name": refused(_NO_SUCH),
+    "link_local_ips": refused(_BY_NAME),
+    "mac_address": refused(_BY_NAME),
+}
+_BIND: dict[str, reading.Reader] = {
+    "propagation": reading.text,
+    "create_host_path": reading.truth,
+    "selinux": reading.choice("z", "Z"),
+    "recursive": reading.choice("enabled", "disabled", "writable", "readonly"),
+}
+_VOLUME: dict[str, reading.Reader] = {
+    "nocopy": reading.truth,
+    "subpath": reading.text,
+    "labels": refused("write the labels under volumes at the top"),
+}
+_MOUNT: dict[str, reading.Reader] = {
+    **mounts.MOUNT,
+    "bind": lambda node: reading.section(node, _BIND, ("create_host_path",)),
+    "volume": lambda node: reading.section(node, _VOLUME),
+}

@@ -1,0 +1,416 @@
+"""Translate a project's mounts: no node has the user's files, and data must outlive a task.
+
+| in the file | in the cluster |
+|---|---|
+| a bound file of the project | a config, or a secret if it is private or holds credentials |
+| a bound folder of the project | its files likewise, over a volume; over a tmpfs if nobody writes to it |
+| an anonymous volume | a named one for each replica |
+| a bound path of the node | the same |
+"""
+
+import hashlib
+import os
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path, PurePosixPath
+
+from cluster.errors import InvalidArgument
+from cluster.extensions.affinity import LABEL as AFFINITY
+from cluster.extensions.options import NAMESPACE
+from cluster.volumes import bound_folder
+from shoal.compose.project.bound_files import MAX_FILES, BoundFile, read_bound
+from shoal.compose.project.inactive import STORAGE_KEYS
+from shoal.compose.project.origin import home, origin, shown
+from shoal.compose.project.translation import Translation
+from shoal.compose.syntax.node import Node, Remarks
+from shoal.compose.syntax.reading import X_SHOAL, Config
+
+_FILE_ENDINGS = re.compile(
+    r"\.(cfg|cnf|conf|crt|db|env|ini|js|json|key|pem|php|py|sh|sql|sqlite3?|toml|txt|xml|ya?ml)$"
+)
+_EMPTY = {"content": "{{/* empty */}}", "template_driver": "golang"}
+"""A config can't be empty, but what its template gives can."""
+_RECURSIVE = {
+    "disabled": "non_recursive",
+    "writable": "read_only_non_recursive",
+    "readonly": "read_only_force_recursive",
+}
+_SHARED_BY_NODES = ("nfs", "cifs", "smb", "ceph")
+_READABLE = (
+    "admins and the stack's deployers can read the bound files that become configs: "
+    "`chmod o-r` makes a file a secret that only its owner and group may read"
+)
+_NAMED = 5
+"""A note names so many files."""
+
+
+def translate(work: Translation) -> None:
+    """Translate the mounts of all services. Volumes and groups are the same whichever profiles are active."""
+    whole = _with_inactive(work) if work.inactive else work
+    _translate_mounts(work)
+    if whole is not work:
+        _translate_mounts(whole)
+    _check_devices(work)
+    _keep_together(work, _groups(whole))
+
+
+def _with_inactive(work: Translation) -> Translation:
+    """Return a copy of the storage of all services, active or not. Its notes and mistakes are not told."""
+    services = {
+        name: {key: given[key] for key in STORAGE_KEYS if key in given}
+        | {"volumes": [dict(mount) for mount in given.get("volumes", ())]}
+        for name, given in {**work.services, **work.inactive}.items()
+    }
+    files = replace(work.files, config={"services": services, "volumes": dict(work.part("volumes"))})
+    return Translation(work.name, work.folder, files, Remarks(), work.confidential)
+
+
+def _translate_mounts(work: Translation) -> None:
+    for name, given in work.services.items():
+        for mount in given.get("volumes", ()):
+            if mount["type"] == "volume" and "source" not in mount:
+                _anonymous(work, name, mount)
+    for name in work.services:
+        _volumes_from(work, name)
+    binds = [
+        (name, mount)
+        for name, given in work.services.items()
+        for mount in given.get("volumes", ())
+        if mount["type"] == "bind" and _is_users(work, mount)
+    ]
+    written = {mount["path"] for _, mount in binds if not mount.get("read_only")}
+    inactive = (mount for given in work.inactive.values() for mount in given["volumes"])
+    written.update(each["path"] for each in inactive if each["type"] == "bind" and not each.get("read_only"))
+    _check_nesting(work, binds, written)
+    for name, given in work.services.items():
+        if "volumes" in given:
+            given["volumes"] = [
+                made for each in given["volumes"] for made in _mounts(work, name, each, written)
+            ]
+
+
+def _check_devices(work: Translation) -> None:
+    """Refuse a volume that binds a relative path, which only this machine could resolve."""
+    used = {mount.get("source") for given in work.services.values() for mount in given.get("volumes", ())}
+    for key, volume in work.part("volumes").items():
+        options = volume.get("driver_opts", {})
+        binds = {"bind", "rbind"} & {each.strip() for each in options.get("o", "").split(",")}
+        if (
+            key not in used
+            or volume.get("driver", "local") != "local"
+            or not binds
+            or "device" not in options
+        ):
+            continue
+        device, node = options["device"], work.files.at("volumes", key, "driver_opts", "device")
+        cure = "bind it under the service's `volumes`"
+        if not device.startswith("/"):
+            words = f"{device} is a path on this machine, which no node has: {cure}"
+            work.refuse(node, f"{words}, or write a node's absolute path")
+        elif Path(device).is_relative_to(work.folder):
+            work.note(key, node, f"this is a path on the task's node: for its files to travel, {cure}")
+
+
+def _hash(text: str) -> str:
+    return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:8]
+
+
+def _slug(path: str) -> str:
+    """Return a part of a volume's name that no other path gives. It must never change: data lies there."""
+    if re.fullmatch(r"[\w/-]{1,80}", path, re.ASCII):
+        return path.replace("/", ".")
+    return f"{re.sub('[^a-zA-Z0-9]+', '-', path)[-60:].strip('-')}..{_hash(path)}"
+
+
+def anonymous_name(service: str, target: str) -> str:
+    """Return the name of the volume that stands for an anonymous one, for a service's full name."""
+    return f"{service}.{_slug(target.lstrip('/'))}" + ".{{.Task.Slot}}"
+
+
+def _anonymous(work: Translation, name: str, mount: Config) -> None:
+    """Compose hands an anonymous volume on to the next container; a task would get a new one."""
+    key = mount["source"] = f":{name}:{mount['target']}"
+    work.part("volumes")[key] = {"name": anonymous_name(f"{work.name}_{name}", mount["target"])}
+    work.note(
+        name, mount["place"], "becomes a named volume for each replica, so that its data outlives updates"
+    )
+
+
+def _volumes_from(work: Translation, name: str) -> None:
+    given = work.services[name]
+    for each in given.pop("volumes_from", ()):
+        other, _, access = each.partition(":")
+        node = work.at(name, "volumes_from")
+        if other == "container":
+            work.refuse(node, "a task can't use another container's mounts: name the same volume in both")
+        elif other in work.services:
+            _volumes_from(work, other)
+            own = given.setdefault("volumes", [])
+            for mount in list(work.services[other].get("volumes", ())):
+                if mount["type"] != "tmpfs" and all(mount["target"] != there["target"] for there in own):
+                    own.append({**mount, **({"read_only": True} if access == "ro" else {})})
+            work.note(
+                name, node, f"gets the volumes that the file gives {other}, not those that its image declares"
+            )
+
+
+def _is_users(work: Translation, mount: Config) -> bool:
+    """Return whether a bind's source is on the user's machine, and not on the node."""
+    path: Path = mount["path"]
+    return not mount["source"].startswith("/") or (
+        path.is_relative_to(work.folder) and work.folder.name != ""
+    )
+
+
+def _label(work: Translation, mount: Config) -> str:
+    """Return a bind's path in a form that is the same on every machine that has the project."""
+    path: Path = mount["path"]
+    if mount["source"].startswith("~"):
+        return "~/" + shown(path, Path(home(origin(mount["place"]).variables)))
+    return shown(path, work.folder)
+
+
+def _check_nesting(work: Translation, binds: list[tuple[str, Config]], written: set[Path]) -> None:
+    """Refuse folders within each other through which services may hand over files: volumes can't nest."""
+    for name, inner in binds:
+        for other, outer in binds:
+            if outer["path"] not in inner["path"].parents or inner["path"].is_file():
+                continue
+            words = f"{_label(work, inner)} lies in {_label(work, outer)}"
+            if other != name and written & {inner["path"], outer["path"]}:
+                if not any(each == name and mount["path"] == outer["path"] for each, mount in binds):
+                    words += (
+                        f", which {other} binds, but volumes can't nest: if only {name} needs this data, use "
+                        "a named volume or a folder elsewhere; to share it, bind the same folder in both"
+                    )
+                    work.refuse(inner["place"], words)
+                    break
+            elif other == name and inner["path"] in written:
+                work.note(name, inner["place"], f"{words}, but gets a volume of its own")
+
+
+def _mounts(work: Translation, name: str, mount: Config, written: set[Path]) -> Iterator[Config]:
+    """Yield what stands for a mount among a service's volumes."""
+    plain = {key: value for key, value in mount.items() if key not in ("place", "path", "bind")}
+    if mount["type"] != "bind":
+        yield plain
+    elif not _is_users(work, mount):
+        yield plain | _of_node(work, name, mount)
+    else:
+        try:
+            yield from _of_user(work, name, mount, writable=mount["path"] in written)
+        except InvalidArgument as error:
+            work.refuse(mount["place"], f"{_label(work, mount)} {error}")
+
+
+def _of_node(work: Translation, name: str, mount: Config) -> Config:
+    """Return the options for a path of the node. It is not created unasked: an empty folder on another node
+    would take the place of the data."""
+    given, node = mount.get("bind", {}), mount["place"]
+    options: Config = {"propagation": given["propagation"]} if "propagation" in given else {}
+    if given.get("recursive") in _RECURSIVE:
+        options[_RECURSIVE[given["recursive"]]] = True
+    if "selinux" in given:
+        work.note(name, node, "the node's files get no new SELinux label")
+    if given.get("create_host_path"):
+        options["create_mountpoint"] = True
+        words = "this path is created empty on each node that lacks it: constrain the service to one node"
+    elif mount["source"].endswith("/docker.sock"):
+        words = "this is the socket of the task's node, which lists only that node's containers"
+    else:
+        words = "this is a path on the task's node, and is not created: tasks start only where it exists"
+    work.note(name, node, words)
+    return {"bind": options} if options else {}
+
+
+def _of_user(work: Translation, name: str, mount: Config, *, writable: bool) -> Iterator[Config]:
+    """Yield the mount for a path of the user's, and add its files. Raises InvalidArgument."""
+    path: Path = mount["path"]
+    node: Node = mount["place"]
+    target, label = PurePosixPath(mount["target"]), _label(work, mount)
+    files: list[BoundFile] = []
+    empty: list[Path] = []
+    if path.exists() or path.is_symlink():
+        others = (PurePosixPath(each) for each in _targets(work.services[name]))
+        hidden = {path / other.relative_to(target) for other in others if target in other.parents}
+        files, empty = read_bound(path, work.folder, hidden, work.confidential, writable=writable)
+    elif _FILE_ENDINGS.search(path.name) or not mount.get("bind", {}).get("create_host_path", True):
+        raise InvalidArgument("does not exist: create it")
+    for file in files:
+        inner = file.path.relative_to(path).as_posix()
+        _add_file(work, name, str(PurePosixPath(label, inner)), str(target / inner), file)
+    secrets = [file.path for file in files if file.secret and file.data]
+    secret = f"; private files and credentials become secrets ({_listed(secrets, path)})" if secrets else ""
+    if any(file.data and not file.secret for file in files):
+        work.note(name, node, _READABLE)
+    if path.is_file():
+        if writable and not files[0].data:
+            raise InvalidArgument(
+                "is empty, so a program is to write it, and would fail: bind a folder instead"
+            )
+        cause = "others may not read it" if files[0].private else "it may hold credentials"
+        kind = f"secret, as {cause}" if secret else "config"
+        work.note(name, node, f"{label} becomes a {kind}" + "; the program can't write it" * writable)
+    elif files and not writable:
+        work.note(name, node, f"the files in {label} become configs{secret}")
+        if len(empty) > MAX_FILES:
+            raise InvalidArgument(f"has more than {MAX_FILES} empty folders: COPY it into an image")
+        for folder in (path, *empty):
+            place = target / folder.relative_to(path).as_posix()
+            yield {"type": "tmpfs", "target": str(place), "tmpfs": {"size": 1 << 20, "mode": 0o755}}
+    else:
+        volume = f"{work.name}_bind.{_slug(label)}"
+        work.part("volumes")[f":{label}"] = {
+            "name": volume,
+            "labels": {bound_folder.LABEL: str(_access(work, path) or "")},
+        }
+        words = f"{label} becomes the volume {volume} on a node; nothing is written to this machine"
+        if files:
+            words = (
+                f"the files in {label} become read-only configs{secret}; new files go to the volume "
+                f"{volume}, where anything in a file's way is renamed to NAME{bound_folder.ASIDE}"
+            )
+        work.note(name, node, words)
+        if files and mount.get("read_only"):
+            work.warn(
+                node,
+                f"{label} is not read-only here: {name} can change and delete what other services write to "
+                "it. To prevent that, keep the files that travel in another folder than those written",
+            )
+        for words in _differences(work, name, mount, empty, has_files=bool(files)):
+            work.note(name, node, words)
+        yield {
+            "type": "volume",
+            "source": f":{label}",
+            "target": str(target),
+            "read_only": mount.get("read_only", False) and not files,
+            "volume": {"nocopy": bool(files) or not writable},
+        }
+
+
+def _differences(
+    work: Translation, name: str, mount: Config, empty: list[Path], *, has_files: bool
+) -> Iterator[str]:
+    """Yield how the volume for a bound folder differs from the folder."""
+    path: Path = mount["path"]
+    label, user = _label(work, mount), work.services[name].get("user", "").partition(":")[0]
+    if empty:
+        yield f"the empty folders in {label} are not created in its volume: {_listed(empty, path)}"
+    if not path.is_relative_to(work.folder):
+        yield (
+            f"other projects that bind {label} get other volumes: to share data, give a volume the same "
+            "`name:` in each, and constrain its services to one node"
+        )
+    if mount.get("read_only"):
+        return
+    if user not in ("0", "root") and (user or _is_open_to_users(path)) and not _access(work, path):
+        owner = "root" if has_files else "root, or to the owner of that path in the image"
+        who = f"user {user}" if user else "an image's user other than root"
+        yield (
+            f"the volume does not get the folder's owner and mode, and belongs to {owner}: if {who} must "
+            "write there, chown it in a service that runs first"
+        )
+
+
+def _access(work: Translation, folder: Path) -> bound_folder.Access | None:
+    """Return a folder's mode if all may write to it, and its owner too if a service runs as that user.
+
+    Other owners mean nothing in the cluster, and differ between the machines that deploy.
+    """
+    if os.name == "nt" or not folder.exists():
+        return None
+    status = folder.stat()
+    mode = status.st_mode & 0o1777
+    services = (*work.services.values(), *work.inactive.values())
+    if any(each.get("user", "").partition(":")[0] == str(status.st_uid) for each in services):
+        return bound_folder.Access(mode, status.st_uid, status.st_gid)
+    return bound_folder.Access(mode) if mode & 0o002 else None
+
+
+def _is_open_to_users(folder: Path) -> bool:
+    """Return whether a folder exists that someone besides root may write to."""
+    return folder.exists() and bool(folder.stat().st_uid or folder.stat().st_mode & 0o022)
+
+
+def _listed(paths: list[Path], folder: Path) -> str:
+    more = f" and {len(paths) - _NAMED} more" if len(paths) > _NAMED else ""
+    return ", ".join(shown(each, folder) for each in paths[:_NAMED]) + more
+
+
+def _targets(given: Config) -> Iterator[str]:
+    yield from (mount["target"] for mount in given["volumes"])
+    yield from (entry.partition(":")[0] for entry in given.get("tmpfs", ()))
+    for part in ("configs", "secrets"):
+        yield from (
+            each.get("target", "")
+            for each in given.get(part, ())
+            if not each.get("source", "").startswith(":")
+        )
+
+
+def _add_file(work: Translation, name: str, label: str, target: str, file: BoundFile) -> None:
+    """Give a service a file as a config or secret, whose name has at most 64 characters."""
+    part = "secrets" if file.secret and file.data else "configs"
+    short = re.sub("[^a-zA-Z0-9]+", "-", file.path.name)[: max(0, 42 - len(work.name))].strip("-")
+    content = {"content": file.data.decode(errors="surrogateescape")} if file.data else _EMPTY
+    work.part(part)[f":{label}"] = {
+        "name": f"{work.name}_{short}{'.' * bool(short)}{_hash(label)}",
+        **content,
+    }
+    reference: Config = {"source": f":{label}", "target": target, "mode": file.mode}
+    if file.owner:
+        reference |= {"uid": str(file.owner[0]), "gid": str(file.owner[1])}
+    work.services[name].setdefault(part, []).append(reference)
+
+
+def _local_sources(work: Translation, given: Config) -> list[str]:
+    mounts = given.get("volumes", ())
+    return [each["source"] for each in mounts if each["type"] == "volume" and _is_local(work, each["source"])]
+
+
+def _is_global(given: Config) -> bool:
+    return bool(given.get("deploy", {}).get("mode", "").startswith("global"))
+
+
+def _groups(work: Translation) -> list[set[str]]:
+    """Return the sets of services whose tasks share local volumes."""
+    users: dict[str, set[str]] = {}
+    for name, given in work.services.items():
+        for source in () if _is_global(given) else _local_sources(work, given):
+            users.setdefault(source, set()).add(name)
+    groups: list[set[str]] = []
+    for key, names in users.items():
+        one = work.services[min(names)]
+        count = one.get("deploy", {}).get("replicas", one.get("scale", 1))
+        replicas = count > 1 or "scale.max" in one.get(X_SHOAL, {})
+        if len(names) > 1 or (replicas and "{{" not in work.part("volumes")[key].get("name", "")):
+            joined = names.union(*(group for group in groups if group & names))
+            groups = [*(group for group in groups if not group & names), joined]
+    return groups
+
+
+def _keep_together(work: Translation, groups: list[set[str]]) -> None:
+    """Put the tasks that share a volume of a node on one node: elsewhere each would have its own."""
+    for name, given in work.services.items():
+        if _is_global(given) and _local_sources(work, given):
+            work.note(name, work.at(name, "volumes"), "each node has its own copy of a local volume")
+    for group in groups:
+        for name in sorted(group & work.services.keys()):
+            given = work.services[name]
+            if AFFINITY.removeprefix(NAMESPACE) not in given.get(X_SHOAL, {}):
+                given.setdefault("deploy", {}).setdefault("labels", {}).setdefault(AFFINITY, min(group))
+                words = (
+                    f"tasks that share local volumes share a node, in the affinity group {min(group)}; "
+                    "data that is on other nodes does not follow"
+                )
+                work.note(name, work.at(name, "volumes"), words)
+
+
+def _is_local(work: Translation, key: str) -> bool:
+    volume = work.part("volumes").get(key)
+    return (
+        volume is not None
+        and volume.get("driver", "local") == "local"
+        and not volume.get("driver_opts", {}).get("type", "").startswith(_SHARED_BY_NODES)
+    )

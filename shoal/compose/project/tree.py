@@ -1,0 +1,159 @@
+"""Make one tree of a project's files: with their variables, `extends` and `include`, merged."""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from pathlib import Path
+
+from cluster.errors import InvalidArgument
+from cluster.values import text_file
+from shoal.compose.project.discovery import dot_env, with_env_files
+from shoal.compose.project.meaning import same_meaning
+from shoal.compose.project.merging import merge, unique, without_tags
+from shoal.compose.project.origin import Origin, origin, path, shown
+from shoal.compose.project.variables import fill
+from shoal.compose.syntax import reading
+from shoal.compose.syntax.document import parse_all
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+
+PARTS = ("services", "networks", "volumes", "secrets", "configs")
+MAX_DEPTH = 30
+"""Files include each other, and services extend each other, at most so deep."""
+MAX_FILES = 1000
+
+
+class Trees:
+    """This reader makes the tree of a project. Messages name files as seen from `start`."""
+
+    def __init__(self, start: Path, remarks: Remarks) -> None:
+        self._start = start
+        self._remarks = remarks
+        self.env_files: list[Path] = []
+        """These have given included files their variables."""
+        self._read = 0
+        self._extended_files: dict[tuple[Path, int], Node] = {}
+
+    def project(
+        self, files: Sequence[Path], folder: Path, variables: Mapping[str, str], within: Sequence[Path] = ()
+    ) -> Node:
+        """Return the merged tree. `within` are the files that include these. Raises InvalidArgument."""
+        merged: Node | None = None
+        for file in files:
+            for document in self._documents(file, folder, variables):
+                root = self._with_includes(self._with_bases(document), (*within, file))
+                merged = without_tags(root if merged is None else merge(merged, root))
+        if merged is None:
+            raise ComposeError(Node(None, shown(files[0], self._start), 1, ""), "the file is empty")
+        if (services := merged.items.get("services")) is None:
+            return merged
+        made = {name: unique(service) for name, service in reading.mapping(services).items()}
+        return merged.of({**merged.items, "services": services.of(made)})
+
+    def _documents(self, file: Path, folder: Path, variables: Mapping[str, str]) -> list[Node]:
+        self._read += 1
+        if self._read > MAX_FILES:
+            raise InvalidArgument(f"a project reads at most {MAX_FILES} Compose files")
+        name = Origin.of(shown(file, self._start), folder, variables)
+        roots = parse_all(text_file.read(file), name, self._remarks, partial(fill, variables, self._remarks))
+        return [root for root in roots if reading.mapping(root)]
+
+    # --- extends ------------------------------------------------------------------------------------------
+
+    def _with_bases(self, root: Node) -> Node:
+        if (services := root.items.get("services")) is None or not services.items:
+            return root
+        made = reading.entries(services, lambda service: self._extended(service, root, ()))
+        return root.of({**root.items, "services": services.of(dict(made))})
+
+    def _extended(self, service: Node, root: Node, chain: Sequence[Node]) -> Node:
+        """Return a service of the file `root` over the one that it extends."""
+        if (node := service.items.get("extends")) is None:
+            return service
+        own = service.of({key: item for key, item in service.items.items() if key != "extends"})
+        if node.value is None:
+            return own
+        if len(chain) > MAX_DEPTH or any(each is service for each in chain):
+            raise ComposeError(node, f"services extend each other in a circle, or more than {MAX_DEPTH} deep")
+        if isinstance(node.value, str):
+            given: reading.Config = {"service": node.value}
+        else:
+            given = reading.section(node, {"service": reading.text, "file": path})
+        if "service" not in given:
+            raise ComposeError(node, "service is missing: the name of the service to extend")
+        if "file" in given:
+            root = self._extended_file(given["file"], node)
+        base = root.items.get("services", root.of(None)).items.get(given["service"])
+        if base is None:
+            raise ComposeError(node, f"{root.file} has no service {given['service']!r}")
+        base = without_tags(self._extended(base, root, (*chain, service)))
+        return service.of(merge(base, Node(own.value, own.file, own.line, own.path), ("services", "*")).value)
+
+    def _extended_file(self, file: Path, node: Node) -> Node:
+        variables = origin(node).variables
+        key = file, id(variables)
+        if key not in self._extended_files:
+            try:
+                roots = self._documents(file, file.parent, variables)
+            except InvalidArgument as error:
+                raise _at(node, error) from error
+            self._extended_files[key] = roots[0] if roots else Node(None, shown(file, self._start), 1, "")
+        return self._extended_files[key]
+
+    # --- include ------------------------------------------------------------------------------------------
+
+    def _with_includes(self, root: Node, within: Sequence[Path]) -> Node:
+        found = dict(root.items)
+        if (node := found.pop("include", None)) is None:
+            return root
+        for other in reading.items(node, partial(self._included, within=within)):
+            for part in (*PARTS, "models"):
+                if part in other.items:
+                    found[part] = _joined(part, found.get(part), other.items[part])
+        return root.of(found)
+
+    def _included(self, item: Node, within: Sequence[Path]) -> Node:
+        if isinstance(item.value, str):
+            given: reading.Config = {"path": _paths(item)}
+        else:
+            given = reading.section(item, {"path": _paths, "project_directory": path, "env_file": _paths})
+        if "path" not in given:
+            raise ComposeError(item, "path is missing: the file to include")
+        if len(within) > MAX_DEPTH or any(file in within for file in given["path"]):
+            raise ComposeError(item, f"files include each other in a circle, or more than {MAX_DEPTH} deep")
+        folder = given.get("project_directory", given["path"][0].parent)
+        try:
+            env_files = given.get("env_file") or dot_env(folder)
+            self.env_files += env_files
+            variables = with_env_files(origin(item).variables, env_files, self._remarks)
+            return self.project(given["path"], folder, variables, within)
+        except InvalidArgument as error:
+            raise _at(item, error) from error
+
+
+def _at(node: Node, error: InvalidArgument) -> ComposeError:
+    return error if isinstance(error, ComposeError) else ComposeError(node, str(error))
+
+
+def _paths(node: Node) -> list[Path]:
+    return reading.each(node.value if isinstance(node.value, list) else [node], _local_path)
+
+
+def _local_path(node: Node) -> Path:
+    if "://" in (text := reading.text(node)) or text.startswith("git@"):
+        raise ComposeError(node, "only files on this machine are included: put a copy into the project")
+    return path(node)
+
+
+def _joined(part: str, own: Node | None, included: Node) -> Node:
+    """Return the services, networks … of a file with those that it includes. Raises ComposeError."""
+    if own is None:
+        return included
+    for name, item in reading.mapping(included).items():
+        if (there := own.items.get(name)) is not None and not same_meaning(part, there, item):
+            alike = reading.plain(there) == reading.plain(item)
+            why = " and has the same text, but another folder or other variables" * alike
+            raise ComposeError(
+                there,
+                f"this conflicts with {item.file}:{item.line}, which is included{why}: rename one, or "
+                "change an included file by a second file under its `path`, or in the override file",
+            )
+    return own.of({**included.items, **reading.mapping(own)})

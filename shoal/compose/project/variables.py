@@ -1,0 +1,144 @@
+"""Fill variables into texts, and read `.env` and `env_file`, by Compose's rules.
+
+Unlike docker stack, Compose fills variables into defaults, too, and leaves a `$` alone that begins none.
+"""
+
+import re
+from collections import ChainMap
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from cluster.errors import InvalidArgument
+from cluster.values import text_file
+from shoal.compose.syntax.interpolation import Filled
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+
+MAX_DEPTH = 20
+MAX_LENGTH = 1 << 20
+"""A filled text has at most so many characters: each line of an env file can double the one before."""
+
+_NAME = "[_a-zA-Z][_a-zA-Z0-9]*"
+_START = re.compile(rf"\$(?:(?P<dollar>\$)|(?P<bare>{_NAME})|\{{)")
+_BRACED = re.compile(rf"({_NAME})(?:(:?)([-+?])(.*))?", re.DOTALL)
+_BRACE = re.compile("[{}]")
+
+
+def substitute(text: str, values: Mapping[str, str], unset: Callable[[str], None], depth: int = 0) -> str:
+    """Return the text with its variables replaced. `unset` is told the names that have no value and no
+    default. Raises InvalidArgument."""
+    if depth > MAX_DEPTH:
+        raise InvalidArgument("variables are nested too deeply")
+    made, at = "", 0
+    while found := _START.search(text, at):
+        made += text[at : found.start()]
+        at = found.end()
+        if found["dollar"]:
+            made += "$"
+            continue
+        inner = found["bare"]
+        if inner is None:
+            end = _closing(text, at)
+            inner, at = text[at:end], end + 1
+        given = _BRACED.fullmatch(inner) if at > 0 else None
+        if given is None:
+            raise InvalidArgument("invalid interpolation format: write ${NAME}, and $$ for a dollar sign")
+        made += _value(given, values, unset, depth)
+        if len(made) > MAX_LENGTH:
+            raise InvalidArgument(f"with its variables this has more than {MAX_LENGTH} characters")
+    return made + text[at:]
+
+
+def _closing(text: str, start: int) -> int:
+    """Return where the brace before `start` closes; if braces don't pair, the last one; else -1."""
+    level, last = 1, -1
+    for brace in _BRACE.finditer(text, start):
+        level += 1 if brace[0] == "{" else -1
+        last = brace.start() if brace[0] == "}" else last
+        if not level:
+            break
+    return last
+
+
+def _value(given: re.Match[str], values: Mapping[str, str], unset: Callable[[str], None], depth: int) -> str:
+    name, colon, operator, rest = given.groups()
+    value = values.get(name)
+    there = bool(value) if colon else value is not None
+    if not operator and value is None:
+        unset(name)
+    if not operator or there != (operator == "+"):
+        return value or ""
+    other = substitute(rest, values, unset, depth + 1)
+    if operator == "?":
+        raise InvalidArgument(f"required variable {name} is missing a value: {other}".rstrip(": "))
+    return other
+
+
+def fill(values: Mapping[str, str], remarks: Remarks, text: str, node: Node) -> str:
+    """Return a text of a Compose file with its variables replaced. Raises ComposeError."""
+    try:
+        made = substitute(text, values, lambda name: remarks.tell(_unset(name)))
+    except InvalidArgument as error:
+        raise ComposeError(node, str(error)) from error
+    return Filled.of(made, text)
+
+
+def _unset(name: str) -> str:
+    return f"the variable {name} is not set: it counts as empty"
+
+
+_SKIPPED = re.compile(r"(?:\s|#[^\n]*)*")
+_KEY = re.compile(r"(?:export[^\S\n]+)?([\w.\[\]-]+)[^\S\n]*(?:([=:])[^\S\n]*|$)", re.MULTILINE)
+_VALUE = re.compile(r""""((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|(?!["'])([^\n]*)""", re.DOTALL)
+_ESCAPE = re.compile(r"\\(0[0-3][0-7]{2}|.)", re.DOTALL)
+_ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+
+
+def read_env(
+    path: Path, known: Mapping[str, str], remarks: Remarks, earlier: Mapping[str, str]
+) -> dict[str, str]:
+    """Read an env file; quotes keep a carriage return. Raises InvalidArgument, also if it can't be read."""
+    return parse_env(text_file.read(path, keep_cr=True), str(path), known, remarks, earlier)
+
+
+def parse_env(
+    text: str, file: str, known: Mapping[str, str], remarks: Remarks, earlier: Mapping[str, str] | None = None
+) -> dict[str, str]:
+    """Parse `NAME=VALUE` lines. A value may use what is `known`, else the lines above, else `earlier` files.
+
+    Raises InvalidArgument with file and line, and never with a value, which may be a password.
+    """
+    found: dict[str, str] = {}
+    values = ChainMap(dict(known), found, dict(earlier or {}))
+    at = 0
+    while (at := _end(_SKIPPED.match(text, at))) < len(text):
+        try:
+            if (key := _KEY.match(text, at)) is None:
+                raise InvalidArgument("this sets no variable: write NAME=VALUE, without blanks in the name")
+            if not key[2]:
+                found |= {key[1]: values[key[1]]} if key[1] in values else {}
+                at = key.end()
+                continue
+            if (given := _VALUE.match(text, key.end())) is None:
+                raise InvalidArgument(f"the quote after {key[1]} has no end")
+            found[key[1]] = _env_value(given, values, remarks)
+            at = given.end()
+        except InvalidArgument as error:
+            line = text.count("\n", 0, at) + 1
+            raise InvalidArgument(f"{file}:{line}: {error}") from error
+    return found
+
+
+def _end(found: re.Match[str] | None) -> int:
+    return found.end() if found else 0
+
+
+def _env_value(given: re.Match[str], values: Mapping[str, str], remarks: Remarks) -> str:
+    double, single, plain = given.groups()
+    if single is not None:
+        return re.sub(r"\\(.)", lambda found: "'" if found[1] == "'" else found[0], single)
+    text = plain.partition(" #")[0].rstrip() if double is None else _ESCAPE.sub(_unescaped, double)
+    return substitute(text, values, lambda name: remarks.tell(_unset(name)))
+
+
+def _unescaped(found: re.Match[str]) -> str:
+    return chr(int(found[1], 8)) if len(found[1]) > 1 else _ESCAPES.get(found[1], found[0])

@@ -1,0 +1,1 @@
+"""Reads the sections of a Compose file into the long form, and converts that into specs."""

@@ -1,0 +1,160 @@
+"""Read the secrets and configs of a Compose file, and the references of services to them."""
+
+import base64
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from cluster.errors import InvalidArgument
+from cluster.spec import ConfigSpec, DriverConfig, FileTarget, SecretSpec
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.sections.outside import external, named
+from shoal.compose.syntax import reading
+from shoal.compose.syntax.node import ComposeError, Node
+from shoal.compose.syntax.reading import X_SHOAL, Config
+
+SecretCommand = str | tuple[str, ...]
+"""A text is run by the shell, a list as it is."""
+_MODE = 0o444
+_SOURCES = ("file", "content", "environment")
+_REFERENCE: dict[str, reading.Reader] = {
+    "source": reading.text,
+    "target": reading.text,
+    "uid": reading.word,
+    "gid": reading.word,
+    "mode": reading.file_mode,
+}
+
+
+@dataclass(frozen=True)
+class Payload:
+    """A payload is a secret or config of the stack. `spec` is None when it is external. With a `command`
+    it has no data yet: see `shoal.stack.secret_commands`."""
+
+    name: str
+    node: Node
+    spec: SecretSpec | ConfigSpec | None
+    command: SecretCommand = ""
+    command_node: Node | None = None
+    """The command is written here, which may be another file than that of `node`."""
+
+
+def read(key: str, node: Node, folder: Path, *, secret: bool = False) -> Config:
+    """Read a secret or config of the file; its file's path starts from `folder`."""
+    fields: dict[str, reading.Reader] = {
+        "name": reading.text,
+        "file": lambda item: _path(reading.text(item), folder),
+        "content": reading.text,
+        "environment": reading.text,
+        "external": external,
+        "labels": reading.labels,
+        "driver": reading.text,
+        "driver_opts": reading.labels,
+        "template_driver": reading.text,
+    }
+    if secret:
+        fields[X_SHOAL] = lambda item: reading.section(item, {"command": _command})
+    found = reading.section(node, fields, ("content",))
+    return named(key, node, found) | reading.extensions(node)
+
+
+def _command(node: Node) -> str | list[str]:
+    command = reading.strings(node) if isinstance(node.value, list) else reading.text(node).strip()
+    if not command:
+        raise ComposeError(node, "the command is empty: write for example `pass show db`")
+    return command
+
+
+def other_source(payload: Config) -> str:
+    """Return the key that gives a secret its content in place of a command; "" if there is none."""
+    return next((key for key in (*_SOURCES, "external", "driver") if key in payload), "")
+
+
+def ignored_command(payload: Config) -> str:
+    """Say why a secret's command is not run; "" if it is, or if there is none."""
+    source = other_source(payload) if X_SHOAL in payload else ""
+    return source and f"the command is not run, as {source} gives the secret its content"
+
+
+def command_of(payload: Config) -> SecretCommand:
+    """Return the command that gives a secret its value, or "". Beside another source it has no effect:
+    earlier releases took such files, and ran nothing."""
+    command = "" if other_source(payload) else payload.get(X_SHOAL, {}).get("command", "")
+    return command if isinstance(command, str) else tuple(command)
+
+
+def _path(text: str, folder: Path) -> str:
+    path = os.path.expanduser(text)
+    return path if os.path.isabs(path) else os.path.normpath(os.path.join(folder, path))
+
+
+def read_references(node: Node) -> list[Config]:
+    """Read a service's references to secrets or configs."""
+    return reading.items(node, _reference)
+
+
+def _reference(item: Node) -> Config:
+    if isinstance(item.value, dict):
+        return reading.section(item, _REFERENCE, ("mode",))
+    return {"source": reading.text(item)}
+
+
+def spec(
+    kind: type[SecretSpec] | type[ConfigSpec],
+    key: str,
+    payload: Config,
+    namespace: Namespace,
+    variables: Mapping[str, str],
+) -> SecretSpec | ConfigSpec:
+    """Return the spec of a secret or config, with its content. Raises InvalidArgument."""
+    name = payload.get("name") or namespace.scope(key)
+    labels = namespace.labels(payload.get("labels"))
+    template = payload.get("template_driver")
+    templating = DriverConfig(name=template) if template else None
+    if kind is SecretSpec and "driver" in payload:
+        driver = DriverConfig(name=payload["driver"], options=payload.get("driver_opts"))
+        return SecretSpec(name=name, labels=labels, templating=templating, driver=driver)
+    if command_of(payload):
+        return kind(name=name, labels=labels, templating=templating)
+    encoded = base64.b64encode(data(payload, variables)).decode()
+    return kind(name=name, labels=labels, templating=templating, data=encoded)
+
+
+def data(payload: Config, variables: Mapping[str, str]) -> bytes:
+    """Return the content of a secret or config. Raises InvalidArgument."""
+    sources = [source for source in _SOURCES if source in payload]
+    if len(sources) != 1:
+        raise InvalidArgument("write one of file, content, environment or external")
+    text: str = payload[sources[0]]
+    if sources[0] == "content":
+        return text.encode(errors="surrogateescape")
+    if sources[0] == "environment":
+        if text not in variables:
+            raise InvalidArgument(f"the variable {text} is not set")
+        return variables[text].encode(errors="surrogateescape")
+    try:
+        return Path(text).read_bytes()
+    except OSError as error:
+        raise InvalidArgument(f"can't read {text}: {error.strerror}") from error
+
+
+def references(
+    wanted: list[Config], payloads: Mapping[str, Config], namespace: Namespace, kind: str
+) -> list[tuple[str, FileTarget]]:
+    """Return the real name and the file of each secret or config that a service uses. Raises
+    InvalidArgument."""
+    found = []
+    for given in wanted:
+        key = given.get("source", "")
+        if key not in payloads:
+            raise InvalidArgument(f"undefined {kind} {key!r}: define it under {kind}s at the top")
+        name = payloads[key].get("name") or namespace.scope(key)
+        file = FileTarget(
+            name=given.get("target") or key,
+            uid=given.get("uid", "0"),
+            gid=given.get("gid", "0"),
+            mode=given.get("mode", _MODE),
+        )
+        found.append((name, file))
+    return sorted(found, key=lambda reference: reference[0])

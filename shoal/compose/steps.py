@@ -1,0 +1,116 @@
+"""A step is a service that others wait for with `service_completed_successfully`, such as a migration.
+
+It is deployed as a job, so that the managers run it once for each change, and before the application. Pure.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+
+import msgspec
+
+from cluster.extensions.cron import LABEL as SCHEDULE
+from cluster.extensions.depends_on import COMPLETED, depends_on
+from cluster.extensions.registry import extension_of
+from cluster.spec import GlobalJobMode, ReplicatedJobMode, RestartPolicy, ServiceMode, ServiceSpec
+from shoal.compose.sections.services import Service
+
+RETRIES = 3
+"""A step whose restart policy has no limit is retried so often: a deployment must be able to fail."""
+
+
+def with_label_dependencies(services: Mapping[str, Service]) -> dict[str, Service]:
+    """Return the services, each depending also on the steps that its own label `shoal.depends-on` names."""
+    found = {}
+    for name, service in services.items():
+        named = depends_on(service.spec.labels)
+        steps = {each.name: each for each in named if each.condition == COMPLETED and each.name in services}
+        found[name] = replace(service, depends_on={**service.depends_on, **steps})
+    return found
+
+
+def awaited_names(services: Sequence[Service]) -> set[str]:
+    """Return the names of the services whose completion others wait for."""
+    return {each.name for s in services for each in s.depends_on.values() if each.condition == COMPLETED}
+
+
+def with_steps(services: Sequence[Service]) -> list[Service]:
+    """Return the services, with the steps among them as jobs."""
+    awaited = awaited_names(services)
+    return [
+        replace(service, spec=_as_job(service.spec), written=service.spec)
+        if service.name in awaited and _runs_at_once(service.spec)
+        else service
+        for service in services
+    ]
+
+
+def _runs_at_once(spec: ServiceSpec) -> bool:
+    replicated = spec.mode.replicated
+    return SCHEDULE not in (spec.labels or {}) and (replicated is None or replicated.replicas != 0)
+
+
+def _as_job(spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec as a job's, without the settings of long-running services, which anchors pass on."""
+    mode = spec.mode
+    if mode.global_ is not None:
+        mode = ServiceMode(global_job=GlobalJobMode())
+    elif mode.replicated is not None:
+        count = mode.replicated.replicas
+        mode = ServiceMode(replicated_job=ReplicatedJobMode(max_concurrent=count, total_completions=count))
+    policy = spec.task_template.restart_policy or RestartPolicy(condition="none")
+    if policy.condition != "none":
+        limit = policy.max_attempts or RETRIES
+        policy = RestartPolicy(condition="on-failure", delay=policy.delay, max_attempts=limit)
+    template = msgspec.structs.replace(spec.task_template, restart_policy=policy)
+    job = msgspec.structs.replace(
+        spec, mode=mode, task_template=template, update_config=None, rollback_config=None
+    )
+    labels = {
+        key: value
+        for key, value in (spec.labels or {}).items()
+        if (extension := extension_of(key)) is None or extension.modes.include(job)
+    }
+    return msgspec.structs.replace(job, labels=labels)
+
+
+def explained(services: Sequence[Service], name: str, refusal: str) -> str:
+    """Return the refusal of the service with this full name; for a step's mode, with why it is a job.
+
+    Advice names the file's key in place of a command's flag.
+    """
+    refusal = refusal.replace(
+        "docker service update --update-order stop-first", "deploy.update_config.order: stop-first"
+    )
+    if "services only" in refusal and any(each.is_step and each.spec.name == name for each in services):
+        return f"{refusal}, and this one is a job because another waits for it with {COMPLETED}"
+    return refusal
+
+
+def needed(services: Sequence[Service], names: Iterable[str]) -> set[str]:
+    """Return these names and those of all that they require. `services` are in start order."""
+    found = set(names)
+    for service in reversed(services):
+        if service.name in found:
+            found.update(service.depends_on)
+    return found
+
+
+def first_services(services: Sequence[Service], new: Collection[str]) -> list[Service]:
+    """Return the services that are deployed before the steps have completed, in their order.
+
+    These are the steps with their dependencies, and those `new` services that wait for no step: a step may
+    need one without saying so. `services` are in start order.
+    """
+    steps = [service.name for service in services if service.is_step]
+    if not steps:
+        return []
+    prerequisites = needed(services, steps)
+    stage: dict[str, int] = {}  # how many steps in a row precede a service
+    for service in services:
+        if any(name not in stage for name in service.depends_on):
+            continue
+        before = max((stage[name] + (name in steps) for name in service.depends_on), default=0)
+        if service.name in prerequisites or (service.name in new and not before):
+            stage[service.name] = before
+    chosen = (service for service in services if service.name in stage)
+    return sorted(chosen, key=lambda service: stage[service.name])

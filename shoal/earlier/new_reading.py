@@ -1,0 +1,40 @@
+"""A deployment asks before today's reading of its files swaps a volume, drops encryption or adds
+privileges."""
+
+import sys
+
+import click
+
+from cluster.errors import Conflict
+from shoal.cli.output import say
+from shoal.client.engine.requests import Engine
+from shoal.earlier.compose.risks import FLAG
+from shoal.stack.stack import Stack
+
+new_reading_option = click.option(
+    FLAG,
+    is_flag=True,
+    help="Go on although the files now mean another volume, no encryption or more privileges for a service.",
+)
+CAUSE = "an earlier release read these files otherwise"
+
+
+def risks(engine: Engine, stack: Stack) -> list[str]:
+    """Return what a deployment would do to the running services because the files are read otherwise now."""
+    if stack.readings is None:
+        return []
+    services = engine.get("/services", filters=stack.namespace.filter)
+    deployed = {service.spec.name for service in stack.services}
+    services = [each for each in services or () if each["Spec"]["Name"] in deployed]
+    return stack.readings.risks(services, engine.get("/networks") or ()) if services else []
+
+
+def confirm(engine: Engine, stack: Stack, allowed: bool) -> None:
+    """Name the risks, and ask unless they are `allowed`. Raises Conflict where nobody can be asked."""
+    found = risks(engine, stack)
+    if found and not allowed and not sys.stdin.isatty():
+        raise Conflict("\n".join([*found, f"nothing was changed: {CAUSE}. Correct them, or add {FLAG}"]))
+    for sentence in found:
+        say(f"warning: {sentence}")
+    if found and not allowed:
+        click.confirm(f"{CAUSE.capitalize()}. Deploy them as they are read now?", abort=True, err=True)

@@ -1,0 +1,63 @@
+"""Managers of an earlier release store any label. This module warns of the options that they ignore."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from cluster.errors import ShoalError
+from cluster.extensions import http
+from cluster.extensions.options import NAMESPACE
+from cluster.extensions.registry import option_of
+from cluster.objects.formats import NEWEST_FORMAT, Format
+from shoal.cli.output import say
+from shoal.client.engine.requests import Engine, OlderEngine
+
+_GROUPS = {
+    Format.FIRST: {"publish"},
+    Format.SECOND: {
+        *("container", "depends-on", "http", "min-running", "move", "priority"),
+        *("ready", "rebalance", "release", "scale", "schedule"),
+    },
+}
+"""The earlier releases introduced these groups of options, each named by its labels' second part."""
+_SECOND_OF_HTTP = (http.HOST, http.PATH, http.PORT, http.TLS, http.PROTOCOL)
+
+
+def introduced(label: str) -> Format:
+    """Return the format of the first release that has an option."""
+    if label.startswith(http.PREFIX) and label not in _SECOND_OF_HTTP:
+        return NEWEST_FORMAT
+    group = label.removeprefix(NAMESPACE).partition(".")[0]
+    return next((each for each, groups in _GROUPS.items() if group in groups), NEWEST_FORMAT)
+
+
+def warn_of_ignored_options(engine: Engine, labels: Iterable[str]) -> None:
+    """Warn of the options among these labels for which a manager is too old."""
+    needed = {label: introduced(label) for label in sorted(labels) if option_of(label) is not None}
+    if max(needed.values(), default=Format.FIRST) is Format.FIRST:
+        return
+    with suppress(ShoalError):  # the write goes on without the warning, and reports its own errors
+        for who, found in _managers(engine):
+            if ignored := [label for label, since in needed.items() if since > found]:
+                say(
+                    f"warning: {who} is too old for {', '.join(ignored)}, which has no effect while it "
+                    "leads: upgrade the managers with `shoal upgrade FILE`"
+                )
+
+
+def too_old_for(engine: Engine, label: str) -> list[str]:
+    """Name the managers that would ignore an option; none if the user may not ask."""
+    with suppress(ShoalError):
+        return [who for who, found in _managers(engine) if introduced(label) > found]
+    return []
+
+
+def _managers(engine: Engine) -> list[tuple[str, int]]:
+    """Return the managers with the formats of their releases. Earlier ones are told apart by their routes."""
+    with suppress(OlderEngine):
+        nodes = engine.get("/shoal/cluster/format")["Nodes"]
+        known = (node for node in nodes if node["Role"] == "manager" and node["Format"])
+        return [(f"manager {node['Hostname']}", node["Format"]) for node in known]
+    with suppress(OlderEngine):
+        engine.get("/shoal/overview")
+        return [("the manager", Format.SECOND)]
+    return [("the manager", Format.FIRST)]
