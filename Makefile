@@ -29,7 +29,7 @@ RUNNING := required playground
 # For replicated volumes and the HTTP ingress. An installation goes on without one that the distribution lacks.
 RECOMMENDED := rsync btrfs haproxy
 # These packages of shoal also run on macOS and Windows.
-CLIENT := cli deploy migrate provision stack top upgrade
+CLIENT := cli client commands compose deploy earlier stack tools.migrate tools.provision tools.top tools.upgrade
 UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" tests/unit
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)
@@ -40,7 +40,7 @@ demo:
 	@echo "Shoal's demo: a cluster of three hosts on this machine"
 	@./setup/system $(RUNNING)
 	@./setup/python
-	@$(OWNED) $(BIN)/python -P -m shoal.demo.main
+	@$(OWNED) $(BIN)/python -P -m shoal.tools.demo.main
 
 install:
 	@./setup/system required

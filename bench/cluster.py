@@ -14,11 +14,11 @@ from typing import Any
 from bench.peer import Daemon
 from cluster.errors import ShoalError
 from shoal.client.engine.requests import Engine, json_lines
-from shoal.playground import processes
-from shoal.playground.boxes import default_daemon
-from shoal.playground.formation import wait_ready
-from shoal.playground.layout import Settings
-from shoal.playground.playground import Playground
+from shoal.tools.playground import processes
+from shoal.tools.playground.boxes import default_daemon
+from shoal.tools.playground.formation import wait_ready
+from shoal.tools.playground.layout import Settings
+from shoal.tools.playground.playground import Playground
 
 SHOAL = Daemon("Shoal", default_daemon(), "-m manager ")
 FAST_PATH = Daemon("Shoal with the fast path", (*SHOAL.command, "--network-fast-path"), SHOAL.process)

@@ -13,9 +13,9 @@ from pathlib import Path
 from bench.cluster import SHOAL, Options, playground, running, until
 from bench.report import Bar, seconds
 from bench.web import failures, under_load
-from shoal.demo.base_images import POSTGRES, PYTHON, REDIS
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.demo.base_images import POSTGRES, PYTHON, REDIS
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 from tests.apps.images import EXAMPLE
 from tests.support.haproxy import daemon_with_haproxy
 

@@ -7,7 +7,7 @@ from bench.cluster import SHOAL, Options, create, playground, running, sleepers,
 from bench.net_tools import HTTP_PORT, Contest, Sample, Spot, Tools
 from bench.report import Bar
 from shoal.client.engine.requests import Engine
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 
 ROUNDS = 15
 HOSTS = 2

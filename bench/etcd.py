@@ -19,7 +19,7 @@ from pathlib import Path
 
 from bench.members import free_port
 from cluster.errors import Unavailable
-from shoal.demo.packages import download, unpack
+from shoal.tools.demo.packages import download, unpack
 
 PACKAGES = ("etcd-server",)
 CACHE = Path("/var/cache/shoal/packages")

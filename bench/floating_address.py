@@ -17,8 +17,8 @@ from bench.cluster import (
 )
 from bench.peer import Daemon
 from bench.report import Bar, listed, percentile
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 from tests.support.haproxy import daemon_with_haproxy
 
 LOSSES, GOAL, HOSTS = 5, 5.0, 3

@@ -16,8 +16,8 @@ from typing import Any
 from bench.cluster import create, running, sleepers, wait_running
 from bench.net_tools import Spot, container_spot, host_spot
 from bench.report import Bar
-from shoal.playground.layout import CLIENT, UNDERLAY
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT, UNDERLAY
+from shoal.tools.playground.playground import Playground
 
 HOURS = 2
 SECONDS = 20.0

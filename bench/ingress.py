@@ -27,9 +27,9 @@ from cluster.errors import Unavailable
 from netplane.kernel.netns import enter_namespace
 from netplane.relays.http_launch import program
 from shoal.client.engine.requests import Engine
-from shoal.demo import web_image
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.demo import web_image
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 from tests.support.acme_server import CADDY
 from tests.support.certificates import certificate
 from tests.support.haproxy import path_with_haproxy

@@ -14,7 +14,7 @@ from bench.peer import Daemon
 from bench.report import Bar, listed, percentile
 from cluster.errors import ShoalError
 from shoal.client.engine.requests import Engine
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 
 KILLS, PEER_KILLS = 100, 3
 GOAL = 2.0

@@ -13,9 +13,9 @@ from bench.cluster import SHOAL, Options, playground, until
 from bench.report import Bar
 from bench.slow_registry import PORT
 from shoal.client.engine.requests import json_lines
-from shoal.demo.registry import ADDRESS
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.demo.registry import ADDRESS
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 
 HOSTS, MEGABYTES, MEGABITS = 50, 200, 40
 COPIES, TIMES = 3, 2.0

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from bench.cluster import SHOAL, Options, create, host_processes, leader, playground, sleepers, until
 from bench.report import Bar
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 
 NODES, SECONDS = 1000, 60.0
 SHARE = 0.1

@@ -31,10 +31,10 @@ from bench.web import update as change_service
 from bench.web import urls, web_service
 from cluster.extensions.canary import AFTER, CANARY
 from cluster.extensions.rebalance import LABEL
-from shoal.demo import load as demo_load
-from shoal.demo import web_image
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.demo import load as demo_load
+from shoal.tools.demo import web_image
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 
 HOSTS, MANAGERS = 4, 3
 REPLICAS = 10

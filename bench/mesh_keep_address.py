@@ -20,8 +20,8 @@ from bench.peer import Daemon
 from bench.plain_hosts import SERVER, PlainHosts
 from bench.report import Bar
 from bench.web import PORT
-from shoal.playground.layout import CLIENT, CLIENT_ADDRESS
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT, CLIENT_ADDRESS
+from shoal.tools.playground.playground import Playground
 
 ROUNDS = 25
 HOSTS = 2

@@ -21,9 +21,9 @@ from pathlib import Path
 
 from bench.peer import CACHE
 from cluster.errors import ShoalError
-from shoal.demo.packages import download, unpack
-from shoal.playground import processes
-from shoal.playground.playground import Playground
+from shoal.tools.demo.packages import download, unpack
+from shoal.tools.playground import processes
+from shoal.tools.playground.playground import Playground
 
 PACKAGES = (
     *("nginx", "libpcre2-8-0", "libssl3t64|libssl3", "zlib1g", "libcrypt1"),

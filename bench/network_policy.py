@@ -8,8 +8,8 @@ from bench.east_west import NETWORK, place_service
 from bench.net_tools import HTTP_PORT, Contest, Spot
 from bench.report import Bar
 from cluster.extensions.network_policy import LABEL
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 
 ROUNDS = 15
 RULES = 100

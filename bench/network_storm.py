@@ -27,7 +27,7 @@ from bench.cluster import (
 )
 from bench.net_tools import Spot, host_spot
 from bench.report import Bar
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 
 CYCLES = 500
 HOSTS = 2

@@ -22,8 +22,8 @@ from bench.net_tools import host_spot
 from bench.peer import Daemon
 from cluster.errors import ShoalError
 from netplane.kernel.netns import enter_namespace
-from shoal.playground.layout import CLIENT, Host
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT, Host
+from shoal.tools.playground.playground import Playground
 
 PORT = 4646
 FINGERPRINTERS = "arch,cgroup,cpu,host,memory,network,nomad,signal,storage"

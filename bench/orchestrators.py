@@ -25,8 +25,8 @@ from bench.leader_kill import Writer, config_writer, kill_process
 from bench.memory import rollup
 from bench.peer import Daemon, version
 from bench.report import Bar, spread
-from shoal.playground import processes
-from shoal.playground.playground import Playground
+from shoal.tools.playground import processes
+from shoal.tools.playground.playground import Playground
 
 ROUNDS, TASKS, REPLICAS = 3, 100, 4
 MANAGERS, WORKERS = 3, ("host4", "host5")

@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from cluster.errors import Unavailable
-from shoal.demo.packages import download, unpack
+from shoal.tools.demo.packages import download, unpack
 
 PACKAGES = ("docker.io", "containerd", "runc")
 CACHE = Path("/var/cache/shoal/packages")

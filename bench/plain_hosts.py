@@ -11,9 +11,9 @@ from contextlib import ExitStack
 from types import TracebackType
 
 from bench.net_tools import Spot, host_spot
-from shoal.playground.layout import CLUSTER_GATEWAY, UNDERLAY
-from shoal.playground.playground import Playground
-from shoal.playground.underlay import BRIDGE, ip_batch
+from shoal.tools.playground.layout import CLUSTER_GATEWAY, UNDERLAY
+from shoal.tools.playground.playground import Playground
+from shoal.tools.playground.underlay import BRIDGE, ip_batch
 
 ADDRESSES = ("192.0.2.241", "192.0.2.242")
 _SUBNET, _ENTRY, SERVER = "10.250.0.0/24", "10.250.0.1", "10.250.0.2"

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from bench.cluster import SHOAL, Options, host_processes, playground
 from bench.members import Members, running
 from bench.report import Bar
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 
 MANAGERS = 3
 PORT = 7100

@@ -12,8 +12,8 @@ from bench.peer import CACHE
 from bench.report import Bar, seconds
 from bench.web import SECOND, failures, no_mesh, under_load, update, urls, web_service
 from shoal.client.engine.requests import Engine
-from shoal.demo import web_image
-from shoal.playground.playground import Playground
+from shoal.tools.demo import web_image
+from shoal.tools.playground.playground import Playground
 
 ROUNDS = 3
 HOSTS = 3

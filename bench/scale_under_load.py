@@ -8,8 +8,8 @@ from bench.cluster import SHOAL, Options, playground, until, wait_running
 from bench.peer import CACHE
 from bench.report import Bar, seconds
 from bench.web import failures, no_mesh, under_load, update, urls, web_service
-from shoal.demo import web_image
-from shoal.playground.playground import Playground
+from shoal.tools.demo import web_image
+from shoal.tools.playground.playground import Playground
 
 ROUNDS = 5
 FEW, MANY = 3, 12

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bench.cluster import IMAGE, SHOAL, Options, create, host_processes, playground, sleepers, wait_running
 from bench.report import Bar, percentile, spread
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 
 START_GOAL, DELAY_GOAL, MAX_GROWTH = 2.0, 2.0, 32 << 20
 CHUNK = bytes(1 << 20)

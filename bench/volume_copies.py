@@ -20,8 +20,8 @@ from bench.volume_loads import Load, Round, database, files
 from cluster.errors import ShoalError
 from cluster.values.quantities import size
 from cluster.values.timestamps import parse_timestamp
-from shoal.playground import processes
-from shoal.playground.playground import Playground
+from shoal.tools.playground import processes
+from shoal.tools.playground.playground import Playground
 
 PAUSE_GOAL_SECONDS, RATIO_GOAL = 1.5, 0.85
 SMALL_CHANGE_GOAL = 0.05

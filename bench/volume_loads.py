@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from bench.cluster import Json
-from shoal.demo.base_images import POSTGRES, Image
+from shoal.tools.demo.base_images import POSTGRES, Image
 from tests.apps.images import SHOP
 
 _BYTES_PER_SCALE, _ROWS_PER_SCALE = 15 << 20, 100_000

@@ -10,9 +10,9 @@ from typing import Any
 from bench.cluster import Json, create, until
 from bench.report import Bar
 from shoal.client.engine.requests import Engine
-from shoal.demo import web_image
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.demo import web_image
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 
 PORT = 8080
 SECOND = 1_000_000_000
@@ -56,7 +56,7 @@ def under_load(
     place: Playground, urls: Sequence[str], rate: float, work: Callable[[], None]
 ) -> dict[str, Any]:
     """Do something while `rate` new connections a second go to each URL; what became of them, by URL."""
-    command = [sys.executable, "-m", "shoal.demo.load", "--rate", str(rate), *urls]
+    command = [sys.executable, "-m", "shoal.tools.demo.load", "--rate", str(rate), *urls]
     with place.popen(CLIENT, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as load:
         try:
             assert load.stdout is not None

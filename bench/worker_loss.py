@@ -15,7 +15,7 @@ from bench.cluster import (
 )
 from bench.peer import Daemon
 from bench.report import Bar, listed, percentile
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 
 LOSSES, PEER_LOSSES = 10, 3
 GOAL = 6.0

@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 from shoal import needs
-from shoal.install import release
+from shoal.tools.install import release
 from shoal.version import own_version
 
 HOME = Path("/usr/lib/shoal")

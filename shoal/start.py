@@ -8,7 +8,7 @@ import sys
 import time
 
 from shoal.daemon import power
-from shoal.install import collisions
+from shoal.tools.install import collisions
 
 _CLEAN_UP_SECONDS = 2.0
 

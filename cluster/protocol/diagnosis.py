@@ -16,7 +16,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rena
 
 
 class NodeFinding(Record, frozen=True):
-    """A finding names something that a node lacks; see `shoal.doctor.findings`."""
+    """A finding names something that a node lacks; see `shoal.tools.doctor.findings`."""
 
     area: str
     subject: str

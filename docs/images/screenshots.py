@@ -11,11 +11,11 @@ from pathlib import Path
 
 from selenium.webdriver.common.by import By
 
-from shoal.demo import web_image
-from shoal.demo.base_images import POSTGRES, REDIS
-from shoal.demo.main import DEFAULT_CACHE
-from shoal.playground.layout import CLIENT
-from shoal.top.screen import Choice, Line, Style, draw
+from shoal.tools.demo import web_image
+from shoal.tools.demo.base_images import POSTGRES, REDIS
+from shoal.tools.demo.main import DEFAULT_CACHE
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.top.screen import Choice, Line, Style, draw
 from tests.support.browser import at_loopback, browser
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.shoal_command import shoal
@@ -105,7 +105,7 @@ def main() -> None:
         load_images(cluster)
         start_canary(cluster)
         urls = [f"http://{cluster.address('host1')}:{port}/" for port in (8080, 8081)]
-        load = [sys.executable, "-m", "shoal.demo.load", "--rate=150", *urls]
+        load = [sys.executable, "-m", "shoal.tools.demo.load", "--rate=150", *urls]
         # The load generator ends when its standard input is closed.
         with cluster.playground.popen(CLIENT, load, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL):
             take_screenshots(cluster)

@@ -3,7 +3,7 @@
 import click
 
 from shoal.cli.output import print_data
-from shoal.install.shell_files import completion as script
+from shoal.tools.install.shell_files import completion as script
 
 
 @click.command()

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from typing import Annotated, TypeVar
 
 from shoal import needs
-from shoal.doctor import checks
-from shoal.doctor import kernel as kernel_checks
-from shoal.doctor.machine import Machine, Place
 from shoal.released.probe import FEATURES, Probe
+from shoal.tools.doctor import checks
+from shoal.tools.doctor import kernel as kernel_checks
+from shoal.tools.doctor.machine import Machine, Place
 
 T = TypeVar("T")
 

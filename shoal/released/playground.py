@@ -4,10 +4,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated
 
-from shoal.demo.waiting import wait
-from shoal.playground import processes
-from shoal.playground.boxes import Boxes
-from shoal.playground.layout import Layout
+from shoal.tools.demo.waiting import wait
+from shoal.tools.playground import processes
+from shoal.tools.playground.boxes import Boxes
+from shoal.tools.playground.layout import Layout
 
 
 def boxes(self: Boxes, layout: Layout) -> None:
@@ -27,6 +27,6 @@ def wait_for(what: str, condition: Callable[[], bool], timeout: float) -> float:
 
 
 def demo() -> None:
-    from shoal.demo.main import demo  # it needs rich
+    from shoal.tools.demo.main import demo  # it needs rich
 
     demo.main()

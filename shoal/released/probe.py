@@ -13,7 +13,7 @@ from pathlib import Path
 from cluster.children import python
 from cluster.errors import InvalidArgument
 from manager import landlock
-from shoal.doctor import inspection, machine, trials
+from shoal.tools.doctor import inspection, machine, trials
 
 CAPABILITIES = {"CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21, "CAP_SYS_RESOURCE": 24}
 """Those that Shoal uses by name, with their numbers in <linux/capability.h>."""
@@ -56,7 +56,7 @@ FEATURES: dict[str, tuple[list[str], str]] = {
     "nat of IPv6": (["nft", "-f", "-"], _NFT_NAT6),
     "nat": (["nft", "-f", "-"], _NFT_NAT),
     "bridge filter": (["nft", "-f", "-"], _NFT_BRIDGE),
-    _EBPF: ([*python("shoal.doctor.trials.runner", "14", "/", _EBPF)], ""),
+    _EBPF: ([*python("shoal.tools.doctor.trials.runner", "14", "/", _EBPF)], ""),
     "conntrack": (["test", "-e", "/proc/sys/net/netfilter/nf_conntrack_max"], ""),
     "overlayfs": (
         [

@@ -1,7 +1,7 @@
 """Load a project: a folder with Compose files, read by the Compose specification.
 
-`shoal.compose.project` finds and merges the files, and translates them into the long form of a stack file. From
-there on a project is checked and converted like any stack.
+`shoal.compose.project` finds and merges the files, and translates them into the long form of a stack file.
+From there on a project is checked and converted like any stack.
 """
 
 from collections.abc import Callable, Mapping, Sequence

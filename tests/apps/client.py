@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from netplane.kernel.netns import enter_namespace
-from shoal.playground import processes
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground import processes
+from shoal.tools.playground.layout import CLIENT
 from tests.apps.ledger import Entry, Ledger
 from tests.apps.stores import STORES, Store
 from tests.apps.wire import Writer, http_writer

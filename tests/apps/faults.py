@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from shoal.playground import processes
-from shoal.playground.boxes import Boxes
+from shoal.tools.playground import processes
+from shoal.tools.playground.boxes import Boxes
 from tests.apps.events import await_nodes
 from tests.apps.stack import TIMEOUT_SECONDS, Shop
 from tests.apps.stores import DB, PSQL

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
-from shoal.demo.base_images import POSTGRES, PYTHON, REDIS
+from shoal.tools.demo.base_images import POSTGRES, PYTHON, REDIS
 from worker.images.oci.config import ImageConfig
 
 EXAMPLE = Path(__file__).parents[2] / "examples/shop"

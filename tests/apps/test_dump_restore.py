@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.demo.base_images import POSTGRES
+from shoal.tools.demo.base_images import POSTGRES
 from tests.apps.stack import Shop, soon
 from tests.apps.stores import DB, PSQL, STACK
 from tests.support.cluster import playground

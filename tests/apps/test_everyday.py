@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from shoal.demo.base_images import POSTGRES
+from shoal.tools.demo.base_images import POSTGRES
 from tests.apps.events import await_down, cut_off, drain, exposed, powered_off
 from tests.apps.failover import copied_amid_writes, get_back, set_delay, told_losses
 from tests.apps.stack import Shop, soon

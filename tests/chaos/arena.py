@@ -12,10 +12,10 @@ from pathlib import Path
 import msgspec
 
 from bench.cluster import host_processes, load
-from shoal.playground.boxes import base_environment, default_daemon
-from shoal.playground.formation import wait_ready
-from shoal.playground.layout import Settings
-from shoal.playground.playground import Playground
+from shoal.tools.playground.boxes import base_environment, default_daemon
+from shoal.tools.playground.formation import wait_ready
+from shoal.tools.playground.layout import Settings
+from shoal.tools.playground.playground import Playground
 from tests.chaos import power
 
 DISK_BYTES = 192 << 20

@@ -5,9 +5,9 @@ import struct
 from collections.abc import Iterable
 from pathlib import Path
 
-from shoal.migrate.manager_folder import secretbox
-from shoal.migrate.manager_folder.reading import IN_CHANGE, IN_SNAPSHOT
-from shoal.migrate.manager_folder.wire import content, fields
+from shoal.tools.migrate.manager_folder import secretbox
+from shoal.tools.migrate.manager_folder.reading import IN_CHANGE, IN_SNAPSHOT
+from shoal.tools.migrate.manager_folder.wire import content, fields
 
 STORE = (Path(__file__).parents[1] / "unit" / "migrate" / "manager-store.bin").read_bytes()
 """A snapshot's content: the swarm that dockerd-29.json beside it shows."""

@@ -52,12 +52,12 @@ from netplane.names.dns.cache import Cache
 from netplane.names.dns.zone import Zone
 from shoal.client.engine import plain_http
 from shoal.client.engine.ssh import Destination
-from shoal.migrate.manager_folder.journal import entries
-from shoal.migrate.manager_folder.reading import answers as answers_of
-from shoal.migrate.manager_folder.reading import replayed
-from shoal.migrate.swarm import portable
 from shoal.stack.project import load_project
 from shoal.stack.stack import Source, load
+from shoal.tools.migrate.manager_folder.journal import entries
+from shoal.tools.migrate.manager_folder.reading import answers as answers_of
+from shoal.tools.migrate.manager_folder.reading import replayed
+from shoal.tools.migrate.swarm import portable
 from tests.fakes.docker_manager import STORE, changes, journal
 from tests.fuzz import building
 from tests.support.layers import compress, directory, hardlink, make_tar, member, symlink

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from shoal.playground.supervisor import DaemonStatus
+from shoal.tools.playground.supervisor import DaemonStatus
 from tests.support.cluster import Cluster, Json, eventually
 
 _TALK = """

@@ -20,7 +20,7 @@ from cluster.spec import (
 )
 from cluster.states import Availability, NodeState, TaskState
 from manager.dispatcher.liveness import MISSED, Liveness
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.fakes.world import World
 from tests.guarantees.hosts import Connection, Place, answers
 from tests.support.cluster import Cluster, Json, eventually

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.guarantees.hosts import Connection, Place, answers, kill_shoal
 from tests.support.cluster import Cluster, Json, eventually
 

@@ -61,9 +61,9 @@ WEB = {
 
 
 DEMO = """
-from shoal.demo.main import DEFAULT_CACHE as cache
-from shoal.demo.packages import download
-from shoal.demo.web_image import PACKAGES
+from shoal.tools.demo.main import DEFAULT_CACHE as cache
+from shoal.tools.demo.packages import download
+from shoal.tools.demo.web_image import PACKAGES
 download(["docker-registry"], cache)
 download(PACKAGES, cache, libraries=True)
 """

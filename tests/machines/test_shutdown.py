@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.demo.base_images import POSTGRES
+from shoal.tools.demo.base_images import POSTGRES
 from tests.machines.cluster import WAIT_SECONDS, from_wheel
 from tests.machines.group import Group
 from tests.machines.image import image

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.demo.base_images import POSTGRES, PYTHON, REDIS
+from shoal.tools.demo.base_images import POSTGRES, PYTHON, REDIS
 from tests.machines.cluster import WAIT_SECONDS
 from tests.machines.group import Group
 from tests.machines.image import bare_image
@@ -160,7 +160,7 @@ def test_the_shop_on_bare_machines(hosts: Group, tmp_path: Path) -> None:
     add, *deployment = steps()
     with internet(hosts, tmp_path), closing(at_the_computer(hosts, tmp_path)) as reader:
         print(reader.run(add))
-        follow(reader, between("$ shoal node ls", "$ python -m shoal.demo.offline"))
+        follow(reader, between("$ shoal node ls", "$ python -m shoal.tools.demo.offline"))
         for archive in (image.archive() for image in STAND_INS):
             hosts.each(lambda machine, archive=archive: machine.put(archive, "/var/tmp/image.tar"))
             hosts.run("shoal image load --input /var/tmp/image.tar")

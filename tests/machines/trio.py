@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from shoal.demo.base_images import POSTGRES
+from shoal.tools.demo.base_images import POSTGRES
 from tests.machines.cluster import WAIT_SECONDS, from_wheel, joining
 from tests.machines.group import Group
 from tests.machines.image import SOURCE, Image, image

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from threading import Thread
 
-from shoal.playground.layout import CLIENT
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT
+from shoal.tools.playground.playground import Playground
 from tests.manual.blocks import ROOT, Block
 from tests.support.cluster import OUT_OF_SEQUENCE
 

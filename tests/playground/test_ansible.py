@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.support import ssh
 from tests.support.autolock import locked_on_disk
 from tests.support.cluster import Cluster, eventually, playground

@@ -10,7 +10,7 @@ from cryptography import x509
 
 from cluster.pki.identity import parse_join_token
 from cluster.pki.root_ca import vouched_for
-from shoal.playground.layout import CLIENT, REGISTRY_NAME
+from shoal.tools.playground.layout import CLIENT, REGISTRY_NAME
 from tests.guarantees.hosts import manager_pid
 from tests.support.cfssl import PATH, CertificateAuthority, pem
 from tests.support.cluster import Cluster, Json, eventually, playground

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from shoal.playground.layout import CLIENT_ADDRESS
+from shoal.tools.playground.layout import CLIENT_ADDRESS
 from tests.manual.blocks import block
 from tests.manual.reader import at_a_host
 from tests.support.certificates import certificate

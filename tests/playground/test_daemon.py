@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.boxes import default_daemon
+from shoal.tools.playground.boxes import default_daemon
 from tests.guarantees.hosts import daemon_pid, manager_pid
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.leftovers import Leftovers

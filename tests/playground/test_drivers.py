@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from shoal.playground.layout import CLUSTER_SUBNET_LENGTH
+from shoal.tools.playground.layout import CLUSTER_SUBNET_LENGTH
 from tests.support.cluster import Cluster, Json, eventually
 
 pytestmark = pytest.mark.playground

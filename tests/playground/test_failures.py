@@ -11,7 +11,7 @@ import pytest
 
 from cluster.api.consistency import parse
 from shoal.client.engine.requests import Engine
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, Json, docker_cli, eventually, playground
 from tests.support.leader import leader
 from tests.support.registries import push_web, start

@@ -12,8 +12,8 @@ import pytest
 
 from bench.cluster import host_processes
 from cluster.errors import Unavailable
-from shoal.playground import processes, underlay
-from shoal.playground.layout import CLIENT, UNDERLAY
+from shoal.tools.playground import processes, underlay
+from shoal.tools.playground.layout import CLIENT, UNDERLAY
 from tests.manual.blocks import block
 from tests.manual.reader import at_a_host
 from tests.support.cluster import Cluster, Json, eventually, playground

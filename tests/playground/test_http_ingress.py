@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Unavailable
-from shoal.playground.layout import CLIENT, CLIENT_ADDRESS, CLUSTER_GATEWAY
+from shoal.tools.playground.layout import CLIENT, CLIENT_ADDRESS, CLUSTER_GATEWAY
 from tests.manual.blocks import block
 from tests.manual.reader import at_a_host
 from tests.support.acme_server import CADDY, DIRECTORY, AcmeServer
@@ -314,7 +314,7 @@ def test_an_update_fails_no_request_while_the_leader_dies(cluster: Cluster) -> N
 def loaded(cluster: Cluster, *hosts: str) -> Iterator[dict[str, Any]]:
     """Steady requests for the host name `web` through these nodes; in the end, what became of them all."""
     urls = [f"http://{cluster.address(host)}/" for host in hosts]
-    command = [sys.executable, "-m", "shoal.demo.load", "--rate", "30", *urls]
+    command = [sys.executable, "-m", "shoal.tools.demo.load", "--rate", "30", *urls]
     load = cluster.playground.popen(CLIENT, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert load.stdout is not None
     assert load.stdout.readline() == "started\n"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, eventually
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, PASSWORD, USER, push

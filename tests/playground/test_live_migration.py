@@ -12,7 +12,7 @@ from typing import IO
 
 import pytest
 
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, Json, eventually
 from tests.support.criu import CRIU, WORKS
 from worker.runtime.spawn import find

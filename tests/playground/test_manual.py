@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.layout import CLIENT, CLIENT_ADDRESS
+from shoal.tools.playground.layout import CLIENT, CLIENT_ADDRESS
 from tests.manual.blocks import ROOT, TUTORIAL, Block, blocks, pages
 from tests.manual.images import WEB_SERVER, image
 from tests.manual.places import named

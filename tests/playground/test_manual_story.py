@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.layout import CLIENT, CLIENT_ADDRESS
+from shoal.tools.playground.layout import CLIENT, CLIENT_ADDRESS
 from tests.manual.blocks import ROOT, block
 from tests.manual.images import WEB_SERVER, image
 from tests.manual.reader import Reader, at_a_host

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from shoal.migrate.folder import save
-from shoal.migrate.reading import Answers
-from shoal.migrate.swarm import portable
+from shoal.tools.migrate.folder import save
+from shoal.tools.migrate.reading import Answers
+from shoal.tools.migrate.swarm import portable
 from tests.fakes.docker_manager import STORE, changes, journal, write
 from tests.manual.blocks import block
 from tests.manual.reader import at_a_host

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import Unavailable
-from shoal.playground.nat import private_address
+from shoal.tools.playground.nat import private_address
 from tests.manual.blocks import block
 from tests.manual.reader import at_a_host
 from tests.support.cluster import Cluster, eventually, playground

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, eventually
 
 pytestmark = pytest.mark.playground
@@ -144,7 +144,7 @@ def test_scaling_under_load_fails_no_request(cluster: Cluster, web_image: str) -
     for host in cluster.hosts:
         answered(cluster, host, 8084)
     urls = [f"http://{cluster.address(host)}:8084/" for host in cluster.hosts]
-    command = [sys.executable, "-m", "shoal.demo.load", "--rate", "40", *urls]
+    command = [sys.executable, "-m", "shoal.tools.demo.load", "--rate", "40", *urls]
     load = cluster.playground.popen(CLIENT, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     with load:
         assert load.stdout is not None
@@ -178,7 +178,7 @@ def test_an_update_under_load_fails_no_request(cluster: Cluster, web_image: str)
     for host in cluster.hosts:
         answered(cluster, host, 8085)
     urls = [f"http://{cluster.address(host)}:8085/" for host in cluster.hosts]
-    command = [sys.executable, "-m", "shoal.demo.load", "--rate", "40", *urls]
+    command = [sys.executable, "-m", "shoal.tools.demo.load", "--rate", "40", *urls]
     load = cluster.playground.popen(CLIENT, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     with load:
         assert load.stdout is not None

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.manual.blocks import block
 from tests.support import ssh
 from tests.support.cluster import Cluster, eventually, playground

@@ -9,9 +9,9 @@ import pytest
 
 from bench import idle_connections
 from bench.cluster import host_processes
-from shoal.demo import web_image
-from shoal.demo.main import DEFAULT_CACHE
-from shoal.playground.layout import CLIENT
+from shoal.tools.demo import web_image
+from shoal.tools.demo.main import DEFAULT_CACHE
+from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, Json, eventually
 from tests.support.leader import leader
 from tests.support.remains import end_daemon
@@ -52,7 +52,7 @@ def under_load(
     happened to connections that were kept open."""
     urls = [f"http://{cluster.address(host)}:{port}/" for host in cluster.hosts]
     commands = [
-        [sys.executable, "-m", "shoal.demo.load", "--rate", "30", *urls],
+        [sys.executable, "-m", "shoal.tools.demo.load", "--rate", "30", *urls],
         [sys.executable, "-m", "bench.held_connections", str(HELD), *urls],
     ]
     started = [

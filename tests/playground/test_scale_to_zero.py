@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.extensions.autoscaling import CONNECTIONS, DOWN_AFTER, MAX, MIN
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, eventually
 from tests.support.leader import leader
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 from tests.apps.stack import Shop
 from tests.apps.stores import DB
 from tests.manual.blocks import ROOT, TUTORIAL, blocks

@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 from shoal.cli.main import main
-from shoal.upgrade.machine import Checked
+from shoal.tools.upgrade.machine import Checked
 from tests.guarantees.hosts import daemon_pid, manager_pid
 from tests.support import released_state
 from tests.support.cluster import Cluster, Json, eventually
@@ -163,7 +163,7 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
             assert status == 0, f"{line}: {said}"
 
     (wheel := folder / "shoal.whl").touch()
-    with mock.patch("shoal.upgrade.machine.check", return_value=Checked()):  # these hosts have no sshd
+    with mock.patch("shoal.tools.upgrade.machine.check", return_value=Checked()):  # these hosts have no sshd
         status, said = typed(old, capfd, "upgrade", "--dry-run", str(wheel))
     assert status == 0, said
     if old.release == THIRD:
@@ -178,7 +178,7 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
 def check_way_back(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder: Path) -> None:
     """Check that `shoal upgrade` names all that the release would pass over, and nothing else."""
     checked = Checked(2) if old.release == SECOND else Checked(3, version=VERSIONS[old.release])
-    with mock.patch("shoal.upgrade.machine.check", return_value=checked):
+    with mock.patch("shoal.tools.upgrade.machine.check", return_value=checked):
         status, said = typed(old, capfd, "upgrade", "--dry-run", str(folder / "shoal.whl"))
     assert (status, "--allow-unprotected" in said) == (1, True), said
     named = {each[1] for each in re.finditer(r"^  ([\w ]+): ", said, re.MULTILINE)}

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 
 INCLUDED = "git,sudo"
 """What its reader has; minbase has nothing else but what apt needs."""

@@ -5,8 +5,8 @@ import time
 from pathlib import Path
 
 from cluster.pki.identity import create_root_ca
-from shoal.playground.layout import CLIENT, REGISTRY_NAME
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT, REGISTRY_NAME
+from shoal.tools.playground.playground import Playground
 from tests.support.cluster import eventually
 
 CADDY = Path(sys.prefix, "tools", "caddy", "bin", "caddy")

@@ -14,10 +14,10 @@ import requests
 from docker import DockerClient
 from docker.errors import APIError, NotFound
 
-from shoal.playground.boxes import default_daemon
-from shoal.playground.formation import wait_ready
-from shoal.playground.layout import CLIENT, Settings
-from shoal.playground.playground import Playground
+from shoal.tools.playground.boxes import default_daemon
+from shoal.tools.playground.formation import wait_ready
+from shoal.tools.playground.layout import CLIENT, Settings
+from shoal.tools.playground.playground import Playground
 
 T = TypeVar("T")
 Json = dict[str, Any]

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from cluster.errors import Unavailable
 from netplane.relays import http_proxy
-from shoal.demo.main import DEFAULT_CACHE
-from shoal.demo.packages import download, unpack
-from shoal.playground.boxes import base_environment, default_daemon
+from shoal.tools.demo.main import DEFAULT_CACHE
+from shoal.tools.demo.packages import download, unpack
+from shoal.tools.playground.boxes import base_environment, default_daemon
 
 
 @contextmanager

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from shoal.playground.layout import CLIENT, CLIENT_ADDRESS
+from shoal.tools.playground.layout import CLIENT, CLIENT_ADDRESS
 from tests.support.certificates import certificate
 from tests.support.cluster import Cluster, eventually
 

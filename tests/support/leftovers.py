@@ -12,6 +12,7 @@ _PROCESSES = (
     "crun",
     "shoald",
     "shoal.playground",
+    "shoal.tools.playground",
     "-m manager",
     "docker-registry",
     "nginx",

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from shoal.playground.layout import CLIENT
+from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster
 
 URL = "http://127.0.0.1:9090/api/v1"

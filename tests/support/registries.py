@@ -4,10 +4,10 @@ import sys
 import time
 from pathlib import Path
 
-from shoal.demo import registry, web_image
-from shoal.demo.main import DEFAULT_CACHE
-from shoal.playground.layout import CLIENT, REGISTRY_NAME
-from shoal.playground.playground import Playground
+from shoal.tools.demo import registry, web_image
+from shoal.tools.demo.main import DEFAULT_CACHE
+from shoal.tools.playground.layout import CLIENT, REGISTRY_NAME
+from shoal.tools.playground.playground import Playground
 
 OPEN = registry.ADDRESS
 LOCKED = f"{REGISTRY_NAME}:5001"
@@ -40,7 +40,7 @@ def start(playground: Playground) -> None:
 
 def push(playground: Playground, archive: Path, reference: str) -> str:
     """Push an archive to the open registry from the client namespace; returns the manifest's digest."""
-    command = [sys.executable, "-m", "shoal.demo.push", str(archive), reference]
+    command = [sys.executable, "-m", "shoal.tools.demo.push", str(archive), reference]
     done = playground.run(CLIENT, command)
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()

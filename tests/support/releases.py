@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from shoal.install.collisions import PACKAGES
+from shoal.tools.install.collisions import PACKAGES
 from tests.support.cluster import Cluster, playground
 
 FIRST, SECOND, THIRD = RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd")

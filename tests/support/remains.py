@@ -4,7 +4,7 @@ import sys
 
 import msgspec
 
-from shoal.playground.supervisor import DaemonStatus
+from shoal.tools.playground.supervisor import DaemonStatus
 from tests.support.cluster import Cluster, eventually
 
 LOOK = """

@@ -3,8 +3,8 @@
 import sys
 from pathlib import Path
 
-from shoal.playground.layout import CLIENT, REGISTRY_NAME
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import CLIENT, REGISTRY_NAME
+from shoal.tools.playground.playground import Playground
 from tests.support.cluster import eventually
 
 RCLONE = Path(sys.prefix, "tools", "rclone", "bin", "rclone")

@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from shoal.playground.boxes import default_daemon
+from shoal.tools.playground.boxes import default_daemon
 
 _SOURCE = Path(__file__).with_name("clock.c")
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 from aiohttp import web
 
-from shoal.demo.registry import ADDRESS
-from shoal.playground.layout import CLIENT
+from shoal.tools.demo.registry import ADDRESS
+from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.images import busybox_rootfs
 from tests.support.layers import MadeImage, make_image, make_tar, member

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from shoal.playground.playground import Playground
+from shoal.tools.playground.playground import Playground
 
 _PREPARE = """\
 set -eu

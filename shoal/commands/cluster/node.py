@@ -41,7 +41,7 @@ def add(
     USER is root, or may use sudo. If this client uses no cluster yet, the first machine creates one, and
     later commands go there. Machines that are already in the cluster stay as they are.
     """
-    from shoal.provision import adding  # other commands don't wait for it
+    from shoal.tools.provision import adding  # other commands don't wait for it
 
     adding.add(session, hosts, manager, advertise_addr, new_cluster)
 

@@ -34,7 +34,7 @@ def dial_stdio(session: Session) -> None:
 @system.command()
 def digest() -> None:
     """Print a digest of this installation's code, by which `shoal node add` knows its own."""
-    from shoal.provision import wheel
+    from shoal.tools.provision import wheel
 
     print_line(wheel.digest(wheel.code()))
 

@@ -37,7 +37,7 @@ T = TypeVar("T")
 def updated(spec: ServiceSpec, flags: Flags, environment: Mapping[str, str]) -> ServiceSpec:
     """Return the spec that `service update` posts: `spec` changed by the flags that were given.
 
-    In `flags`, what is added has ids (see shoal.commands.services.references), as have networks that are taken away.
+    In `flags`, what is added has ids (see references.py), as have networks that are taken away.
 
     Raises:
         InvalidArgument: a flag does not fit the service, or another flag.

@@ -93,7 +93,7 @@ class NodeExaminer:
     async def _findings(self) -> tuple[NodeFinding, ...]:
         """Of a process of its own, so that tasks and the session don't wait for it."""
         looking = await asyncio.create_subprocess_exec(
-            *("nice", "-n", "10", *python("shoal.doctor.report", *self._place)),
+            *("nice", "-n", "10", *python("shoal.tools.doctor.report", *self._place)),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,

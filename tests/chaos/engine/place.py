@@ -7,9 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from shoal.demo import registry
-from shoal.demo.main import DEFAULT_CACHE
-from shoal.playground.layout import CLIENT
+from shoal.tools.demo import registry
+from shoal.tools.demo.main import DEFAULT_CACHE
+from shoal.tools.playground.layout import CLIENT
 from tests.chaos.engine.clients import CONTENT, LAYER, OWNER, TIMEOUT, VOLUME, packed
 from tests.chaos.wire import Api
 from tests.support.cluster import Cluster, playground

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from netplane.kernel import links, netns
-from shoal.doctor import inspection as look_module
-from shoal.doctor import listening
-from shoal.doctor.inspection import look
-from shoal.doctor.machine import Place
+from shoal.tools.doctor import inspection as look_module
+from shoal.tools.doctor import listening
+from shoal.tools.doctor.inspection import look
+from shoal.tools.doctor.machine import Place
 
 pytestmark = pytest.mark.host
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from shoal.doctor import trials
-from shoal.doctor.kernel import TRIALS
-from shoal.doctor.trials import leftovers
+from shoal.tools.doctor import trials
+from shoal.tools.doctor.kernel import TRIALS
+from shoal.tools.doctor.trials import leftovers
 
 pytestmark = pytest.mark.host
 

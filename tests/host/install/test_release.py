@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.install import release
+from shoal.tools.install import release
 
 pytestmark = pytest.mark.host
 
@@ -22,7 +22,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_the_copy_runs_by_itself_and_copies_itself_as_the_same(copy: Path, tmp_path: Path) -> None:
-    program = "import shoal, sys; from shoal.install import release; from pathlib import Path; "
+    program = "import shoal, sys; from shoal.tools.install import release; from pathlib import Path; "
     program += "print(shoal.__file__); print(release.make(Path(sys.argv[1])).name)"
     command = [copy / "bin/python", "-I", "-c", program, tmp_path]
     place, name = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()

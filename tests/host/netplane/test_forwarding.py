@@ -84,7 +84,7 @@ class Between:
         return [address for address in (FOUR, SIX) if self.routes(address)]
 
     def doctor(self) -> str:
-        return self._call("shoal.doctor.host_traffic", "traffic_obstacles")
+        return self._call("shoal.tools.doctor.host_traffic", "traffic_obstacles")
 
     def put_back(self) -> str:
         self.host.kill_plane()

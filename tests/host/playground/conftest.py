@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground.layout import Settings
-from shoal.playground.playground import Playground
+from shoal.tools.playground.layout import Settings
+from shoal.tools.playground.playground import Playground
 
 STANDIN = (sys.executable, str(Path(__file__).with_name("standin.py")))
 

@@ -4,8 +4,8 @@ import os
 import subprocess
 from pathlib import Path
 
-from shoal.playground import cgroups, processes
-from shoal.playground.layout import Layout
+from shoal.tools.playground import cgroups, processes
+from shoal.tools.playground.layout import Layout
 
 
 def snapshot() -> dict[str, set[str]]:

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from shoal.playground import formation
-from shoal.playground.boxes import default_daemon
-from shoal.playground.layout import Settings
-from shoal.playground.playground import Playground
+from shoal.tools.playground import formation
+from shoal.tools.playground.boxes import default_daemon
+from shoal.tools.playground.layout import Settings
+from shoal.tools.playground.playground import Playground
 from tests.host.playground import remains
 
 pytestmark = [pytest.mark.host, pytest.mark.playground]

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import Conflict, NotFound
-from shoal.playground import cgroups
-from shoal.playground.playground import Playground
+from shoal.tools.playground import cgroups
+from shoal.tools.playground.playground import Playground
 from tests.host.playground.conftest import settings
 
 pytestmark = pytest.mark.host

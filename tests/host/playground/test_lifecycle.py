@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
-from shoal.playground import processes
-from shoal.playground.condition import Condition
-from shoal.playground.playground import Playground
+from shoal.tools.playground import processes
+from shoal.tools.playground.condition import Condition
+from shoal.tools.playground.playground import Playground
 from tests.host.playground import remains
 from tests.host.playground.conftest import STANDIN, settings
 

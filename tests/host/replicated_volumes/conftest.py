@@ -2,8 +2,8 @@
 
 import pytest
 
-from shoal.install.remains import unmount_below
-from shoal.playground.namespaces import MS_SHARED
+from shoal.tools.install.remains import unmount_below
+from shoal.tools.playground.namespaces import MS_SHARED
 from tests.host.replicated_volumes.nodes import Node
 from worker.syscalls import MS_BIND, mount
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from shoal.playground.layout import CLIENT, REGISTRY_NAME
+from shoal.tools.playground.layout import CLIENT, REGISTRY_NAME
 from tests.playground.clients.coverage import covers
 from tests.support.cfssl import PATH
 from tests.support.cluster import Cluster, Json, eventually, playground

@@ -8,7 +8,7 @@ import pytest
 from bench import compare, nomad, peer
 from bench.report import spread
 from cluster.errors import ShoalError
-from shoal.playground.layout import Host
+from shoal.tools.playground.layout import Host
 
 
 def test_a_run_replaces_the_figures_and_keeps_the_prose() -> None:

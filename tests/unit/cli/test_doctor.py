@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from cluster.protocol.diagnosis import NodeFinding
 from shoal import needs
-from shoal.doctor.machine import Machine
+from shoal.tools.doctor.machine import Machine
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.doctor.samples import WHOLE, deafen, healthy
@@ -73,7 +73,7 @@ def test_a_shoald_that_runs_here_is_asked_what_only_it_knows(
     known = {"Area": "other software", "Subject": "network", "Level": "note", "Detail": "somebody changes it"}
     engine.on("GET", "/shoal/node/findings", [known])
     seen = Machine(tried=WHOLE, shoald=str(tmp_path / "e.sock"), clock=False)
-    monkeypatch.setattr("shoal.doctor.inspection.look", lambda: seen)
+    monkeypatch.setattr("shoal.tools.doctor.inspection.look", lambda: seen)
     lines = run("doctor").out.splitlines()
     assert lines[lines.index("other software") + 1] == "  ! network           somebody changes it"
     assert "resources" in lines
@@ -95,7 +95,7 @@ def test_a_shoald_that_runs_here_is_asked_what_only_it_knows(
 def test_the_last_line_is_the_verdict(
     monkeypatch: pytest.MonkeyPatch, run: Run, machine: Machine, status: int, words: str
 ) -> None:
-    monkeypatch.setattr("shoal.doctor.inspection.look", lambda: machine)
+    monkeypatch.setattr("shoal.tools.doctor.inspection.look", lambda: machine)
     result = run("doctor")
     assert result.status == status
     assert result.out.splitlines()[-1].startswith(words)

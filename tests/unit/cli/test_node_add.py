@@ -13,8 +13,8 @@ import pytest
 
 from cluster.errors import ShoalError
 from shoal.client.engine.ssh import Destination
-from shoal.provision import decide, machine, wheel
-from shoal.provision.decide import Survey
+from shoal.tools.provision import decide, machine, wheel
+from shoal.tools.provision.decide import Survey
 
 
 def state(name: str, node: str = "") -> dict[str, str]:
@@ -152,7 +152,9 @@ def test_a_release_that_cannot_start_is_found(python: str, broken: list[str], tm
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/python").symlink_to(python)
     script = (
-        (wheel.HOME / "shoal/provision/survey.sh").read_text().replace("/opt/shoal/current", str(tmp_path))
+        (wheel.HOME / "shoal/tools/provision/survey.sh")
+        .read_text()
+        .replace("/opt/shoal/current", str(tmp_path))
     )
     said = subprocess.check_output(["sh", "-c", script, "sh", str(tmp_path / "e.sock"), ""], text=True)
     assert [line for line in said.splitlines() if line.startswith("broken")] == broken
@@ -178,7 +180,7 @@ def test_a_socket_counts_as_another_engines_only_while_that_listens(tmp_path: Pa
         (programs / name).symlink_to(str(shutil.which(name)))
 
     def found() -> list[str]:
-        command = ["/bin/sh", str(wheel.HOME / "shoal/provision/survey.sh"), str(path), ""]
+        command = ["/bin/sh", str(wheel.HOME / "shoal/tools/provision/survey.sh"), str(path), ""]
         return subprocess.check_output(command, env={"PATH": str(programs)}, text=True).split()
 
     with socket.socket(socket.AF_UNIX) as listener:

@@ -7,7 +7,7 @@ import pytest
 from cluster.extensions.registry import OPTIONS
 from cluster.objects.formats import Format
 from shoal.earlier.older_managers import introduced
-from shoal.upgrade import machine
+from shoal.tools.upgrade import machine
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
 

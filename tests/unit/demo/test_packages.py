@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping
 import pytest
 
 from cluster.errors import Unavailable
-from shoal.demo.packages import Package, choose, parse
+from shoal.tools.demo.packages import Package, choose, parse
 
 DEBIAN_13 = """\
 Package: nginx

@@ -8,9 +8,9 @@ import pytest
 from rich.console import Console
 
 from cluster.errors import Conflict
-from shoal.demo import main
-from shoal.demo.steps import MADE_BY
-from shoal.playground.layout import Layout, Settings
+from shoal.tools.demo import main
+from shoal.tools.demo.steps import MADE_BY
+from shoal.tools.playground.layout import Layout, Settings
 
 
 def settle(directory: Path, made_by: str) -> Path:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from cluster.errors import Unavailable
-from shoal.demo.waiting import StepFailed, wait
+from shoal.tools.demo.waiting import StepFailed, wait
 
 
 class Clock:

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeDiagnosis, NodeReport
 from cluster.seams import MILLISECOND
-from shoal.doctor import kernel
+from shoal.tools.doctor import kernel
 
 WHOLE = dict.fromkeys(kernel.TRIALS, "")
 MTU = 1500

@@ -5,10 +5,10 @@ from ipaddress import ip_network
 import pytest
 
 from cluster.objects.claims import Use, at
-from shoal.doctor.addresses import addresses
-from shoal.doctor.findings import Level
-from shoal.doctor.machine import Machine
-from shoal.provision import overlaps
+from shoal.tools.doctor.addresses import addresses
+from shoal.tools.doctor.findings import Level
+from shoal.tools.doctor.machine import Machine
+from shoal.tools.provision import overlaps
 
 OVERLAY = "sho0123456789"
 

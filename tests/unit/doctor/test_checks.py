@@ -3,12 +3,12 @@
 import pytest
 
 from shoal import needs
-from shoal.doctor import kernel
-from shoal.doctor.checks import examine
-from shoal.doctor.findings import Finding, Level, fit
-from shoal.doctor.machine import Machine, ManagerProcess, Obstacle
-from shoal.doctor.trials import ON_OVERLAY
-from shoal.doctor.trials.catalogue import TRIALS
+from shoal.tools.doctor import kernel
+from shoal.tools.doctor.checks import examine
+from shoal.tools.doctor.findings import Finding, Level, fit
+from shoal.tools.doctor.machine import Machine, ManagerProcess, Obstacle
+from shoal.tools.doctor.trials import ON_OVERLAY
+from shoal.tools.doctor.trials.catalogue import TRIALS
 from tests.unit.doctor.samples import WHOLE
 
 

@@ -4,8 +4,8 @@ from msgspec.structs import replace
 
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeFinding
 from cluster.seams import SECOND
-from shoal.doctor.cluster import Problem, judge, names, tried
-from shoal.doctor.findings import Level
+from shoal.tools.doctor.cluster import Problem, judge, names, tried
+from shoal.tools.doctor.findings import Level
 from tests.unit.doctor.samples import change, deafen, healthy
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.install import collisions
+from shoal.tools.install import collisions
 
 
 @pytest.fixture

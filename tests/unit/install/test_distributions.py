@@ -9,7 +9,7 @@ import pytest
 
 from setup import deb
 from shoal import needs
-from shoal.install import commands, release
+from shoal.tools.install import commands, release
 
 
 @pytest.fixture

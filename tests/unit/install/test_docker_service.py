@@ -8,7 +8,7 @@ import pytest
 
 from cluster.errors import Conflict
 from shoal.daemon.settings.config import DaemonConfig
-from shoal.install import docker_service, service
+from shoal.tools.install import docker_service, service
 
 ROLE = Path(__file__).parents[3] / "ansible/roles/shoal"
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from shoal import needs
-from shoal.install import commands, release, service
+from shoal.tools.install import commands, release, service
 
 
 @pytest.mark.parametrize(

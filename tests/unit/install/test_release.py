@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.install import release
+from shoal.tools.install import release
 
 
 def test_the_release_in_use_and_the_one_before_stay(tmp_path: Path) -> None:

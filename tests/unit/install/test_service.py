@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from shoal.install import remains, service
+from shoal.tools.install import remains, service
 
 ROLE = Path(__file__).parents[3] / "ansible/roles/shoal/templates/shoald.service.j2"
 

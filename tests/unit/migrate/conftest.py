@@ -10,7 +10,7 @@ import pytest
 
 from shoal.cli.main import main
 from shoal.client.engine.requests import Json
-from shoal.migrate.reading import Answers
+from shoal.tools.migrate.reading import Answers
 from tests.fakes.engine_api import Call, FakeEngine, serve
 
 Run = Callable[..., "Result"]
@@ -27,7 +27,7 @@ class Result:
 
 @pytest.fixture
 def recorded() -> Answers:
-    """Eleven services of all kinds, read from a swarm of dockerd's by `shoal.migrate.reading`."""
+    """Eleven services of all kinds, read from a swarm of dockerd's by `shoal.tools.migrate.reading`."""
     return Answers(**json.loads((Path(__file__).parent / "dockerd-29.json").read_text()))
 
 
@@ -148,7 +148,7 @@ def run(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Run:
     """Run `shoal migrate` in the new cluster, with the old one as its source."""
-    monkeypatch.setattr("shoal.migrate.cutover.STABLE_SECONDS", 0.0)
+    monkeypatch.setattr("shoal.tools.migrate.cutover.STABLE_SECONDS", 0.0)
     monkeypatch.setenv("SHOAL_MIGRATE_FROM", f"unix://{tmp_path / 'old.sock'}")
 
     def call(*words: str) -> Result:

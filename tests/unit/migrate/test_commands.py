@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.migrate.pausing import is_paused
+from shoal.tools.migrate.pausing import is_paused
 from tests.unit.migrate.conftest import FakeCluster, Run, replicas
 
 

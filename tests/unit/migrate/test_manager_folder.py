@@ -9,13 +9,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
-from shoal.migrate.manager_folder import secretbox
-from shoal.migrate.manager_folder.journal import entries
-from shoal.migrate.manager_folder.reading import read
-from shoal.migrate.manager_folder.sealed import unsealed
-from shoal.migrate.manager_folder.wire import Damaged, fields
-from shoal.migrate.reading import Answers
-from shoal.migrate.swarm import portable
+from shoal.tools.migrate.manager_folder import secretbox
+from shoal.tools.migrate.manager_folder.journal import entries
+from shoal.tools.migrate.manager_folder.reading import read
+from shoal.tools.migrate.manager_folder.sealed import unsealed
+from shoal.tools.migrate.manager_folder.wire import Damaged, fields
+from shoal.tools.migrate.reading import Answers
+from shoal.tools.migrate.swarm import portable
 from tests.fakes.docker_manager import STORE, changes, field, journal, snapshot, write
 from tests.unit.migrate.conftest import Run
 

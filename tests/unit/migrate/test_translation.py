@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
 from shoal.client.engine.requests import Json
-from shoal.migrate import folder, order
-from shoal.migrate.pausing import is_paused, paused, resumed
-from shoal.migrate.reading import Answers
-from shoal.migrate.secret_values import places
-from shoal.migrate.swarm import Swarm, portable
+from shoal.tools.migrate import folder, order
+from shoal.tools.migrate.pausing import is_paused, paused, resumed
+from shoal.tools.migrate.reading import Answers
+from shoal.tools.migrate.secret_values import places
+from shoal.tools.migrate.swarm import Swarm, portable
 
 
 def test_nothing_names_the_old_clusters_ids(recorded: Answers) -> None:

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from shoal.playground.cgroups import Hierarchy, parse_mountinfo
+from shoal.tools.playground.cgroups import Hierarchy, parse_mountinfo
 
 DEBIAN_12 = """\
 22 27 0:20 / /sys rw,nosuid,nodev,noexec,relatime shared:7 - sysfs sysfs rw

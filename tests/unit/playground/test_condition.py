@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.playground.condition import Condition, check_quorum, explained, judge, to_type
-from shoal.playground.layout import USUAL_DIRECTORY, Layout, Settings
+from shoal.tools.playground.condition import Condition, check_quorum, explained, judge, to_type
+from shoal.tools.playground.layout import USUAL_DIRECTORY, Layout, Settings
 
 RUNNING = ("underlay", "client", "host1")
 

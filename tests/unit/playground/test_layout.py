@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument, NotFound
-from shoal.playground.layout import (
+from shoal.tools.playground.layout import (
     CLIENT_ADDRESS,
     CLUSTER_GATEWAY,
     MAX_HOSTS,

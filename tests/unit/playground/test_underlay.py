@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.playground import processes
-from shoal.playground.underlay import Cut, load_cuts, mac_address, make_cuts, ruleset, save_cuts
+from shoal.tools.playground import processes
+from shoal.tools.playground.underlay import Cut, load_cuts, mac_address, make_cuts, ruleset, save_cuts
 
 HOSTS = st.sampled_from(["host1", "host2", "host3", "client"])
 

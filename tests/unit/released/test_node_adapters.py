@@ -30,9 +30,9 @@ from netplane.trace.model import Scene
 from netplane.trace.progress import Walk
 from shoal.daemon.metrics.containers import Used
 from shoal.daemon.metrics.counts import Counts
-from shoal.doctor import checks
-from shoal.playground import processes
-from shoal.playground.layout import Layout
+from shoal.tools.doctor import checks
+from shoal.tools.playground import processes
+from shoal.tools.playground.layout import Layout
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.engine import EngineRuntime, fake_engine
 from tests.fakes.registry import FakeRegistry
@@ -339,7 +339,7 @@ async def test_the_agents_parts_get_what_they_lacked() -> None:
 
 
 async def test_the_demo_waits_for_a_condition() -> None:
-    from shoal.demo.main import StepFailed, wait_for
+    from shoal.tools.demo.main import StepFailed, wait_for
 
     assert wait_for("ready", lambda: 1, timeout=60) >= 0
     with pytest.raises(StepFailed, match="never"):

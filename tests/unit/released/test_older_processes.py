@@ -15,8 +15,8 @@ from manager.settings import parse_settings
 from netplane.relays import ipv6
 from netplane.relays.http_proxy import HttpProxy
 from netplane.relays.supervisor import RelaySupervisor, end_all
-from shoal.doctor.listening import is_ours
-from shoal.playground.processes import parse_command_line
+from shoal.tools.doctor.listening import is_ours
+from shoal.tools.playground.processes import parse_command_line
 
 Start = Callable[..., "subprocess.Popen[bytes]"]
 FIRST, SECOND = ("-m",), ("-I", "/opt/shoal/cluster/children.py", "-m")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster import children, released
-from shoal.install.collisions import PACKAGES
+from shoal.tools.install.collisions import PACKAGES
 
 HOME = Path(released.__file__).parents[2]
 LINES = released.lines()

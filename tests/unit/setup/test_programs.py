@@ -19,10 +19,10 @@ from shoal import needs
 from shoal.daemon.backup.restic import Repository
 from shoal.daemon.backup.restic_process import ResticError
 from shoal.daemon.main import main
-from shoal.doctor.checks import tools
-from shoal.doctor.findings import Level
-from shoal.doctor.machine import Machine
-from shoal.install import commands
+from shoal.tools.doctor.checks import tools
+from shoal.tools.doctor.findings import Level
+from shoal.tools.doctor.machine import Machine
+from shoal.tools.install import commands
 from worker import host_support, node
 from worker.programs import programs as reported
 from worker.runtime import spawn

@@ -12,7 +12,7 @@ from shoal.cli.progress import wait_for_services
 from shoal.cli.session import Session
 from shoal.commands.stacks.rollback import rollback
 from shoal.stack.waiting import Waiter
-from shoal.top.screen import _why
+from shoal.tools.top.screen import _why
 
 
 def engine(mode: str, **explained: Any) -> Mock:

@@ -10,9 +10,9 @@ import pytest
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.objects.formats import NEWEST_FORMAT
 from cluster.values.version import VERSION
-from shoal.upgrade import machine
-from shoal.upgrade.commands import TIMEOUT_SECONDS, Cluster, run
-from shoal.upgrade.order import Machine
+from shoal.tools.upgrade import machine
+from shoal.tools.upgrade.commands import TIMEOUT_SECONDS, Cluster, run
+from shoal.tools.upgrade.order import Machine
 
 WORKER, LEADER = Machine("1", "host2", "192.0.2.12", "worker"), Machine("2", "host1", "192.0.2.11", "leader")
 

@@ -1,0 +1,31 @@
+"""`python -m shoal.tools.doctor.report DATA_ROOT CLUSTER_PORT DATA_PORT [RUN_DIR]` prints findings as JSON.
+
+shoald runs it as a process of its own: it can be ended when it takes too long, and shoald goes on meanwhile.
+"""
+
+import sys
+from pathlib import Path
+
+import msgspec
+
+from cluster.protocol.diagnosis import NodeFinding
+from shoal.tools.doctor.checks import examine
+from shoal.tools.doctor.findings import Level
+from shoal.tools.doctor.inspection import look
+from shoal.tools.doctor.machine import Place
+
+
+def findings(place: Place) -> list[NodeFinding]:
+    """Check this machine, and return the findings that are not OK."""
+    names = NodeFinding.__struct_fields__
+    return [
+        NodeFinding(**{name: getattr(found, name) for name in names})
+        for found in examine(look(place))
+        if found.level is not Level.OK
+    ]
+
+
+if __name__ == "__main__":
+    root, cluster_port, data_port, *run_dir = sys.argv[1:]
+    found = findings(Place(Path(root), (), int(cluster_port), int(data_port), *map(Path, run_dir)))
+    sys.stdout.buffer.write(msgspec.json.encode(found))

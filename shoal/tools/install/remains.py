@@ -1,0 +1,109 @@
+"""This module finds and removes the kernel state that a stopped shoald leaves for its containers."""
+
+import contextlib
+import os
+import re
+import shutil
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+from cluster.networks import encryption
+from cluster.volumes import tunnels
+from netplane.errors import NetworkError
+from netplane.firewalls.inspection import close_up
+from netplane.kernel import host_sysctls, links, routing, tunnel_links
+from netplane.kernel.libnftables import LibNftables
+from netplane.kernel.storage import Storage
+from netplane.networks.drivers import bridge
+from netplane.relays.datagrams import REDIRECT_SUBNET
+from netplane.relays.supervisor import end_all
+from shoal.cli.output import say
+from shoal.daemon.settings.config import DaemonConfig
+from shoal.tools.playground import cgroups
+from worker import syscalls
+from worker.docker_root import DockerRoot
+from worker.runtime.mounts.copy_up import MIRROR
+
+_LINKS = re.compile(r"sh[bdopvwx][0-9a-f]{10}[0-9a-fp]*|shs[0-9a-f]{6}(?:e[0-9]{1,5}|v)")
+"""Names that netplane makes up: the kind, and a digest of the network or sandbox."""
+_ALIAS = "shoal:"
+_TABLES = re.compile(r"table (\w+ (?:shoal|shoal_encryption|shoal_volumes))$", re.MULTILINE)
+
+
+def running(config: DaemonConfig) -> bool:
+    """Return whether containers run."""
+    return any(_processes(config))
+
+
+def _processes(config: DaemonConfig) -> Iterator[int]:
+    for group in cgroups.remaining(config.container_cgroup.strip("/")):
+        for file in group.rglob("cgroup.procs"):
+            yield from map(int, file.read_text().split())
+
+
+def remove(config: DaemonConfig) -> None:
+    """End what still runs in containers; remove mounts, devices, packet rules, cgroups, the run directory.
+
+    The host's sysctls are put back before the rules go, which guard its forwarding.
+    """
+    for process in _processes(config):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(process, signal.SIGKILL)
+    data, run = Path(config.data_root).absolute(), Path(config.exec_root).absolute()
+    end_all(run / "network")
+    named = {network.bridge for network in Storage(data / "network", run / "network").load_networks()}
+    _stop_sync_volumes(data)
+    unmount_below(run)
+    unmount_below(data)
+    DockerRoot(data).hide()
+    links.delete_links(
+        [
+            link.name
+            for link in links.list_links().values()
+            if link.name in named | {bridge.DEFAULT_DEVICE}
+            or _LINKS.fullmatch(link.name)
+            or link.alias.startswith(_ALIAS)
+        ]
+    )
+    routing.remove_all()
+    links.set_local_route(str(REDIRECT_SUBNET), there=False)
+    for subnet in (encryption.TUNNELS, tunnels.TUNNELS):
+        with contextlib.suppress(NetworkError):  # the kernel has no IPv6
+            tunnel_links.refuse_rest(refuse=False, subnet=subnet)
+    for note in host_sysctls.put_back(run / "network"):
+        say(note)
+    rules = LibNftables()
+    try:
+        for table in _TABLES.findall(rules.list("tables")):
+            rules.run(f"delete table {table}\n")
+    finally:
+        rules.close()
+    close_up()
+    cgroups.remove(config.container_cgroup.strip("/"))
+    shutil.rmtree(run, ignore_errors=True)
+
+
+def _stop_sync_volumes(data: Path) -> None:
+    if marks := sorted(data.glob(f"volumes/*/{MIRROR}")):
+        from worker.sync_volumes.leftovers import stop_devices
+
+        stop_devices(each.parent for each in marks)
+
+
+def unmount_below(folder: Path) -> None:
+    """Undo every mount at or below a folder, the latest first."""
+    targets = mounts_below(Path("/proc/self/mountinfo").read_text(errors="surrogateescape"), folder)
+    for target in reversed(targets):
+        syscalls.unmount(target)
+
+
+def mounts_below(mountinfo: str, folder: Path) -> list[str]:
+    """Return the mount points at or below a folder, in the order of mountinfo (proc(5))."""
+    found = [_unescape(line.split()[4]) for line in mountinfo.splitlines()]
+    return [target for target in found if Path(target).is_relative_to(folder)]
+
+
+def _unescape(text: str) -> str:
+    """Blanks and the like stand there as octal numbers."""
+    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text)

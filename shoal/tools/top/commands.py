@@ -1,0 +1,54 @@
+"""`shoal top` shows the overview live, or prints it once."""
+
+import importlib.util
+import sys
+import time
+from functools import partial
+
+import click
+
+from cluster.errors import ShoalError
+from shoal.cli.output import print_line, say, say_lines
+from shoal.cli.session import Session, pass_session
+from shoal.commands.services.service import logs
+from shoal.tools.top.screen import Choice, Json, Style, draw
+
+_SECONDS = 2.0
+
+
+@click.command()
+@click.option("--once", is_flag=True, help="Print it once, without a live screen.")
+@pass_session
+def top(session: Session, once: bool) -> None:
+    """Show nodes, services and tasks live, with their resource usage and problems."""
+    live = not once and sys.stdin.isatty() and sys.stdout.isatty()
+    if live and importlib.util.find_spec("_curses") is None:
+        say("this Python has no curses, so the overview is printed once")
+        live = False
+    if not live:
+        for _ in range(2):  # what is used is the difference of two counts
+            _ask(session, Choice())
+            time.sleep(_SECONDS)
+        for line in draw(_ask(session, Choice()), Choice(row=-1), 10_000, 10_000):
+            if line.text and line.style is not Style.FAINT:
+                print_line(line.text)
+        return
+    from shoal.tools.top.terminal import show
+
+    choice = Choice()
+    while (wanted := show(partial(_ask, session), choice)) is not None:
+        name, choice = wanted
+        click.clear()
+        print_line("Ctrl-C goes back to the overview.", "")
+        try:
+            click.get_current_context().invoke(logs, name=name, follow=True, tail="100")
+        except KeyboardInterrupt:
+            pass
+        except ShoalError as error:  # a worker has no services' logs
+            say_lines(str(error))
+            click.pause("Any key goes back to the overview.")
+
+
+def _ask(session: Session, choice: Choice) -> Json:
+    found: Json = session.engine.get("/shoal/overview", service=choice.service or None)
+    return found

@@ -1,0 +1,261 @@
+"""This module has the command `shoal upgrade` and its loop over the machines."""
+
+import secrets
+import time
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple, get_args
+
+import click
+
+from cluster.errors import ShoalError
+from cluster.objects import AnyObject, StoreObject
+from cluster.objects.formats import Format
+from cluster.spec import ServiceSpec
+from cluster.values.version import shoal_version_in
+from shoal.cli.output import print_line, say, table
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Engine, Json, OlderEngine
+from shoal.client.typed import typed
+from shoal.tools.upgrade import machine
+from shoal.tools.upgrade.changes import Stored, changes
+from shoal.tools.upgrade.order import (
+    PATIENT_HEARTBEAT,
+    Machine,
+    Wait,
+    hasty_successor,
+    machines,
+    next_step,
+    of_managers,
+)
+from shoal.tools.upgrade.releases import Release, gone_back_to
+from shoal.tools.upgrade.unprotected import unprotected
+
+TIMEOUT_SECONDS = 120.0
+"""A machine may take this long to be healthy again after its upgrade."""
+_LOOK_SECONDS = 1.0
+_FORMAT = "/shoal/cluster/format"
+_WAY_BACK = (
+    "You can go back to the earlier release until you run `shoal cluster finalize`, which `shoal upgrade` "
+    "never does. Run it when all managers are upgraded and all is well: some new features wait for it."
+)
+_GOING_BACK = (
+    "This goes back to Shoal {}, without the fixes and guards that docs/reference/release-notes.md lists for "
+    "later releases."
+)
+_UNPROTECTED = "--allow-unprotected"
+
+
+@click.command()
+@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("nodes", metavar="[NODE]...", nargs=-1)
+@click.option("-l", "--login", default="", help="Log in by ssh as this user: root, or one with sudo.")
+@click.option("--dry-run", is_flag=True, help="Only show the order, obstacles, and what will differ.")
+@click.option(_UNPROTECTED, is_flag=True, help="Go back although passwords, expiries or policies end there.")
+@pass_session
+def upgrade(
+    session: Session,
+    file: Path,
+    nodes: tuple[str, ...],
+    login: str,
+    dry_run: bool,
+    allow_unprotected: bool = False,
+) -> None:
+    """Perform a rolling upgrade of the cluster to the release in FILE, one machine at a time.
+
+    FILE is a wheel, a source archive or a Debian package. Each machine gets it by ssh, at the address that
+    `docker node inspect` shows, and installs it; containers run on. The next one follows when the node is
+    back and all managers take part. At the first unhealthy one, the upgrade stops. Before the first is
+    changed, the release checks the daemon's settings on all of them.
+
+    There is a way back until you run `shoal cluster finalize`. Going back stops if the cluster has
+    settings that the earlier release does not know, and names them.
+    """
+    machine.installation(file)
+    engine, ids = session.engine, {session.node_id(name) for name in nodes}
+    plan = _look(engine, ids)
+    checks = {
+        each.name: machine.check(file, each.address, login) for each in plan.machines if not each.trouble
+    }
+    target = max((each.format for each in checks.values()), default=0)
+    status = _optional(engine, _FORMAT) or {}
+    obstacles = _refusal(target, status) or [
+        f"{name}: {line}" for name, each in checks.items() for line in each.obstacle.splitlines()
+    ]
+    earlier = _earlier_release(engine, checks.values())
+    back = earlier is not None or any(0 < target < node["Format"] for node in status.get("Nodes", ()))
+    name = earlier.version if earlier and target >= Format.THIRD else Format(target).release if back else ""
+    notes = ["", _GOING_BACK.format(name)] if back else _notes(engine)
+    if earlier and not obstacles and (lost := unprotected(_stored(engine), earlier)):
+        if allow_unprotected:
+            notes += _section("No longer in force", lost)
+        else:
+            obstacles = [
+                f"Shoal {name} does not know these settings: remove them, or add {_UNPROTECTED}",
+                *lost,
+            ]
+    older = _older_managers(engine, plan, target, status)
+    if (warning := hasty_successor(plan.machines, older)) and _heartbeat(engine) < PATIENT_HEARTBEAT:
+        notes = [warning, *notes]
+    way_back = [] if back or status.get("Finalized") else [_WAY_BACK]
+    if dry_run:
+        rows = [[each.name, each.address, each.role, each.trouble or "well"] for each in plan.machines]
+        table(["HOSTNAME", "ADDRESS", "ROLE", "STATE"], rows)
+        for line in (*_section("Managers", plan.managers.splitlines()), *_section("In the way", obstacles)):
+            print_line(line)
+        for line in () if back and obstacles else (*notes, *(["", *way_back] if way_back else [])):
+            print_line(line)
+        if obstacles:
+            raise ShoalError("this release would be refused")
+        return
+    if obstacles:
+        raise ShoalError(_stopped("", "\n".join(obstacles), ()))
+    for line in notes:
+        say(line)
+    key = session.engine.get("/swarm/unlockkey")["UnlockKey"]
+
+    def install(each: Machine) -> None:
+        say(f"{each.name}: {'going back' if back else 'upgrading'}")
+        machine.install(file, each.address, login)
+        if key and each.role != "worker":
+            with suppress(ShoalError):  # it did not restart; or it stays locked, which is seen
+                machine.unlock(key, each.address, login)
+
+    run(lambda: _look(session.engine, ids), install)
+    done = f"back at {name}" if back else "upgraded"
+    say(f"{done}: {', '.join(each.name for each in plan.machines)}")
+    for line in way_back:
+        say(line)
+
+
+class Cluster(NamedTuple):
+    """This snapshot of the cluster has the machines to upgrade, and any problem of its managers."""
+
+    machines: list[Machine]
+    managers: str
+
+
+def _look(engine: Engine, ids: Collection[str]) -> Cluster:
+    """`ids`: the nodes to upgrade; empty for all."""
+    found = machines(engine.get("/nodes"), _optional(engine, "/shoal/overview"))
+    wanted = [each for each in found if not ids or each.id in ids]
+    return Cluster(wanted, of_managers(engine.get("/shoal/cluster/health")))
+
+
+def _earlier_release(engine: Engine, checks: Iterable[machine.Checked]) -> Release | None:
+    """Return the release that was checked, if a node runs a later one."""
+    versions = {each.version or ("0.1.0" if each.format == Format.SECOND else "") for each in checks}
+    engines = (node["Description"].get("Engine") or {} for node in engine.get("/nodes"))
+    running = {shoal_version_in(each.get("EngineVersion", "")) for each in engines}
+    return gone_back_to(max(versions, default=""), running)
+
+
+def _stored(engine: Engine) -> list[StoreObject]:
+    """Return all of the cluster's objects. A backup has each field, whichever release the manager runs; this
+    one stays in memory."""
+    from manager.backup.file import read_backup  # decrypting takes modules that other commands don't wait for
+
+    passphrase = secrets.token_hex()
+    with engine.stream("POST", "/shoal/cluster/backup", body={"Passphrase": passphrase}) as response:
+        view = read_backup(response.read, passphrase).view
+    return [each for kind in get_args(AnyObject) for each in view.all(kind)]
+
+
+def _heartbeat(engine: Engine) -> int:
+    """Return the heartbeat period, in ns."""
+    return int((engine.get("/swarm")["Spec"].get("Dispatcher") or {}).get("HeartbeatPeriod", 0))
+
+
+def _older_managers(engine: Engine, plan: Cluster, target: int, status: Json) -> list[str]:
+    """Return the ids of the managers that run 0.1.0 once the plan's machines have the format `target`."""
+    formats = {node["ID"]: node["Format"] for node in status.get("Nodes", ())}
+    formats |= {each.id: target or Format.THIRD for each in plan.machines}
+    managers = (node["ID"] for node in engine.get("/nodes") if node.get("ManagerStatus"))
+    return [each for each in managers if formats.get(each, 0) < Format.THIRD]
+
+
+def _optional(engine: Engine, path: str) -> Json | None:
+    """Return the answer of a route, or None if the managers are too old to have it."""
+    try:
+        found: Json = engine.get(path)
+    except OlderEngine:
+        return None
+    return found
+
+
+def _refusal(target: int, status: Json) -> list[str]:
+    """Return why no machine may get a release of the format `target`. `status` is the cluster's format."""
+    if 0 < target < status.get("Format", 0):
+        return [
+            f"Shoal {Format(target).release} can't read this cluster's state, which needs "
+            f"{status['OldestRelease']} or newer: only a backup that it can read leads back"
+        ]
+    if target == Format.FIRST:
+        return [
+            f"Shoal {Format.FIRST.release} can't check or install itself: put it on each machine by hand, as "
+            "you did the first time, workers first and the leader last"
+        ]
+    return []
+
+
+def _notes(engine: Engine) -> list[str]:
+    """Return the lines that say what will mean something else after the upgrade."""
+    if status := _optional(engine, _FORMAT):
+        oldest = min(node["Format"] or status["Newest"] for node in status["Nodes"])
+    else:
+        oldest = Format.SECOND if _optional(engine, "/shoal/overview") else Format.FIRST
+    labels = {
+        f"{kind} {spec['Name']}": spec.get("Labels") or {}
+        for kind in ("network", "secret", "config")
+        for spec in (each.get("Spec", each) for each in engine.get(f"/{kind}s"))
+    }
+    services = [typed(each["Spec"], ServiceSpec) for each in engine.get("/services")]
+    return _section("Different afterwards", changes(Stored(services, labels), oldest))
+
+
+def _section(title: str, lines: list[str]) -> list[str]:
+    return ["", f"{title}:", *(f"  {line}" for line in lines)] if lines else []
+
+
+def run(
+    look: Callable[[], Cluster],
+    install: Callable[[Machine], None],
+    *,
+    clock: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> None:
+    """Upgrade machine after machine, until all are done or one is unhealthy.
+
+    Raises:
+        ShoalError: says which, why, and which ones are left as they were.
+    """
+    seen = look()
+    left = {each.id: each.name for each in seen.machines}
+    latest = ""
+    until = clock()  # a cluster that is not well is left alone
+    while True:
+        step = next_step(seen.machines, seen.managers, left)
+        if step is None:
+            return
+        if isinstance(step, Wait):
+            if clock() >= until:
+                raise ShoalError(_stopped(latest, step.trouble, left.values()))
+            sleep(_LOOK_SECONDS)
+        else:
+            try:
+                install(step)
+            except ShoalError as error:
+                raise ShoalError(_stopped(step.name, str(error), left.values())) from error
+            latest, until = step.name, clock() + TIMEOUT_SECONDS
+            del left[step.id]
+        try:
+            seen = look()
+        except ShoalError as error:  # this manager is the one that restarts, or a leader is being elected
+            seen = Cluster(seen.machines, str(error))
+
+
+def _stopped(latest: str, trouble: str, left: Collection[str]) -> str:
+    what = f"the upgrade has stopped at {latest}" if latest else "nothing was upgraded"
+    others = f"\nnot upgraded: {', '.join(left)}" if latest and left else ""
+    return f"{what}: {trouble}{others}"
