@@ -1,4 +1,4 @@
-"""This module defines the network errors, each with its HTTP status and its message for the user."""
+"""Defines the network errors, each with its HTTP status and its message for the user."""
 
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound, ShoalError, Unavailable
 

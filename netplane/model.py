@@ -1,4 +1,4 @@
-"""This module defines the agent's requests to the network plane, and their results."""
+"""Defines the agent's requests to the network plane, and their results."""
 
 import ipaddress
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """The network plane manages one node's local networks, overlays, sandboxes, published ports and DNS.
 
 It gets the desired state (records from the managers, sandboxes from the agent) and applies it to the kernel.
-This module is the interface for the agent and the daemon. It delegates each call to a part in
+`NetPlane` is the interface for the agent and the daemon. It delegates each call to a part in
 `netplane.node`, which owns its state.
 """
 

@@ -1,4 +1,4 @@
-"""This module reads the system dependencies in `needs.txt`, checks them, and builds the install command."""
+"""Reads the system dependencies in `needs.txt`, checks them, and builds the install command."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""This module finds Shoal's own version, and provides the `--version` of its commands."""
+"""Finds Shoal's own version, and provides the `--version` of its commands."""
 
 from collections.abc import Callable
 from typing import Any

@@ -1,4 +1,4 @@
-"""This module reads the logs of this node's containers."""
+"""Reads the logs of this node's containers."""
 
 from collections.abc import AsyncGenerator
 

@@ -1,4 +1,4 @@
-"""This module turns the Engine API's network endpoints (`docker run --network`, `docker network connect`)
+"""Turns the Engine API's network endpoints (`docker run --network`, `docker network connect`)
 into attachments of the network plane.
 
 The settings of a container's networks are kept with the container, because it may be stopped; here is how

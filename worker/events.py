@@ -1,4 +1,4 @@
-"""This module records the node's container, image, volume and network events for GET /events."""
+"""Records the node's container, image, volume and network events for GET /events."""
 
 from collections.abc import Mapping, Sequence
 

@@ -1,4 +1,4 @@
-"""This module detects the kernel's container features for GET /info. Some change at run time."""
+"""Detects the kernel's container features for GET /info. Some change at run time."""
 
 import platform
 import sys

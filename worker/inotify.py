@@ -1,4 +1,4 @@
-"""This module delivers file system events to asyncio over one inotify descriptor (a user may have 128)."""
+"""Delivers file system events to asyncio over one inotify descriptor (a user may have 128)."""
 
 import asyncio
 import ctypes

@@ -1,4 +1,4 @@
-"""This module parses Docker's endpoint driver options (`--network name=NET,driver-opt=…`)."""
+"""Parses Docker's endpoint driver options (`--network name=NET,driver-opt=…`)."""
 
 import re
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""This module describes the machine: platform, resources, kernel. All but its name is read once."""
+"""Describes the machine: platform, resources, kernel. All but its name is read once."""
 
 import functools
 import os

@@ -1,4 +1,4 @@
-"""This module finds the programs that run containers, and their versions. It blocks."""
+"""Finds the programs that run containers, and their versions. It blocks."""
 
 import json
 import re

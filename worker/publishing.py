@@ -1,4 +1,4 @@
-"""This module connects a node's components to its event stream, for GET /events."""
+"""Connects a node's components to its event stream, for GET /events."""
 
 from collections.abc import Mapping
 

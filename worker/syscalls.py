@@ -1,4 +1,4 @@
-"""This module wraps the system calls that Python 3.11 lacks, as functions that raise OSError."""
+"""Wraps the system calls that Python 3.11 lacks, as functions that raise OSError."""
 
 import ctypes
 import errno

@@ -1,4 +1,4 @@
-"""This module measures the resource usage of the node and its tasks (`cluster.protocol.usage`)."""
+"""Measures the resource usage of the node and its tasks (`cluster.protocol.usage`)."""
 
 import os
 from collections.abc import Collection, Mapping

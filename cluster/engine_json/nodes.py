@@ -1,4 +1,4 @@
-"""This module builds the JSON of GET /nodes."""
+"""Builds the JSON of GET /nodes."""
 
 from base64 import b64encode
 

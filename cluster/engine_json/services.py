@@ -1,4 +1,4 @@
-"""This module builds the JSON of GET /services: a service's spec, endpoint and status."""
+"""Builds the JSON of GET /services: a service's spec, endpoint and status."""
 
 from msgspec.structs import replace
 

@@ -1,4 +1,4 @@
-"""This module builds the JSON of GET /tasks."""
+"""Builds the JSON of GET /tasks."""
 
 from collections.abc import Callable, Iterable, Sequence
 

@@ -1,4 +1,4 @@
-"""This module builds the JSON of cluster volumes for GET /volumes."""
+"""Builds the JSON of cluster volumes for GET /volumes."""
 
 from cluster.api.spec_json import spec_json
 from cluster.engine_json.base import Json, meta

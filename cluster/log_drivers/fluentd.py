@@ -1,4 +1,4 @@
-"""This module declares the log driver fluentd. https://docs.docker.com/engine/logging/drivers/fluentd/"""
+"""Declares the log driver fluentd. https://docs.docker.com/engine/logging/drivers/fluentd/"""
 
 from collections.abc import Callable
 

@@ -1,4 +1,4 @@
-"""This module declares the log driver gelf. https://docs.docker.com/engine/logging/drivers/gelf/"""
+"""Declares the log driver gelf. https://docs.docker.com/engine/logging/drivers/gelf/"""
 
 from cluster.errors import InvalidArgument
 from cluster.log_drivers.driver import WAITS_ON_DISK, Driver, Options, Server

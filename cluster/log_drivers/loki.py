@@ -1,4 +1,4 @@
-"""This module declares the log driver loki, which has the options of Grafana's plugin.
+"""Declares the log driver loki, which has the options of Grafana's plugin.
 
 https://grafana.com/docs/loki/latest/send-data/docker-driver/configuration/
 """

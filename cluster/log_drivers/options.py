@@ -1,4 +1,4 @@
-"""This module validates `--log-driver` and `--log-opt` as dockerd does."""
+"""Validates `--log-driver` and `--log-opt` as dockerd does."""
 
 from collections.abc import Mapping
 

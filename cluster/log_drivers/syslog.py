@@ -1,4 +1,4 @@
-"""This module declares the log driver syslog. https://docs.docker.com/engine/logging/drivers/syslog/"""
+"""Declares the log driver syslog. https://docs.docker.com/engine/logging/drivers/syslog/"""
 
 from cluster.api.support import refused
 from cluster.errors import InvalidArgument

@@ -1,4 +1,4 @@
-"""This module validates and cross-signs root certificates, and finds the root that issued a certificate.
+"""Validates and cross-signs root certificates, and finds the root that issued a certificate.
 
 All are PEM bytes. A text with several certificates is what a node trusts while one root replaces another: the
 first is the one in force, the second its successor.

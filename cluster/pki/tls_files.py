@@ -1,4 +1,4 @@
-"""This module loads users' certificates and keys: PEM in any text file, whatever surrounds it."""
+"""Loads users' certificates and keys: PEM in any text file, whatever surrounds it."""
 
 import functools
 import os

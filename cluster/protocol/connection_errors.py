@@ -1,4 +1,4 @@
-"""This module says why a connection failed, in the system's words instead of a library's."""
+"""Says why a connection failed, in the system's words instead of a library's."""
 
 import os
 import socket

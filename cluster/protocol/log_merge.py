@@ -1,4 +1,4 @@
-"""This module merges streams that are each in order of time, and holds one item of each open stream."""
+"""Merges streams that are each in order of time, and holds one item of each open stream."""
 
 import heapq
 from collections.abc import AsyncGenerator, Callable, Iterable

@@ -1,4 +1,4 @@
-"""This module keeps a user's URL as it was typed: aiohttp normalises a string, which breaks signatures."""
+"""Keeps a user's URL as it was typed: aiohttp normalises a string, which breaks signatures."""
 
 from string import punctuation
 from urllib.parse import quote, urlsplit

@@ -1,4 +1,4 @@
-"""This module has the base struct of all specs, and the types that several of them use."""
+"""The base struct of all specs, and the types that several of them use."""
 
 from typing import Annotated
 

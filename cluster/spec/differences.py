@@ -1,4 +1,4 @@
-"""This module finds where two specs differ, by the paths of the Engine's JSON."""
+"""Finds where two specs differ, by the paths of the Engine's JSON."""
 
 from collections.abc import Iterator
 from typing import NamedTuple

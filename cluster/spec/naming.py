@@ -1,4 +1,4 @@
-"""This module derives the Docker Engine API's field names from Python's.
+"""Derives the Docker Engine API's field names from Python's.
 
 Specs are stored and spoken in the Engine's own JSON names, so that a request decodes straight into a
 typed struct. Engine names are PascalCase with Go's initialisms (`NanoCPUs`, `DNSConfig`, `SecretID`).

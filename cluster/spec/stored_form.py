@@ -1,4 +1,4 @@
-"""This module normalises specs for storage, and fills in their defaults for display."""
+"""Normalises specs for storage, and fills in their defaults for display."""
 
 import functools
 from typing import Any

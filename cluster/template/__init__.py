@@ -1,4 +1,4 @@
-"""This package implements the part of Go's text/template used in env, hostname, mounts, secrets, configs.
+"""Implements the part of Go's text/template used in env, hostname, mounts, secrets, configs.
 
 Fields: `.Service.ID`, `.Service.Name`, `.Service.Labels`, `.Node.ID`, `.Node.Hostname`, `.Node.Platform.OS`,
 `.Node.Platform.Architecture`, `.Task.ID`, `.Task.Name`, `.Task.Slot` (the node's id for a global service).

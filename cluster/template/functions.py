@@ -1,4 +1,4 @@
-"""This module implements Go's template functions, and SwarmKit's `join`."""
+"""Implements Go's template functions, and SwarmKit's `join`."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""This module finds which labels of a service a template can read, without rendering it."""
+"""Finds which labels of a service a template can read, without rendering it."""
 
 from collections.abc import Iterable, Iterator
 

@@ -1,4 +1,4 @@
-"""This module checks the definition of a floating address."""
+"""Checks the definition of a floating address."""
 
 import re
 from ipaddress import IPv6Address

@@ -1,4 +1,4 @@
-"""This module parses and classifies the IP addresses that users write."""
+"""Parses and classifies the IP addresses that users write."""
 
 from ipaddress import IPv4Address, IPv6Address, ip_address
 

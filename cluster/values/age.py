@@ -1,4 +1,4 @@
-"""This module formats durations in docker's words (HumanDuration of docker/go-units)."""
+"""Formats durations in docker's words (HumanDuration of docker/go-units)."""
 
 from cluster.seams import SECOND
 

@@ -1,4 +1,4 @@
-"""This module parses the booleans that users write in flags, options, files and filters."""
+"""Parses the booleans that users write in flags, options, files and filters."""
 
 from cluster.errors import InvalidArgument
 

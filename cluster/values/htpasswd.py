@@ -1,4 +1,4 @@
-"""This module reads users and their passwords' hashes, as `htpasswd` writes them.
+"""Reads users and their passwords' hashes, as `htpasswd` writes them.
 
 HAProxy checks a password with crypt(3) at each request, and serves nobody else on that thread meanwhile. So
 only hashes that crypt(3) knows are taken, and none that is slow. No message repeats any of the text.

@@ -1,4 +1,4 @@
-"""This module parses JSON that users write; an error names the line and the likely mistake."""
+"""Parses JSON that users write; an error names the line and the likely mistake."""
 
 import json
 import re

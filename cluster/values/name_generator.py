@@ -1,4 +1,4 @@
-"""This module generates names for containers and services that were given none."""
+"""Generates names for containers and services that were given none."""
 
 from collections.abc import Collection
 

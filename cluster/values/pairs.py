@@ -1,4 +1,4 @@
-"""This module parses KEY=VALUE: labels, options, variables, and the fields of flags such as `--mount`.
+"""Parses KEY=VALUE: labels, options, variables, and the fields of flags such as `--mount`.
 
 What is a label follows ValidateLabel of docker/cli's opts; fields are CSV, as encoding/csv of Go reads it.
 """

@@ -1,4 +1,4 @@
-"""This module parses ports: alone, after a host, as a range, and as the value of `--publish`.
+"""Parses ports: alone, after a host, as a range, and as the value of `--publish`.
 
 The forms are those of ParsePortSpec in docker/go-connections/nat, which docker's flags and Compose files use.
 """

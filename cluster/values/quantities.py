@@ -1,4 +1,4 @@
-"""This module parses durations, sizes and CPUs into the Engine API's integers.
+"""Parses durations, sizes and CPUs into the Engine API's integers.
 
 Everything that a user writes comes through here: flags, files, daemon.json, options and labels. What is taken
 is what docker's flags take: time.ParseDuration of Go, RAMInBytes and FromHumanSize of docker/go-units, and

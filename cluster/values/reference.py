@@ -1,4 +1,4 @@
-"""This module parses image references: `nginx` means `docker.io/library/nginx:latest`.
+"""Parses image references: `nginx` means `docker.io/library/nginx:latest`.
 
 Grammar and normalisation follow github.com/distribution/reference, which docker uses.
 """

@@ -1,4 +1,4 @@
-"""This module matches regular expressions in Go's syntax, in a time bounded by pattern times text.
+"""Matches regular expressions in Go's syntax, in a time bounded by pattern times text.
 
 The Engine API's `name` filters are regular expressions of whoever asks. Python's own matcher backtracks: a
 short pattern can keep it busy for years. Here all places in the pattern that can be reached are followed at

@@ -1,4 +1,4 @@
-"""This module reads users' text files, saved by any editor on any system."""
+"""Reads users' text files, saved by any editor on any system."""
 
 import codecs
 import os

@@ -1,4 +1,4 @@
-"""This module parses and formats times: Unix seconds with a fraction, RFC 3339 or parts of it, or an age.
+"""Parses and formats times: Unix seconds with a fraction, RFC 3339 or parts of it, or an age.
 
 The forms are those of GetTimestamp in Docker's client. A time without a zone is in the zone of the machine
 that is asked.

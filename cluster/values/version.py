@@ -1,4 +1,4 @@
-"""This module holds Shoal's version, which the build, the commands and the daemons all read from here."""
+"""Holds Shoal's version, which the build, the commands and the daemons all read from here."""
 
 VERSION = "0.3.0.dev0"
 

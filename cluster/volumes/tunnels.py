@@ -1,4 +1,4 @@
-"""This module derives the addresses and the port of the tunnels in which sync volumes are replicated.
+"""Derives the addresses and the port of the tunnels in which sync volumes are replicated.
 
 Each copy has an IPv6 address of its own, made of the node's id and the volume's minor. So nothing is
 allocated, and one TCP port serves all volumes.

@@ -1,6 +1,6 @@
 """A session speaks ACME through certbot's library, whose calls block and so run in threads of their own.
 
-This module is only imported when it is needed: the library takes as much memory as a small cluster's state.
+It is only imported when it is needed: the library takes as much memory as a small cluster's state.
 """
 
 import asyncio

@@ -1,1 +1,1 @@
-"""This package backs up the cluster's state to an encrypted file, and restores it on a single manager."""
+"""Backs up the cluster's state to an encrypted file, and restores it on a single manager."""

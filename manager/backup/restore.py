@@ -1,4 +1,4 @@
-"""This module writes the files of a manager that starts from a backup, as its cluster's only manager.
+"""Writes the files of a manager that starts from a backup, as its cluster's only manager.
 
 Everything is written to a separate directory, which then replaces the real one atomically.
 """

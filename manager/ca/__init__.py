@@ -1,1 +1,1 @@
-"""This package is the cluster's CA: it admits nodes, issues and renews certificates, and applies roles."""
+"""The cluster's CA: it admits nodes, issues and renews certificates, and applies roles."""

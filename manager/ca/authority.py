@@ -1,4 +1,4 @@
-"""This module issues node certificates: for founding a cluster, joining with a token, and renewal."""
+"""Issues node certificates: for founding a cluster, joining with a token, and renewal."""
 
 from base64 import b64decode
 from binascii import Error as NotBase64

@@ -1,4 +1,4 @@
-"""This module calls external CAs, which sign for the cluster over HTTPS like CFSSL's /api/v1/cfssl/sign."""
+"""Calls external CAs, which sign for the cluster over HTTPS like CFSSL's /api/v1/cfssl/sign."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any

@@ -1,4 +1,4 @@
-"""This module says which root CA signs now, and which certificate and roots a node should have.
+"""Says which root CA signs now, and which certificate and roots a node should have.
 
 During a CA rotation the new root signs, and the old one cross-signs it. A node that got its certificate since
 then trusts both; when all nodes have, the old root is dropped.

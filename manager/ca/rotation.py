@@ -1,4 +1,4 @@
-"""This module applies `swarm ca` and `swarm update` to the root CA, and implements CA rotation.
+"""Applies `swarm ca` and `swarm update` to the root CA, and implements CA rotation.
 
 A new root signs as soon as the change is written. The old root cross-signs it, so that nodes which know only
 the old one accept certificates of the new one. When every node has renewed (rotator.py), the new root is the

@@ -1,4 +1,4 @@
-"""This module parses placement constraints as SwarmKit does: `node.labels.disk==ssd`, `node.role!=manager`.
+"""Parses placement constraints as SwarmKit does: `node.labels.disk==ssd`, `node.role!=manager`.
 
 Key names compare without regard to case, except the label's own name; values compare without regard to
 case. A node without the label has the value "". `node.ip` takes an address or a CIDR, `node.platform.arch`

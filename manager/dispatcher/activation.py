@@ -1,4 +1,4 @@
-"""This module records which scale-to-zero services have traffic, as the nodes report it."""
+"""Records which scale-to-zero services have traffic, as the nodes report it."""
 
 import asyncio
 from collections.abc import Iterable

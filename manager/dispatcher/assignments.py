@@ -1,4 +1,4 @@
-"""This module computes one node's assignments, and the difference to what it was sent before.
+"""Computes one node's assignments, and the difference to what it was sent before.
 
 A node gets its tasks, and only the secrets, configs and networks that its unfinished tasks use. A task is
 sent again when a field that the manager decides changed, never for what the node itself reported.

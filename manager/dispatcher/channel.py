@@ -1,4 +1,4 @@
-"""This module defines the dispatcher's channel to an agent, which a WebSocket or the simulator provides."""
+"""Defines the dispatcher's channel to an agent, which a WebSocket or the simulator provides."""
 
 import logging
 from abc import ABC, abstractmethod

@@ -1,4 +1,4 @@
-"""This module maintains the nodes' network records incrementally, so that a task's change costs only its own
+"""Maintains the nodes' network records incrementally, so that a task's change costs only its own
 size. `manager.dispatcher.records` defines the records.
 """
 

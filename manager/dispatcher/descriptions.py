@@ -1,4 +1,4 @@
-"""This module writes the node descriptions that agents report to the store, the newest of each node."""
+"""Writes the node descriptions that agents report to the store, the newest of each node."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module encodes messages to agents as frames. A record for thousands of nodes is encoded once."""
+"""Encodes messages to agents as frames. A record for thousands of nodes is encoded once."""
 
 from collections import deque
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""This module tracks heartbeats. A node that misses three is down; before that it is silent.
+"""Tracks heartbeats. A node that misses three is down; before that it is silent.
 
 Silence is not a state of the node: it costs no write, and ends with the node's next message.
 """

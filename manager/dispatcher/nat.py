@@ -1,4 +1,4 @@
-"""This module concludes from a session's source address whether a node is behind NAT, and where. Pure."""
+"""Concludes from a session's source address whether a node is behind NAT, and where. Pure."""
 
 import ipaddress
 

@@ -1,4 +1,4 @@
-"""This module logs which nodes' records changed, in order. All nodes need them, so the work is shared.
+"""Logs which nodes' records changed, in order. All nodes need them, so the work is shared.
 
 An agent's hello has digests of the nodes that it knows (`cluster.protocol.peer_digests`), so the first
 message of a session leaves those out.

@@ -1,4 +1,4 @@
-"""This module computes the nodes' network records from the store, from scratch."""
+"""Computes the nodes' network records from the store, from scratch."""
 
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""This module updates a node's object when its session begins or its status changes."""
+"""Updates a node's object when its session begins or its status changes."""
 
 from msgspec.structs import replace
 

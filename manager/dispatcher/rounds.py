@@ -1,4 +1,4 @@
-"""This module delays a task's next step until every node has applied a change, or a timeout has passed.
+"""Delays a task's next step until every node has applied a change, or a timeout has passed.
 
 A round is over when each ready node has applied the change, in this session or its next one, or after
 `BOUND`. Tasks that begin to wait at the same time, in the same networks, share one round.

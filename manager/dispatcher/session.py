@@ -1,4 +1,4 @@
-"""This module runs one agent's session: its send queue, its applied state, and the loops on its channel."""
+"""Runs one agent's session: its send queue, its applied state, and the loops on its channel."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module holds the open sessions, and tracks which agents have updates pending.
+"""Holds the open sessions, and tracks which agents have updates pending.
 
 A change costs work only for the sessions that it concerns: those of the nodes that run the task or have the
 network. Only a change of a node's own record concerns them all.

@@ -1,4 +1,4 @@
-"""This module writes the task statuses that agents report to the store, in batches.
+"""Writes the task statuses that agents report to the store, in batches.
 
 While one batch is on its way through Raft the next gathers, so the busier the cluster the larger the
 batches. A report is acknowledged when it is committed.

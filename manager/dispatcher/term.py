@@ -1,4 +1,4 @@
-"""This module runs the dispatcher for one term of leadership, between its sessions and the store."""
+"""Runs the dispatcher for one term of leadership, between its sessions and the store."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module finds the container network that a floating address is in, as far as managers know."""
+"""Finds the container network that a floating address is in, as far as managers know."""
 
 from ipaddress import ip_address, ip_network
 

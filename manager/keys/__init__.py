@@ -1,1 +1,1 @@
-"""This package implements encryption at rest, unlock keys and encrypted streams. It does no I/O."""
+"""Implements encryption at rest, unlock keys and encrypted streams. It does no I/O."""

@@ -1,4 +1,4 @@
-"""This module implements autolock: unlock keys, and the encryption of a node's TLS key with them."""
+"""Implements autolock: unlock keys, and the encryption of a node's TLS key with them."""
 
 import re
 from base64 import b64decode, b64encode

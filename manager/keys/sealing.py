@@ -1,4 +1,4 @@
-"""This module encrypts and authenticates (AES-256-GCM) streams in chunks, and single small messages.
+"""Encrypts and authenticates (AES-256-GCM) streams in chunks, and single small messages.
 
 A stream: magic, the key's id, a random salt, then chunks: length and last-mark, ciphertext, tag. The
 stream's own key is derived (HKDF-SHA256) from the key, the salt and a context that says what the stream is,

@@ -1,4 +1,4 @@
-"""This module sets up TLS for HTTP on the cluster port. OpenSSL checks who signed a client's certificate;
+"""Sets up TLS for HTTP on the cluster port. OpenSSL checks who signed a client's certificate;
 `peers` checks its lifetime, role and cluster, and so can say which node it refuses, and why."""
 
 import ssl

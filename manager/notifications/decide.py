@@ -1,4 +1,4 @@
-"""This module decides what a channel has to be told of problems: begun, worse or ended. Pure."""
+"""Decides what a channel has to be told of problems: begun, worse or ended. Pure."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple

@@ -1,4 +1,4 @@
-"""This module reads a mail channel's URL, and sends a message over SMTP."""
+"""Reads a mail channel's URL, and sends a message over SMTP."""
 
 import logging
 import re

@@ -1,4 +1,4 @@
-"""This module sends a notification in its channel's format."""
+"""Sends a notification in its channel's format."""
 
 import asyncio
 from html import escape

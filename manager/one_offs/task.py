@@ -1,4 +1,4 @@
-"""This module makes a one-off's task from its service. Pure."""
+"""Makes a one-off's task from its service. Pure."""
 
 from msgspec.structs import replace
 

@@ -1,4 +1,4 @@
-"""This module decides when a task on a down node is given up, and when a new task stops waiting for its
+"""Decides when a task on a down node is given up, and when a new task stops waiting for its
 data's node. Pure."""
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""This package implements the managers' replicated log with Raft."""
+"""Implements the managers' replicated log with Raft."""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,4 @@
-"""This module provides one timer for all of a Raft node's deadlines."""
+"""Provides one timer for all of a Raft node's deadlines."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""This module passes everything from the Raft loop to the state machine's loop, in order, by one queue."""
+"""Passes everything from the Raft loop to the state machine's loop, in order, by one queue."""
 
 import asyncio
 import logging

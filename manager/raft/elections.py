@@ -1,4 +1,4 @@
-"""This module handles leadership: terms, pre-votes before an election, and the time without a leader.
+"""Handles leadership: terms, pre-votes before an election, and the time without a leader.
 
 Upstream pysyncobj counts the votes. The pre-vote is here: a node that a majority wouldn't elect must not
 unseat a working leader.

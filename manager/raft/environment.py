@@ -1,4 +1,4 @@
-"""This module defines the environment of a manager's Raft: the real machine, or a simulator."""
+"""Defines the environment of a manager's Raft: the real machine, or a simulator."""
 
 import logging
 import os

@@ -1,4 +1,4 @@
-"""This module defines the errors of a proposal, a read or a start, as types that callers tell apart.
+"""Defines the errors of a proposal, a read or a start, as types that callers tell apart.
 
 After `NotLeader`, `TooLarge` and `Overloaded` the entry was certainly not applied. After `OutcomeUnknown` the
 caller must look before it tries again. Every waiter is answered soon after leadership is lost.

@@ -1,4 +1,4 @@
-"""This module appends the leader's entries to a follower's log, and applies their membership changes.
+"""Appends the leader's entries to a follower's log, and applies their membership changes.
 
 Its differences from upstream pysyncobj keep acknowledged writes: D1, D12 and D13 in docs/concepts/raft.md.
 """

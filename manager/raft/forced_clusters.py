@@ -1,4 +1,4 @@
-"""This module handles a new cluster that was forced on one surviving member: this node, or another."""
+"""Handles a new cluster that was forced on one surviving member: this node, or another."""
 
 import logging
 

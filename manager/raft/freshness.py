@@ -1,4 +1,4 @@
-"""This module bounds the age of this manager's own state, for reads that don't wait for the leader.
+"""Bounds the age of this manager's own state, for reads that don't wait for the leader.
 
 A follower notes the time and asks its leader for a confirmed index (ReadIndex). Once it has applied that
 index it has every write that was acknowledged before the time it noted, however long the question and the

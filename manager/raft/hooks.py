@@ -1,4 +1,4 @@
-"""This module adapts pysyncobj's election and commit core, and replaces everything else of it.
+"""Adapts pysyncobj's election and commit core, and replaces everything else of it.
 
 The private parts of pysyncobj 0.3.17 that Shoal reads or replaces are all here. `check_hooks` fails at start
 if another version is installed. `Engine` gives the private state plain names, and asks `Hooks` where

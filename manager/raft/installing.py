@@ -1,4 +1,4 @@
-"""This module installs a snapshot, from the leader or from disk, and compacts the log behind one.
+"""Installs a snapshot, from the leader or from disk, and compacts the log behind one.
 
 See D1, D2, D3 and D4 in docs/concepts/raft.md.
 """

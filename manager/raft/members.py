@@ -1,4 +1,4 @@
-"""This module tracks Raft's members: as committed, and as this node's own log already has them."""
+"""Tracks Raft's members: as committed, and as this node's own log already has them."""
 
 from collections.abc import Callable
 from typing import NoReturn

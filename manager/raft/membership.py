@@ -1,4 +1,4 @@
-"""This module defines membership changes as log entries, and learners, which can't vote yet."""
+"""Defines membership changes as log entries, and learners, which can't vote yet."""
 
 from dataclasses import dataclass
 from typing import Literal

@@ -1,4 +1,4 @@
-"""This module sends every message, and adds freshness queries to some; freshness.py uses the answers."""
+"""Sends every message, and adds freshness queries to some; freshness.py uses the answers."""
 
 from cluster.seams import Clock
 from manager.raft.delivery import Call, Delivery

@@ -1,4 +1,4 @@
-"""This module implements linearizable reads without a log entry (ReadIndex, Raft dissertation 6.4).
+"""Implements linearizable reads without a log entry (ReadIndex, Raft dissertation 6.4).
 
 The leader notes its commit index, then asks the members whether they still follow it in this term. When a
 majority says yes, no other leader can have committed anything before the question, so a reader that waits for

@@ -1,4 +1,4 @@
-"""This module refreshes a node's status as it steps: see status.py."""
+"""Refreshes a node's status as it steps: see status.py."""
 
 from cluster.seams import SECOND
 from manager.raft.alarm import NEVER

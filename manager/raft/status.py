@@ -1,4 +1,4 @@
-"""This module defines Raft's status, for the API and for the managers' reachability."""
+"""Defines Raft's status, for the API and for the managers' reachability."""
 
 from dataclasses import dataclass, field
 

@@ -1,4 +1,4 @@
-"""This module runs Raft's thread, and passes calls and answers between it and the owner's loop."""
+"""Runs Raft's thread, and passes calls and answers between it and the owner's loop."""
 
 import asyncio
 import contextlib

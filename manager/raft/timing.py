@@ -1,4 +1,4 @@
-"""This module sets how fast Raft notices failures, and how large its files may grow."""
+"""Sets how fast Raft notices failures, and how large its files may grow."""
 
 from dataclasses import dataclass
 

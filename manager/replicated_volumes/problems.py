@@ -1,4 +1,4 @@
-"""This module finds the problems of replicated volumes, for `top`, `explain`, health and metrics. Pure."""
+"""Finds the problems of replicated volumes, for `top`, `explain`, health and metrics. Pure."""
 
 from collections.abc import Iterable, Iterator
 from typing import Literal, NamedTuple, get_args

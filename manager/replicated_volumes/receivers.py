@@ -1,4 +1,4 @@
-"""This module chooses the nodes that keep copies of a replicated volume. Pure."""
+"""Chooses the nodes that keep copies of a replicated volume. Pure."""
 
 from cluster.objects import Node, ReplicatedVolume
 from manager.constraint.enforcer import unfit

@@ -1,4 +1,4 @@
-"""This module refuses synchronous replication where it can't work, and options that don't fit a volume.
+"""Refuses synchronous replication where it can't work, and options that don't fit a volume.
 
 A volume never changes its replication in silence, and never shrinks. Pure.
 """

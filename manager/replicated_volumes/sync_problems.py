@@ -1,4 +1,4 @@
-"""This module finds the problems that only sync volumes have. Pure."""
+"""Finds the problems that only sync volumes have. Pure."""
 
 from collections.abc import Iterator
 from typing import Literal

@@ -1,1 +1,1 @@
-"""This package serves and calls the cluster port (2377), where nodes ask managers over mutual TLS."""
+"""Serves and calls the cluster port (2377), where nodes ask managers over mutual TLS."""

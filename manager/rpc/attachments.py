@@ -1,4 +1,4 @@
-"""This module attaches standalone containers to attachable networks (`docker run --network`).
+"""Attaches standalone containers to attachable networks (`docker run --network`).
 
 A node asks for its own containers only. An attachment is stored in the node's object and released with it;
 the allocator assigns the address.

@@ -1,4 +1,4 @@
-"""This module answers a worker's request to diagnose its connectivity with the other nodes.
+"""Answers a worker's request to diagnose its connectivity with the other nodes.
 
 The worker learns only of itself and its own paths: no more than its packets would tell it.
 """

@@ -1,4 +1,4 @@
-"""This module answers the nodes' reports on floating addresses. Nodes ask all managers: none forwards."""
+"""Answers the nodes' reports on floating addresses. Nodes ask all managers: none forwards."""
 
 import asyncio
 import logging

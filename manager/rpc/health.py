@@ -1,4 +1,4 @@
-"""This module asks all managers for their health at the same time, over the cluster port."""
+"""Asks all managers for their health at the same time, over the cluster port."""
 
 import asyncio
 from collections.abc import Mapping

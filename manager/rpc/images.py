@@ -1,4 +1,4 @@
-"""This module takes the nodes' reports on cluster images, and says who gets one from whom."""
+"""Takes the nodes' reports on cluster images, and says who gets one from whom."""
 
 from collections.abc import Callable
 

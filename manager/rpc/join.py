@@ -1,4 +1,4 @@
-"""This module asks the other managers to make a new manager a voting member."""
+"""Asks the other managers to make a new manager a voting member."""
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

@@ -1,4 +1,4 @@
-"""This module tells nodes where to download image layers from (`manager.layer_sources`)."""
+"""Tells nodes where to download image layers from (`manager.layer_sources`)."""
 
 from collections.abc import Callable
 

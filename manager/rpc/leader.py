@@ -1,4 +1,4 @@
-"""This module forwards requests and read barriers to the leader, and retries when leadership moves."""
+"""Forwards requests and read barriers to the leader, and retries when leadership moves."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module serves task logs to a follower, because only the leader has the agents' sessions.
+"""Serves task logs to a follower, because only the leader has the agents' sessions.
 
 The leader answers with length-prefixed chunks, and a `LogEnd` that says why some are missing.
 """

@@ -1,4 +1,4 @@
-"""This module adds managers to Raft as voters, and removes those that ask to leave. It runs on the leader."""
+"""Adds managers to Raft as voters, and removes those that ask to leave. It runs on the leader."""
 
 from collections.abc import Mapping
 from typing import Protocol

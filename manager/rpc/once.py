@@ -1,4 +1,4 @@
-"""This module keeps aiohttp from retrying requests."""
+"""Keeps aiohttp from retrying requests."""
 
 import aiohttp
 

@@ -1,4 +1,4 @@
-"""This module authenticates and authorizes the peers of the cluster port by their certificates.
+"""Authenticates and authorizes the peers of the cluster port by their certificates.
 
 TLS on the port lets an expired certificate in, so that the leader can name the node and say why it is
 refused. Each route must therefore refuse it here.

@@ -1,4 +1,4 @@
-"""This module carries relayed sessions to the leader's cluster port, on a WebSocket with mutual TLS."""
+"""Carries relayed sessions to the leader's cluster port, on a WebSocket with mutual TLS."""
 
 import logging
 from typing import Protocol

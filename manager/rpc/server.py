@@ -1,4 +1,4 @@
-"""This module routes the cluster port: join, renewal, sessions, Raft membership and forwarded requests."""
+"""Routes the cluster port: join, renewal, sessions, Raft membership and forwarded requests."""
 
 from typing import Protocol
 

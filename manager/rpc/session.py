@@ -1,4 +1,4 @@
-"""This module adapts an agent's WebSocket with msgpack frames to the dispatcher's channel."""
+"""Adapts an agent's WebSocket with msgpack frames to the dispatcher's channel."""
 
 import aiohttp
 from aiohttp import web

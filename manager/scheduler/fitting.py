@@ -1,4 +1,4 @@
-"""This module applies the filters of `manager.scheduler.filters` to all nodes at once."""
+"""Applies the filters of `manager.scheduler.filters` to all nodes at once."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

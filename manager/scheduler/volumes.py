@@ -1,4 +1,4 @@
-"""This module decides which cluster volumes a task can have on a node. A node that lacks one does not get the
+"""Decides which cluster volumes a task can have on a node. A node that lacks one does not get the
 task."""
 
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""This module restarts a leader's controller when its watch lags or its write fails."""
+"""Restarts a leader's controller when its watch lags or its write fails."""
 
 import logging
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,4 @@
-"""This module defines a commit's events, and the bounded watch from which a controller reads them."""
+"""Defines a commit's events, and the bounded watch from which a controller reads them."""
 
 import asyncio
 from collections import deque

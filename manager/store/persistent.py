@@ -1,4 +1,4 @@
-"""This module implements the persistent ordered map of the store's views, whose versions share memory.
+"""Implements the persistent ordered map of the store's views, whose versions share memory.
 
 A version is a large shared `base` and a small `delta` of what changed since. Changing a few keys copies the
 delta only; once those copies have cost as much as one of the whole, it is folded into a new base. Taking

@@ -1,4 +1,4 @@
-"""This module serializes the state as a byte stream, for a manager's disk and for managers that lag.
+"""Serializes the state as a byte stream, for a manager's disk and for managers that lag.
 
 The stream is a sequence of frames: a length (4 bytes, big endian) and the msgpack of `[kind, [item, …]]`,
 items in creation order. The first frame's kind is "header", the last one's "end" with the number of items,

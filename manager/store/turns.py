@@ -1,4 +1,4 @@
-"""This module schedules long computations fairly on the manager's event loop.
+"""Schedules long computations fairly on the manager's event loop.
 
 All of a manager's work shares one loop. Where every controller computes for some milliseconds in each of its
 rounds, whoever waits for an answer that takes several rounds waits for all of them several times. So those

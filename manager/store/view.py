@@ -1,4 +1,4 @@
-"""This module defines the immutable view of the cluster's state that every decision is made from."""
+"""Defines the immutable view of the cluster's state that every decision is made from."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeVar, cast

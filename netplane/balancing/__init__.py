@@ -1,1 +1,1 @@
-"""This package load-balances connections to virtual IPs and published ports."""
+"""Load-balances connections to virtual IPs and published ports."""

@@ -1,4 +1,4 @@
-"""This module detects traffic to services that scale to zero, so that a client activates them.
+"""Detects traffic to services that scale to zero, so that a client activates them.
 
 While a service has no task, the rules drop a client's first packets and record their destination. While it
 has tasks, conntrack in their namespaces shows the clients. Runs in the plane's worker thread.

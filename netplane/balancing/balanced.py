@@ -1,4 +1,4 @@
-"""This module computes the backends of virtual IPs and published ports. It does no I/O.
+"""Computes the backends of virtual IPs and published ports. It does no I/O.
 
 Updates are incremental: their cost depends on the size of the change, not on that of all records.
 """

@@ -1,4 +1,4 @@
-"""This module reconciles the load-balancing rules: the host's nftables table and each sandbox's.
+"""Reconciles the load-balancing rules: the host's nftables table and each sandbox's.
 
 Runs in the plane's worker thread. The kernel's state is cached, so that updates are incremental; after an
 error the whole table is rewritten.

@@ -1,4 +1,4 @@
-"""This module tracks which service claims a virtual IP or a published port. It does no I/O.
+"""Tracks which service claims a virtual IP or a published port. It does no I/O.
 
 When a resource passes from one service to another, this node may learn of the new owner first. While both
 claim it, the later claim wins; if that is dropped, the earlier one applies again.

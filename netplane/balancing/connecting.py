@@ -1,4 +1,4 @@
-"""This module keeps the eBPF maps up to date that load-balance virtual IPs at connect().
+"""Keeps the eBPF maps up to date that load-balance virtual IPs at connect().
 
 If the kernel refuses the programs, at once or later, the nftables rules in each sandbox do all the work.
 """

@@ -1,4 +1,4 @@
-"""This module reserves host ports, so that no process and no other sandbox takes them."""
+"""Reserves host ports, so that no process and no other sandbox takes them."""
 
 import errno
 import os

@@ -1,4 +1,4 @@
-"""This module opens the routing mesh's ports on this node, unless another program uses them.
+"""Opens the routing mesh's ports on this node, unless another program uses them.
 
 A bound socket reserves each port against programs that start later. A program that had a port before the
 service keeps it, also across a reboot. The mesh takes the port once it has been free for longer than the

@@ -1,4 +1,4 @@
-"""This module deletes the conntrack entries of a sandbox's UDP flows that miss a virtual IP's backends.
+"""Deletes the conntrack entries of a sandbox's UDP flows that miss a virtual IP's backends.
 
 Rules see only a flow's first datagram, and each further one renews the entry. So a client that began before
 the virtual IP existed would never be balanced. A scan of the entries takes milliseconds, so the sandbox's

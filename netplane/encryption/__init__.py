@@ -1,1 +1,1 @@
-"""This package encrypts overlay networks with WireGuard between nodes."""
+"""Encrypts overlay networks with WireGuard between nodes."""

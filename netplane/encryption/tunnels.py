@@ -1,4 +1,4 @@
-"""This module manages the node's WireGuard devices, one for each key epoch, and the routes to peers.
+"""Manages the node's WireGuard devices, one for each key epoch, and the routes to peers.
 
 The managers say which epochs are valid, and the records give each node's key in each. A node receives on all
 of them, and sends to each peer on the newest in which the two completed a handshake. So key rotation loses no

@@ -1,4 +1,4 @@
-"""This module manages the WireGuard device through which a node replicates its sync volumes.
+"""Manages the WireGuard device through which a node replicates its sync volumes.
 
 The state is the kernel's, so it outlives shoald: the device has the key and a peer for each twin, and each
 volume has an address on the device and a route to its other copy. The rest of the tunnels' subnet is

@@ -1,4 +1,4 @@
-"""This module drives WireGuard devices: the kernel's, or wireguard-go's with one process for each.
+"""Drives WireGuard devices: the kernel's, or wireguard-go's with one process for each.
 
 Both report their peers and accept changes. A private key is generated here, passed to the device and
 forgotten: it is never on disk. A wireguard-go device and its process live as long as each other; neither

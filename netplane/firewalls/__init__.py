@@ -1,1 +1,1 @@
-"""This package checks whether the host's other firewalls allow Shoal's traffic, and opens them."""
+"""Checks whether the host's other firewalls allow Shoal's traffic, and opens them."""

@@ -1,4 +1,4 @@
-"""This module puts Shoal's bridges into a firewalld zone `shoal`, with a policy for outbound traffic.
+"""Puts Shoal's bridges into a firewalld zone `shoal`, with a policy for outbound traffic.
 
 firewalld filters a packet after every other table, and others can't write to its table, so an accept
 elsewhere does not help. Published ports need nothing: firewalld accepts DNATed traffic. Zone and policy are

@@ -1,4 +1,4 @@
-"""This module opens the host's other firewalls where Shoal may, and otherwise warns about them."""
+"""Opens the host's other firewalls where Shoal may, and otherwise warns about them."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module parses the output of `iptables-save` (iptables(8), iptables-extensions(8))."""
+"""Parses the output of `iptables-save` (iptables(8), iptables-extensions(8))."""
 
 import shlex
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""This module lists the traffic that Shoal needs the firewall to allow, and the commands that allow it."""
+"""Lists the traffic that Shoal needs the firewall to allow, and the commands that allow it."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

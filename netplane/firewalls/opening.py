@@ -1,4 +1,4 @@
-"""This module builds the rules that allow Shoal's traffic through iptables chains, as dockerd does.
+"""Builds the rules that allow Shoal's traffic through iptables chains, as dockerd does.
 
 The rules have their own chains. `SHOAL-FORWARD` accepts containers' outbound traffic, connections to
 published ports, and the replies of both; `SHOAL-INPUT` accepts published ports that go to a host process, as

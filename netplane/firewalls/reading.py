@@ -1,4 +1,4 @@
-"""This module reads the host's firewall rules, except Shoal's own.
+"""Reads the host's firewall rules, except Shoal's own.
 
 It runs programs and avoids libnftables, which ends the whole process on some rules that it can't print; other
 programs' tables may contain such rules.

@@ -1,4 +1,4 @@
-"""This module models firewall rules as chains of conditions and verdicts, whichever tool wrote them.
+"""Models firewall rules as chains of conditions and verdicts, whichever tool wrote them.
 
 Native nftables rules are read from nft's JSON output (libnftables-json(5)). Rules of iptables are parsed in
 `netplane.firewalls.iptables`, because nft's JSON omits what they match.

@@ -1,4 +1,4 @@
-"""This module simulates a packet's path through other programs' chains, without sending it.
+"""Simulates a packet's path through other programs' chains, without sending it.
 
 A packet must pass every base chain at its hook, so one drop is enough. If a rule matches on something unknown
 here (a port, a limit, a mark), the answer is "perhaps" and not a guess.

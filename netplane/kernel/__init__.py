@@ -1,1 +1,1 @@
-"""This package wraps the kernel's interfaces: netlink, links, namespaces, sysctls, nftables and eBPF."""
+"""Wraps the kernel's interfaces: netlink, links, namespaces, sysctls, nftables and eBPF."""

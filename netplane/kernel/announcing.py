@@ -1,4 +1,4 @@
-"""This module announces an address on a LAN, and probes whether another machine has it.
+"""Announces an address on a LAN, and probes whether another machine has it.
 
 IPv4 uses ARP (RFC 5227), and IPv6 neighbour discovery (RFC 4861 and 4862). Frames are built whole, so that
 neither needs a source address of the host's.

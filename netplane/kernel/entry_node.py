@@ -1,4 +1,4 @@
-"""This module sends the replies of a published port back to the node by which the request entered.
+"""Sends the replies of a published port back to the node by which the request entered.
 
 The packet's mark holds the last four bytes of that node's MAC (see `netplane.rules.sandbox`). A rule at
 nftables' egress hook (Linux 5.16) writes them into the frame; if the kernel refuses that, a program at

@@ -1,4 +1,4 @@
-"""This module holds namespaces that a thread can't enter in a small process, until they are mounted.
+"""Holds namespaces that a thread can't enter in a small process, until they are mounted.
 
 A process with several threads can't be in another user namespace (user_namespaces(7)).
 """

@@ -1,4 +1,4 @@
-"""This module creates a sandbox's interfaces: a veth on a bridge, or a macvlan or ipvlan link.
+"""Creates a sandbox's interfaces: a veth on a bridge, or a macvlan or ipvlan link.
 
 Each function answers for one interface; the builder puts the messages of many into batches.
 """

@@ -1,4 +1,4 @@
-"""This module gives the host addresses with a lifetime, which the kernel removes unless they are renewed.
+"""Gives the host addresses with a lifetime, which the kernel removes unless they are renewed.
 
 Each has a full-length prefix, so that it brings no route, and is deprecated, so that IPv6 never chooses it as
 a source. IPv4 falls back on a link's first address, so it is kept behind the link's own.

@@ -1,4 +1,4 @@
-"""This module wraps libnftables.so.1, to run nft commands as one transaction in this process."""
+"""Wraps libnftables.so.1, to run nft commands as one transaction in this process."""
 
 import ctypes
 import threading

@@ -1,4 +1,4 @@
-"""This module manages bridges and VXLAN devices through pyroute2, in worker threads and off the hot path."""
+"""Manages bridges and VXLAN devices through pyroute2, in worker threads and off the hot path."""
 
 import hashlib
 import ipaddress

@@ -1,4 +1,4 @@
-"""This module finds the addresses and programs that listen on a port.
+"""Finds the addresses and programs that listen on a port.
 
 It reads /proc/net of the calling thread's namespace.
 """

@@ -1,4 +1,4 @@
-"""This module compares the links that Shoal made with their current state. It does no I/O."""
+"""Compares the links that Shoal made with their current state. It does no I/O."""
 
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""This module creates network namespaces without a fork: in a short-lived thread, kept by a bind mount."""
+"""Creates network namespaces without a fork: in a short-lived thread, kept by a bind mount."""
 
 import _thread
 import asyncio

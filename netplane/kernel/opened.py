@@ -1,4 +1,4 @@
-"""This module opens the kernel resources that a host's network plane holds."""
+"""Opens the kernel resources that a host's network plane holds."""
 
 import socket
 from dataclasses import dataclass

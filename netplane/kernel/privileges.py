@@ -1,4 +1,4 @@
-"""This module drops root in a data plane process that serves untrusted clients.
+"""Drops root in a data plane process that serves untrusted clients.
 
 `renounce` takes the steps that a kernel or a user namespace may refuse, while the process is root and may
 still write its files; `become_nobody` then the last ones.

@@ -1,4 +1,4 @@
-"""This module repairs Shoal's kernel state when udev, a network manager or an admin changes it.
+"""Repairs Shoal's kernel state when udev, a network manager or an admin changes it.
 
 The kernel reports each change at once. Damage is repaired (networks.devices), with backoff if it recurs
 (kernel.restoring). When idle, only three sysctls are polled, because the kernel does not report them.

@@ -1,4 +1,4 @@
-"""This module repairs what others change: at once, and with exponential backoff if the change recurs, so that
+"""Repairs what others change: at once, and with exponential backoff if the change recurs, so that
 two programs that disagree do not keep the machine busy."""
 
 import asyncio

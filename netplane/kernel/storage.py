@@ -1,4 +1,4 @@
-"""This module stores local networks (permanently) and sandboxes (until the next boot) on disk."""
+"""Stores local networks (permanently) and sandboxes (until the next boot) on disk."""
 
 import contextlib
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""This module reads and sets the sysctls of the calling thread's network namespace."""
+"""Reads and sets the sysctls of the calling thread's network namespace."""
 
 import logging
 import os

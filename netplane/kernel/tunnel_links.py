@@ -1,4 +1,4 @@
-"""This module manages the node's WireGuard links, addresses and routes. It runs in worker threads.
+"""Manages the node's WireGuard links, addresses and routes. It runs in worker threads.
 
 The tunnel endpoints of encrypted networks are in one subnet, those of sync volumes in another. The host has
 a route to each peer that it has a tunnel to, and the rest is unreachable, whatever other routes it has.

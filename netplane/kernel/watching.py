@@ -1,4 +1,4 @@
-"""This module restores rules that `nft flush ruleset`, a firewall or a container's root removed.
+"""Restores rules that `nft flush ruleset`, a firewall or a container's root removed.
 
 The kernel reports each change at once.
 """

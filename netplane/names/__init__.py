@@ -1,1 +1,1 @@
-"""This package implements service discovery: the DNS zones, and the server that answers from them."""
+"""Implements service discovery: the DNS zones, and the server that answers from them."""

@@ -1,4 +1,4 @@
-"""This module builds each network's DNS zone from records and sandboxes, and caches it until they change."""
+"""Builds each network's DNS zone from records and sandboxes, and caches it until they change."""
 
 import dataclasses
 import errno

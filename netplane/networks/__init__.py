@@ -1,1 +1,1 @@
-"""This package implements network drivers and local IPAM, and holds the records of cluster networks."""
+"""Implements network drivers and local IPAM, and holds the records of cluster networks."""

@@ -1,4 +1,4 @@
-"""This module parses the options of a user's bridge network, by Docker's names (`com.docker.network.…`)."""
+"""Parses the options of a user's bridge network, by Docker's names (`com.docker.network.…`)."""
 
 import ipaddress
 import re

@@ -1,4 +1,4 @@
-"""This module handles config-only networks (`docker network create --config-only`) and those that use one
+"""Handles config-only networks (`docker network create --config-only`) and those that use one
 (`--config-from`). It does no I/O. The rules and messages are libnetwork's."""
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""This module holds a node's defaults for containers' networks and DNS; they may change while it runs."""
+"""Holds a node's defaults for containers' networks and DNS; they may change while it runs."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""This module compares Shoal's kernel devices with their desired state, and repairs them.
+"""Compares Shoal's kernel devices with their desired state, and repairs them.
 
 A *part* is the unit of repair: a network of this node (by its id), a sandbox's interfaces (by its id), the
 tunnels of encrypted networks, or the host's sysctls below /proc/sys/net.

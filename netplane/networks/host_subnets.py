@@ -1,4 +1,4 @@
-"""This module lists the host's subnets for the managers, so that cluster networks avoid them."""
+"""Lists the host's subnets for the managers, so that cluster networks avoid them."""
 
 import socket
 from ipaddress import IPv4Network, collapse_addresses

@@ -1,4 +1,4 @@
-"""This module manages a node's local networks: the three predefined ones, those that users create,
+"""Manages a node's local networks: the three predefined ones, those that users create,
 config-only networks, and the node's instances of swarm-scoped networks with node-local IPAM."""
 
 import dataclasses

@@ -1,4 +1,4 @@
-"""This module gives each overlay network a bridge and a VXLAN device with static forwarding entries.
+"""Gives each overlay network a bridge and a VXLAN device with static forwarding entries.
 
 Nothing is learned or flooded: the forwarding table says behind which node a MAC is, permanent neighbours on
 the VXLAN device answer ARP and neighbour solicitations for addresses elsewhere, and an unknown frame goes

@@ -1,4 +1,4 @@
-"""This module allocates the addresses and subnets of local networks; the managers do so for the cluster's."""
+"""Allocates the addresses and subnets of local networks; the managers do so for the cluster's."""
 
 import ipaddress
 from collections.abc import Collection, Iterable, Iterator

@@ -1,4 +1,4 @@
-"""This module probes whether VXLAN frames get from one node to another, and up to which size.
+"""Probes whether VXLAN frames get from one node to another, and up to which size.
 
 The receiver's frames come in through the host's own UDP port and packet rules, to a VXLAN device in a network
 namespace that ends with the socket on it. Their network id is 0, which no network of a cluster has, so real

@@ -1,4 +1,4 @@
-"""This module holds the node's records of cluster networks, and derives backends from them without I/O."""
+"""Holds the node's records of cluster networks, and derives backends from them without I/O."""
 
 import ipaddress
 from collections import defaultdict

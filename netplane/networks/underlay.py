@@ -1,4 +1,4 @@
-"""This module checks an overlay network for conflicts with the host's existing links.
+"""Checks an overlay network for conflicts with the host's existing links.
 
 A bridge with a subnet that the host has on another link takes that link's traffic, also the nodes' own.
 """

@@ -1,1 +1,1 @@
-"""This package holds the parts of a node's network plane. Each owns its state; `netplane.plane` wires it."""
+"""Holds the parts of a node's network plane. Each owns its state; `netplane.plane` wires it."""

@@ -1,4 +1,4 @@
-"""This module connects a running sandbox to a network and disconnects it (`docker network connect`)."""
+"""Connects a running sandbox to a network and disconnects it (`docker network connect`)."""
 
 import contextlib
 from collections.abc import Callable, Collection, Sequence

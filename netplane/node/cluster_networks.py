@@ -1,4 +1,4 @@
-"""This module applies batches of cluster records to the kernel, and decides which tasks get connections."""
+"""Applies batches of cluster records to the kernel, and decides which tasks get connections."""
 
 import asyncio
 import contextlib

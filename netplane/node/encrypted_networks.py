@@ -1,4 +1,4 @@
-"""This module keeps the WireGuard tunnels of the node's encrypted networks up to date."""
+"""Keeps the WireGuard tunnels of the node's encrypted networks up to date."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""This module tracks the host's subnets for the managers, so that no cluster network overlaps them."""
+"""Tracks the host's subnets for the managers, so that no cluster network overlaps them."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module runs the node's HTTP ingress, if enabled, which routes requests to services by host name."""
+"""Runs the node's HTTP ingress, if enabled, which routes requests to services by host name."""
 
 import asyncio
 import contextlib

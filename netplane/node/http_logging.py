@@ -1,4 +1,4 @@
-"""This module keeps the writer of the HTTP ingress's access log running while the log is on."""
+"""Keeps the writer of the HTTP ingress's access log running while the log is on."""
 
 import asyncio
 import logging

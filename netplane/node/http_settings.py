@@ -1,4 +1,4 @@
-"""This module joins the node's own ports of the HTTP ingress with the cluster's settings, kept on disk."""
+"""Joins the node's own ports of the HTTP ingress with the cluster's settings, kept on disk."""
 
 import logging
 from collections.abc import Mapping

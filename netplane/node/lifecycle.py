@@ -1,4 +1,4 @@
-"""This module creates and removes sandboxes, and adopts them after a restart of the daemon."""
+"""Creates and removes sandboxes, and adopts them after a restart of the daemon."""
 
 import contextlib
 import functools

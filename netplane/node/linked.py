@@ -1,4 +1,4 @@
-"""This module opens the ports of linked containers (`--link`) on a default bridge with `icc` off.
+"""Opens the ports of linked containers (`--link`) on a default bridge with `icc` off.
 
 The bridge's ports stay isolated from each other. The host answers ARP requests for the containers, so that
 what they send each other is routed, and meets the host's rules, which drop all but the set `linked`. Only

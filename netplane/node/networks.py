@@ -1,4 +1,4 @@
-"""This module looks up all networks that a sandbox of this node can join: local and cluster ones."""
+"""Looks up all networks that a sandbox of this node can join: local and cluster ones."""
 
 from collections.abc import Callable, Mapping
 

@@ -1,4 +1,4 @@
-"""This module checks how the host's other firewalls treat Shoal's traffic."""
+"""Checks how the host's other firewalls treat Shoal's traffic."""
 
 from cluster.networks.encryption import tunnel_port
 from netplane.firewalls.inspection import Firewalls

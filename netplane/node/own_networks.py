@@ -1,4 +1,4 @@
-"""This module creates, looks up and removes the node's local networks."""
+"""Creates, looks up and removes the node's local networks."""
 
 from collections.abc import Mapping, Sequence
 

@@ -1,4 +1,4 @@
-"""This module runs the relay processes for published ports, each for as long as a port needs it.
+"""Runs the relay processes for published ports, each for as long as a port needs it.
 
 One tells containers their clients' addresses by the PROXY protocol; the other accepts IPv6 for ports that are
 published on IPv4.

@@ -1,4 +1,4 @@
-"""This module detects and repairs what others changed in the node's devices and rules."""
+"""Detects and repairs what others changed in the node's devices and rules."""
 
 import contextlib
 from collections.abc import Mapping

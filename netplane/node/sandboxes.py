@@ -1,4 +1,4 @@
-"""This module stores the node's sandboxes, serializes changes to each, and serves DNS in them."""
+"""Stores the node's sandboxes, serializes changes to each, and serves DNS in them."""
 
 import asyncio
 import contextlib

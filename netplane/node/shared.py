@@ -1,4 +1,4 @@
-"""This module holds the state that the parts of a node's network plane share."""
+"""Holds the state that the parts of a node's network plane share."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-"""This module reserves the host ports on which Shoal itself listens, so that no container gets one."""
+"""Reserves the host ports on which Shoal itself listens, so that no container gets one."""
 
 from collections.abc import Collection
 

@@ -1,4 +1,4 @@
-"""This module tracks the routing mesh's ports that a program or container of this host had first."""
+"""Tracks the routing mesh's ports that a program or container of this host had first."""
 
 import asyncio
 import logging

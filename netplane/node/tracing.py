@@ -1,4 +1,4 @@
-"""This module traces a packet's path with this node's state."""
+"""Traces a packet's path with this node's state."""
 
 import asyncio
 import logging

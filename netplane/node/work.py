@@ -1,4 +1,4 @@
-"""This module runs kernel work in one thread off the event loop, so that changes never interleave."""
+"""Runs kernel work in one thread off the event loop, so that changes never interleave."""
 
 import asyncio
 from collections.abc import Callable, Coroutine

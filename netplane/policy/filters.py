@@ -1,4 +1,4 @@
-"""This module derives from the cluster's records who may connect to a sandbox. It does no I/O."""
+"""Derives from the cluster's records who may connect to a sandbox. It does no I/O."""
 
 import functools
 from collections import defaultdict

@@ -1,1 +1,1 @@
-"""This package holds the proxy processes that relay connections, and their supervisors."""
+"""Holds the proxy processes that relay connections, and their supervisors."""

@@ -1,4 +1,4 @@
-"""This module relays UDP from IPv6 clients to ports that are published on IPv4, through 127.0.0.1.
+"""Relays UDP from IPv6 clients to ports that are published on IPv4, through 127.0.0.1.
 
 A redirected datagram does not reveal its original destination, as a connection does. So rules DNAT each
 published port to its own address (`redirect_address`), and one local route (`set_local_route`) delivers all

@@ -1,4 +1,4 @@
-"""This module describes each HTTP route as a backend of HAProxy, with a server for each task. It does no I/O.
+"""Describes each HTTP route as a backend of HAProxy, with a server for each task. It does no I/O.
 
 A backend has two sections with the same options. GET and HEAD go to the first, on connections that are kept:
 if a task closes one just then, the request is sent again. Other requests must not be sent twice, so each gets

@@ -1,4 +1,4 @@
-"""This module generates the configuration with which HAProxy starts. It does no I/O.
+"""Generates the configuration with which HAProxy starts. It does no I/O.
 
 The frame has the settings and the frontend, which finds a request's backend in a map. Host names and paths
 stand only in that map, and their alphabet has no blank, quote or line end (cluster.extensions.http). Maps,

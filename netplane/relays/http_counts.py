@@ -1,4 +1,4 @@
-"""This module parses HAProxy's statistics into HTTP request counts by service. It does no I/O."""
+"""Parses HAProxy's statistics into HTTP request counts by service. It does no I/O."""
 
 import csv
 import re

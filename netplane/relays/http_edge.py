@@ -1,4 +1,4 @@
-"""This module turns the cluster's settings for all requests into lines of HAProxy's frontend. It does no I/O.
+"""Turns the cluster's settings for all requests into lines of HAProxy's frontend. It does no I/O.
 
 After these lines `src` is the client's address, and `txn.scheme` says whether it used `http` or `https`,
 also behind trusted proxies. `txn.proxied` is set if the request came through one of those, and `txn.trusted`

@@ -1,4 +1,4 @@
-"""This module holds a node's HTTPS certificates, and omits those that would keep the others from loading."""
+"""Holds a node's HTTPS certificates, and omits those that would keep the others from loading."""
 
 import logging
 from collections.abc import Collection, Mapping

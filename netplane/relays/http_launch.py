@@ -1,4 +1,4 @@
-"""This module starts HAProxy without privileges. The daemon passes it the open ports, and files in memory:
+"""Starts HAProxy without privileges. The daemon passes it the open ports, and files in memory:
 its configuration and the keys are never on disk."""
 
 import contextlib

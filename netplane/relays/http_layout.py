@@ -1,4 +1,4 @@
-"""This module decides how a running HAProxy gets from its routes and servers to the wanted ones. It does no
+"""Decides how a running HAProxy gets from its routes and servers to the wanted ones. It does no
 I/O.
 
 The runtime API changes maps and servers, but makes no backend. So a process starts with spare backends, and a

@@ -1,4 +1,4 @@
-"""This module changes one running HAProxy through its runtime API: routes, servers and certificates."""
+"""Changes one running HAProxy through its runtime API: routes, servers and certificates."""
 
 import asyncio
 import contextlib

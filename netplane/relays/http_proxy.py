@@ -1,4 +1,4 @@
-"""This module runs HAProxy, which routes HTTP requests to services (`netplane.relays.http_config`).
+"""Runs HAProxy, which routes HTTP requests to services (`netplane.relays.http_config`).
 
 To reload, a second process takes the same ports. The first then retires: it accepts no connection, and closes
 each of its own after the next answer. It still follows every change of routes and tasks, so that it sends no

@@ -1,4 +1,4 @@
-"""This module finds, in HAProxy's statistics, the routes whose tasks take no connection. It does no I/O."""
+"""Finds, in HAProxy's statistics, the routes whose tasks take no connection. It does no I/O."""
 
 from collections import Counter
 

@@ -1,4 +1,4 @@
-"""This module decides for which host names each certificate is served. It does no I/O.
+"""Decides for which host names each certificate is served. It does no I/O.
 
 The names in a certificate don't decide: whoever makes one can list the names of another team in it.
 """

@@ -1,4 +1,4 @@
-"""This module generates HAProxy's lines for the options of one route. It does no I/O.
+"""Generates HAProxy's lines for the options of one route. It does no I/O.
 
 The rules stand in the route's backend, which ACME challenges never reach. Their order is: other spellings of
 a guarded path, addresses, rate, password, size, redirect, prefix. So guessing passwords counts for the rate.

@@ -1,4 +1,4 @@
-"""This module runs the relay from IPv6 to ports that are published on IPv4 (`netplane.relays.ipv4_relay`),
+"""Runs the relay from IPv6 to ports that are published on IPv4 (`netplane.relays.ipv4_relay`),
 while there are such ports.
 """
 

@@ -1,4 +1,4 @@
-"""This module is the core of a relay process, which forwards the connections that rules redirect to it.
+"""The core of a relay process, which forwards the connections that rules redirect to it.
 
 The daemon starts the relay as root (`relays.supervisor`). It may exit before the relay, but not before the
 relay listens: the next daemon would start another. The relay needs no configuration, as the kernel knows each

@@ -1,4 +1,4 @@
-"""This module runs a relay process (`netplane.relays.redirected`) for as long as a port needs it.
+"""Runs a relay process (`netplane.relays.redirected`) for as long as a port needs it.
 
 The relay outlives a restart of the daemon, which finds it by a file. Run the blocking methods in a thread.
 """

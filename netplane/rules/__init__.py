@@ -1,1 +1,1 @@
-"""This package generates Shoal's nftables rules, and manages the host's tables."""
+"""Generates Shoal's nftables rules, and manages the host's tables."""

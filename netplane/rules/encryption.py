@@ -1,4 +1,4 @@
-"""This module generates the nftables table, as text, that keeps encrypted networks encrypted.
+"""Generates the nftables table, as text, that keeps encrypted networks encrypted.
 
 Their VXLAN has sockets of its own (IPv6, while plain VXLAN has IPv4), and their tunnels' ends no route but
 through WireGuard; these rules say it once more, and hold when routes or sockets are not as they should be.

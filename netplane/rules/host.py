@@ -1,4 +1,4 @@
-"""This module generates the host's tables, all called `shoal`: `ip` and `ip6`, which are alike, and `bridge`.
+"""Generates the host's tables, all called `shoal`: `ip` and `ip6`, which are alike, and `bridge`.
 
 Published ports (`netplane.rules.ports`), masquerading, isolation, drop counters. All functions are pure;
 `kernel.libnftables` carries their text out as one transaction. What grows with the cluster is a set, a map

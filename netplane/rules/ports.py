@@ -1,4 +1,4 @@
-"""This module generates the host's rules for published ports: the routing mesh's, and single containers'.
+"""Generates the host's rules for published ports: the routing mesh's, and single containers'.
 
 A mesh port is a key of the map `ports`, in each family, that jumps to a chain: its own, or that of its range,
 whose rules keep the port number. The functions do no I/O.

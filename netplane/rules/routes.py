@@ -1,4 +1,4 @@
-"""This module generates the rules for a host's own connections to the virtual IPs of HTTP services.
+"""Generates the rules for a host's own connections to the virtual IPs of HTTP services.
 
 The proxy (`netplane.relays.http_proxy`) connects to tasks directly. It uses a virtual IP only while a service
 that scales to zero has no task: the rules then note the attempt, which wakes the service. Each further route

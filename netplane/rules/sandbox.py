@@ -1,4 +1,4 @@
-"""This module generates a sandbox's rules: for DNS, virtual IPs and replies through the routing mesh.
+"""Generates a sandbox's rules: for DNS, virtual IPs and replies through the routing mesh.
 
 One table `shoal` each for IPv4 and, where a network has it, IPv6. A new connection to a service's address is
 led by maps alone: `sizes` has the number of its backends, `ways` the chain for that number, which draws one

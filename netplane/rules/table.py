@@ -1,4 +1,4 @@
-"""This module keeps the host's nftables tables in their desired state, and caches what they hold.
+"""Keeps the host's nftables tables in their desired state, and caches what they hold.
 
 Each change is one incremental transaction. After a failed one, or when another program removed rules, the
 tables are rewritten in full, also in one transaction. Existing connections continue, because conntrack

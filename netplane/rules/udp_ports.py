@@ -1,4 +1,4 @@
-"""This module deletes the host's conntrack entries of UDP flows that miss a published port's containers.
+"""Deletes the host's conntrack entries of UDP flows that miss a published port's containers.
 
 Rules see only a flow's first datagram, and each further one renews the entry. So a client that sent while the
 port was closed, or whose container went while the daemon was down, would never get through again, and one

@@ -1,4 +1,4 @@
-"""This module generates the nftables table, as text, that confines sync volumes' traffic to their tunnels.
+"""Generates the nftables table, as text, that confines sync volumes' traffic to their tunnels.
 
 Linux accepts a packet for any of its addresses on any link. These rules keep neighbours, containers and the
 host's own processes from the tunnels' addresses, and the twins from everything but DRBD's port.

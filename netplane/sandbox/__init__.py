@@ -1,1 +1,1 @@
-"""This package plans and builds a container's network namespace, and adopts it after a restart."""
+"""Plans and builds a container's network namespace, and adopts it after a restart."""

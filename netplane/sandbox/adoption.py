@@ -1,4 +1,4 @@
-"""This module finds the sandboxes that survived a restart, and cleans up after the others."""
+"""Finds the sandboxes that survived a restart, and cleans up after the others."""
 
 import errno
 import logging

@@ -1,4 +1,4 @@
-"""This module builds a sandbox's namespace in a short-lived thread: veths, addresses, routes, DNS sockets."""
+"""Builds a sandbox's namespace in a short-lived thread: veths, addresses, routes, DNS sockets."""
 
 import errno
 import os

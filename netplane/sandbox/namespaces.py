@@ -1,4 +1,4 @@
-"""This module builds and removes sandboxes' namespaces, one after the other."""
+"""Builds and removes sandboxes' namespaces, one after the other."""
 
 import asyncio
 import functools

@@ -1,4 +1,4 @@
-"""This module derives a sandbox's interfaces and files from its spec."""
+"""Derives a sandbox's interfaces and files from its spec."""
 
 import contextlib
 import ipaddress

@@ -1,4 +1,4 @@
-"""This module generates a container's /etc/resolv.conf and /etc/hosts."""
+"""Generates a container's /etc/resolv.conf and /etc/hosts."""
 
 import ipaddress
 from collections.abc import Iterable, Sequence

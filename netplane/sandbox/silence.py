@@ -1,4 +1,4 @@
-"""This module drops a sandbox's outgoing packets while its address moves to or from another sandbox.
+"""Drops a sandbox's outgoing packets while its address moves to or from another sandbox.
 
 Incoming packets then get no answer, not even a reset, so that clients retransmit. Processes inside the
 namespace still reach the sandbox.

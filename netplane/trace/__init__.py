@@ -1,1 +1,1 @@
-"""This package traces a packet's path through the network plane, step by step, and changes nothing."""
+"""Traces a packet's path through the network plane, step by step, and changes nothing."""

@@ -1,4 +1,4 @@
-"""This module reports where a packet's path meets devices or sysctls that another program changed."""
+"""Reports where a packet's path meets devices or sysctls that another program changed."""
 
 from netplane.firewalls.ruleset import Verdict
 from netplane.networks.devices import SYSCTLS

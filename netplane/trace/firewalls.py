@@ -1,4 +1,4 @@
-"""This module traces a packet through the host's other firewalls."""
+"""Traces a packet through the host's other firewalls."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""This module reads the kernel's state for a trace. Reads are slow and rare, so each has a thread."""
+"""Reads the kernel's state for a trace. Reads are slow and rare, so each has a thread."""
 
 import asyncio
 import errno

@@ -1,4 +1,4 @@
-"""This module defines a trace's result, and the state that a trace reads."""
+"""Defines a trace's result, and the state that a trace reads."""
 
 import ipaddress
 from collections.abc import Callable, Collection, Mapping, Sequence

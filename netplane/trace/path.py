@@ -1,4 +1,4 @@
-"""This module traces the path from a source to one address: devices, tunnel, node and listener."""
+"""Traces the path from a source to one address: devices, tunnel, node and listener."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""This module checks the network policy of a trace's target task, and names the rule that decides."""
+"""Checks the network policy of a trace's target task, and names the rule that decides."""
 
 from cluster.extensions.network_policy import EVERYBODY, LABEL, OF_STACK, called, rules
 from cluster.protocol.dataplane import EndpointRecord, ServiceRecord

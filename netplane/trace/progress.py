@@ -1,4 +1,4 @@
-"""This module collects the steps of a trace in progress."""
+"""Collects the steps of a trace in progress."""
 
 from dataclasses import dataclass, field
 

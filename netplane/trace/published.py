@@ -1,4 +1,4 @@
-"""This module traces connections to this node's published ports, of the routing mesh or of a container."""
+"""Traces connections to this node's published ports, of the routing mesh or of a container."""
 
 import ipaddress
 from collections.abc import Iterator

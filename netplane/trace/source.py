@@ -1,4 +1,4 @@
-"""This module finds a trace's source: a local or remote container or task, the host, or an outside client."""
+"""Finds a trace's source: a local or remote container or task, the host, or an outside client."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-"""This module runs a trace through its stages: source → name → load balancing → path → arrival."""
+"""Runs a trace through its stages: source → name → load balancing → path → arrival."""
 
 import ipaddress
 import socket

@@ -1,4 +1,4 @@
-"""This module traces macvlan and ipvlan networks, whose containers are on a host device's physical LAN."""
+"""Traces macvlan and ipvlan networks, whose containers are on a host device's physical LAN."""
 
 from collections.abc import Collection, Mapping
 

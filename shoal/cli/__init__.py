@@ -1,1 +1,1 @@
-"""This package implements the `shoal` command."""
+"""Implements the `shoal` command."""

@@ -1,4 +1,4 @@
-"""This module removes several objects; a failure on one does not stop the others."""
+"""Removes several objects; a failure on one does not stop the others."""
 
 from collections.abc import Callable, Iterable
 

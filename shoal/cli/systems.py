@@ -1,4 +1,4 @@
-"""This module refuses the commands that need Linux on other systems, where `shoal` is only a client."""
+"""Refuses the commands that need Linux on other systems, where `shoal` is only a client."""
 
 import sys
 

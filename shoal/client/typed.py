@@ -1,4 +1,4 @@
-"""This module converts the engine's JSON to `cluster.spec` types, where a misspelt field is an error."""
+"""Converts the engine's JSON to `cluster.spec` types, where a misspelt field is an error."""
 
 from typing import Any, TypeVar
 

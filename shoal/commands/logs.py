@@ -1,4 +1,4 @@
-"""This module streams the logs of services, tasks and containers."""
+"""Streams the logs of services, tasks and containers."""
 
 import re
 import sys

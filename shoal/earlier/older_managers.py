@@ -1,4 +1,4 @@
-"""Managers of an earlier release store any label. This module warns of the options that they ignore."""
+"""Warns of the options that managers of an earlier release store as any label, and ignore."""
 
 from collections.abc import Iterable
 from contextlib import suppress

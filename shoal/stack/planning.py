@@ -1,4 +1,4 @@
-"""This module asks a manager for the plan of a change, and prints it."""
+"""Asks a manager for the plan of a change, and prints it."""
 
 from collections.abc import Sequence
 

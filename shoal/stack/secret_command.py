@@ -1,4 +1,4 @@
-"""This module runs a user's command whose output is a secret's value, such as that of a password store."""
+"""Runs a user's command whose output is a secret's value, such as that of a password store."""
 
 import shutil
 import subprocess

@@ -1,4 +1,4 @@
-"""This module draws faults for a sync volume from a seed, and causes them on three machines."""
+"""Draws faults for a sync volume from a seed, and causes them on three machines."""
 
 import random
 import time

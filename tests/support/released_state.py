@@ -1,4 +1,4 @@
-"""This module fills a cluster of an earlier release with one of everything, and checks the data later."""
+"""Fills a cluster of an earlier release with one of everything, and checks the data later."""
 
 import hashlib
 import json

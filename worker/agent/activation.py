@@ -1,4 +1,4 @@
-"""This module reports requests for services that are scaled to zero, so that the leader activates them."""
+"""Reports requests for services that are scaled to zero, so that the leader activates them."""
 
 import logging
 from collections.abc import Awaitable, Callable, Collection

@@ -1,4 +1,4 @@
-"""This module drives one task from assignment to removal, through `task_machine.next_action`."""
+"""Drives one task from assignment to removal, through `task_machine.next_action`."""
 
 import asyncio
 import logging

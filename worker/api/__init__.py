@@ -1,1 +1,1 @@
-"""This package serves the node-local Docker Engine API: system, images, containers, volumes."""
+"""Serves the node-local Docker Engine API: system, images, containers, volumes."""

@@ -1,4 +1,4 @@
-"""This module streams this node's events for one request, with Docker's filters, `since` and `until`."""
+"""Streams this node's events for one request, with Docker's filters, `since` and `until`."""
 
 from collections.abc import AsyncIterator, Callable, Iterable
 

@@ -1,4 +1,4 @@
-"""This module drops legacy response fields for clients of newer API versions, as dockerd does.
+"""Drops legacy response fields for clients of newer API versions, as dockerd does.
 
 Who names no version gets them still (`cluster.api.versions.dropped`).
 """

@@ -1,4 +1,4 @@
-"""This module serves `/_ping`, `/version` and `/info`."""
+"""Serves `/_ping`, `/version` and `/info`."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping

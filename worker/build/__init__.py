@@ -1,1 +1,1 @@
-"""This package builds images from Dockerfiles: it parses them, runs their steps and caches the results."""
+"""Builds images from Dockerfiles: it parses them, runs their steps and caches the results."""

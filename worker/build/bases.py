@@ -1,4 +1,4 @@
-"""This module finds the images that a build names, each for the platform that the build needs."""
+"""Finds the images that a build names, each for the platform that the build needs."""
 
 import asyncio
 import re

@@ -1,4 +1,4 @@
-"""This module keeps the directories of `RUN --mount=type=cache`, which outlive their builds."""
+"""Keeps the directories of `RUN --mount=type=cache`, which outlive their builds."""
 
 import asyncio
 import hashlib

@@ -1,4 +1,4 @@
-"""This module words and dates the entries of `docker history`, as BuildKit does."""
+"""Phrases and dates the entries of `docker history`, as BuildKit does."""
 
 import json
 import re

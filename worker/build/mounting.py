@@ -1,4 +1,4 @@
-"""This module sets up `RUN --mount` and heredoc scripts in a command's container while it runs."""
+"""Sets up `RUN --mount` and heredoc scripts in a command's container while it runs."""
 
 import itertools
 import json

@@ -1,4 +1,4 @@
-"""This module defines a build's options and the interface that reports its progress."""
+"""Defines a build's options and the interface that reports its progress."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""This module tells a build's progress in one line for each step, and keeps a failing step's last lines."""
+"""Tells a build's progress in one line for each step, and keeps a failing step's last lines."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,4 +1,4 @@
-"""This module selects build cache entries by a client's prune filters."""
+"""Selects build cache entries by a client's prune filters."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping

@@ -1,4 +1,4 @@
-"""This module applies the instructions that touch no files, for planning and running a build alike."""
+"""Applies the instructions that touch no files, for planning and running a build alike."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

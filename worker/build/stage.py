@@ -1,4 +1,4 @@
-"""This module runs the instructions of one stage in order."""
+"""Runs the instructions of one stage in order."""
 
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

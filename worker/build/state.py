@@ -1,4 +1,4 @@
-"""This module holds a stage's state after each instruction."""
+"""Holds a stage's state after each instruction."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -1,4 +1,4 @@
-"""This module finds the sources of COPY and ADD by pattern, and hashes their content. It blocks.
+"""Finds the sources of COPY and ADD by pattern, and hashes their content. It blocks.
 
 A tree is the build's context, a stage or an image. It is read as a container would see it: no link leads out.
 """

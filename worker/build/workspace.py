@@ -1,4 +1,4 @@
-"""This module mounts the temporary file systems that builds read and change. It blocks."""
+"""Mounts the temporary file systems that builds read and change. It blocks."""
 
 import asyncio
 import os

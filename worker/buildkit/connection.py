@@ -1,4 +1,4 @@
-"""This module runs gRPC on an Engine API connection after `Upgrade: h2c` (RFC 7540, 3.2)."""
+"""Runs gRPC on an Engine API connection after `Upgrade: h2c` (RFC 7540, 3.2)."""
 
 import asyncio
 import socket

@@ -1,4 +1,4 @@
-"""This module serves buildx's gRPC calls: a solve, its progress, and the frontend gateway within it."""
+"""Serves buildx's gRPC calls: a solve, its progress, and the frontend gateway within it."""
 
 import asyncio
 import logging

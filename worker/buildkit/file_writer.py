@@ -1,4 +1,4 @@
-"""This module writes a client's files to disk. A thread writes and hashes a large one as it arrives."""
+"""Writes a client's files to disk. A thread writes and hashes a large one as it arrives."""
 
 import asyncio
 import hashlib

@@ -1,4 +1,4 @@
-"""This module converts file types and permissions to and from Go's os.FileMode, which BuildKit uses."""
+"""Converts file types and permissions to and from Go's os.FileMode, which BuildKit uses."""
 
 import os
 import stat

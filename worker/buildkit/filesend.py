@@ -1,4 +1,4 @@
-"""This module sends a build's files to its client, for `--output type=local`.
+"""Sends a build's files to its client, for `--output type=local`.
 
 Protocol: fsutil, send.go. The client is told of every file, folders first; it asks for the content of some by
 their number.

@@ -1,4 +1,4 @@
-"""This module receives a build's files from its client, except those cached from the last build.
+"""Receives a build's files from its client, except those cached from the last build.
 
 Protocol: fsutil, receive.go. The client tells of every file, parents first; it is asked for the content of
 some by their number, and sends these in pieces.

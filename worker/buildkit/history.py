@@ -1,4 +1,4 @@
-"""This module stores finished builds for `docker buildx history`.
+"""Stores finished builds for `docker buildx history`.
 
 A file for each, zstd-compressed: the record, then all that was said of the build, each message after its
 length in four bytes. The files are not synced: who loses power may lose the last ones.

@@ -1,4 +1,4 @@
-"""This module declares the fields of BuildKit's messages that Shoal reads or writes, by number.
+"""Declares the fields of BuildKit's messages that Shoal reads or writes, by number.
 
 Sources: control.proto, gateway.proto, ops.proto, worker.proto, caps.proto, filesync.proto, auth.proto,
 secrets.proto and ssh.proto in github.com/moby/buildkit; wire.proto and stat.proto in

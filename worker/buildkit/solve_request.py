@@ -1,4 +1,4 @@
-"""This module holds a Solve request against the support tables, and passes results between solves."""
+"""Holds a Solve request against the support tables, and passes results between solves."""
 
 import hashlib
 from collections.abc import Mapping, Sequence

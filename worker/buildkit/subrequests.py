@@ -1,4 +1,4 @@
-"""This module answers `docker build --call=check`, `outline` and `targets`, without building.
+"""Answers `docker build --call=check`, `outline` and `targets`, without building.
 
 The answers are BuildKit's subrequests: JSON that the client makes a table of.
 """

@@ -1,1 +1,1 @@
-"""This package runs standalone containers (`docker run` and its kin), which belong to no service."""
+"""Runs standalone containers (`docker run` and its kin), which belong to no service."""

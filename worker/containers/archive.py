@@ -1,4 +1,4 @@
-"""This module copies tar streams into and out of containers (`docker cp`, `export`). It blocks.
+"""Copies tar streams into and out of containers (`docker cp`, `export`). It blocks.
 
 Paths are resolved inside the container's root: no symbolic link there leads to a file of this machine.
 """

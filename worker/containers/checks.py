@@ -1,4 +1,4 @@
-"""This module validates the settings of a new container, with dockerd's messages."""
+"""Validates the settings of a new container, with dockerd's messages."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""This module creates, updates and removes this node's standalone containers."""
+"""Creates, updates and removes this node's standalone containers."""
 
 import dataclasses
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""This module starts, stops and restarts standalone containers, and handles their exits."""
+"""Starts, stops and restarts standalone containers, and handles their exits."""
 
 import asyncio
 import functools

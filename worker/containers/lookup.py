@@ -1,4 +1,4 @@
-"""This module looks up containers by id, name or id prefix."""
+"""Looks up containers by id, name or id prefix."""
 
 from contextlib import suppress
 

@@ -1,4 +1,4 @@
-"""This module implements `docker network connect` and `disconnect` for standalone containers."""
+"""Implements `docker network connect` and `disconnect` for standalone containers."""
 
 import asyncio
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""This module resolves a standalone container's `-v`, `--mount`, `--tmpfs` and `--volumes-from`."""
+"""Resolves a standalone container's `-v`, `--mount`, `--tmpfs` and `--volumes-from`."""
 
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import PurePosixPath

@@ -1,4 +1,4 @@
-"""This module validates container names."""
+"""Validates container names."""
 
 import re
 

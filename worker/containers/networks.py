@@ -1,4 +1,4 @@
-"""This module resolves a standalone container's networks, and creates its sandbox for each start."""
+"""Resolves a standalone container's networks, and creates its sandbox for each start."""
 
 import logging
 import re

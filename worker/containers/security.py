@@ -1,4 +1,4 @@
-"""This module parses a standalone container's `--security-opt` values."""
+"""Parses a standalone container's `--security-opt` values."""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,4 @@
-"""This package provides cluster volumes on a node through Container Storage Interface (CSI) drivers."""
+"""Provides cluster volumes on a node through Container Storage Interface (CSI) drivers."""
 
 from worker.csi.volumes import CSIVolumes
 

@@ -1,4 +1,4 @@
-"""This module calls a CSI driver's controller service, to create volumes and publish them to nodes."""
+"""Calls a CSI driver's controller service, to create volumes and publish them to nodes."""
 
 from typing import Any
 

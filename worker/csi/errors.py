@@ -1,4 +1,4 @@
-"""This module declares the error of a call to a CSI driver."""
+"""Declares the error of a call to a CSI driver."""
 
 from cluster.errors import ShoalError
 

@@ -1,4 +1,4 @@
-"""This module declares the fields of CSI's messages that Shoal reads or writes, by number.
+"""Declares the fields of CSI's messages that Shoal reads or writes, by number.
 
 Source: csi.proto in github.com/container-storage-interface/spec (Apache License 2.0), version 1. What is not
 listed is passed over by protobuf's rules.

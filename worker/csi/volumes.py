@@ -1,4 +1,4 @@
-"""This module holds the node's CSI drivers, and runs the requests of managers and tasks on them."""
+"""Holds the node's CSI drivers, and runs the requests of managers and tasks on them."""
 
 import asyncio
 from collections import defaultdict

@@ -1,1 +1,1 @@
-"""This package hijacks HTTP connections, for both the Engine API and BuildKit."""
+"""Hijacks HTTP connections, for both the Engine API and BuildKit."""

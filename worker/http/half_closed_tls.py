@@ -1,4 +1,4 @@
-"""This module lets a TLS client half-close its connection and keep reading, as the docker CLI does.
+"""Lets a TLS client half-close its connection and keep reading, as the docker CLI does.
 
 asyncio ends a TLS connection as a whole as soon as the other side has closed its half, and what is still to
 be said is lost. Here the TLS state is taken from asyncio and driven on the bare transport instead.

@@ -1,4 +1,4 @@
-"""This module implements `docker load`, `save` and `import`."""
+"""Implements `docker load`, `save` and `import`."""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 

@@ -1,4 +1,4 @@
-"""This module runs blocking work in threads, and shares one task among several callers."""
+"""Runs blocking work in threads, and shares one task among several callers."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""This module makes an image of a directory, as a docker-archive and OCI layout (like `docker save`)."""
+"""Makes an image of a directory, as a docker-archive and OCI layout (like `docker save`)."""
 
 import hashlib
 import io

@@ -1,4 +1,4 @@
-"""This module applies the Dockerfile instructions that change only an image's configuration.
+"""Applies the Dockerfile instructions that change only an image's configuration.
 
 Format: the Dockerfile reference. `docker commit` and `import --change` take them, and a build.
 """

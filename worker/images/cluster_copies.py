@@ -1,4 +1,4 @@
-"""This module keeps a node's copies of cluster images in the image store.
+"""Keeps a node's copies of cluster images in the image store.
 
 A copy is an image that has a cluster image's reference as a name. `cluster-images.json` says which copies the
 node has for which cluster, and which of them it holds. Outside of that cluster they are ordinary images.

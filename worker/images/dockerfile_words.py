@@ -1,4 +1,4 @@
-"""This module expands a Dockerfile's quotes, escapes and variables (reference, "Environment replacement").
+"""Expands a Dockerfile's quotes, escapes and variables (reference, "Environment replacement").
 
     $NAME  ${NAME}
     ${NAME:-word}  ${NAME:+word}  ${NAME:?word}  word if it is unset or empty, if it is neither, an error

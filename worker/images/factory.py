@@ -1,4 +1,4 @@
-"""This module creates images from layers on this node, for a commit or a build."""
+"""Creates images from layers on this node, for a commit or a build."""
 
 from contextlib import ExitStack
 

@@ -1,4 +1,4 @@
-"""This module reports progress as Docker's JSON messages (moby, pkg/jsonmessage and pkg/progress)."""
+"""Reports progress as Docker's JSON messages (moby, pkg/jsonmessage and pkg/progress)."""
 
 from collections.abc import Callable
 from typing import Any

@@ -1,4 +1,4 @@
-"""This module applies Docker's filters to lists of images."""
+"""Applies Docker's filters to lists of images."""
 
 import fnmatch
 from collections.abc import Callable, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""This module plans an image's removal: untagging, deletion and conflicts (moby, image_delete.go)."""
+"""Plans an image's removal: untagging, deletion and conflicts (moby, image_delete.go)."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""This module deletes images that no container uses."""
+"""Deletes images that no container uses."""
 
 import errno
 from collections.abc import Collection, Mapping, Sequence

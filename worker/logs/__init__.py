@@ -1,1 +1,1 @@
-"""This package reads, follows, rotates and forwards the container logs that conmon writes."""
+"""Reads, follows, rotates and forwards the container logs that conmon writes."""

@@ -1,4 +1,4 @@
-"""This module runs the tasks that copy containers' logs to JSON files and to Loki."""
+"""Runs the tasks that copy containers' logs to JSON files and to Loki."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module reads a log's files (`container.log`, then older `.1`, `.2`, …) forwards and backwards."""
+"""Reads a log's files (`container.log`, then older `.1`, `.2`, …) forwards and backwards."""
 
 import gzip
 import logging

@@ -1,4 +1,4 @@
-"""This module parses the log lines that conmon writes (CRI's format) and joins them into entries.
+"""Parses the log lines that conmon writes (CRI's format) and joins them into entries.
 
 2026-11-21T12:47:23.020213890+00:00 stdout F a whole line
 2026-11-21T12:47:23.020213890+00:00 stderr P a part of a line, more follows in this stream

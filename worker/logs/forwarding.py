@@ -1,4 +1,4 @@
-"""This module forwards containers' logs to syslog, GELF and fluentd servers.
+"""Forwards containers' logs to syslog, GELF and fluentd servers.
 
 conmon keeps every container's lines in files, which `docker logs` reads; from there they are sent. So
 containers don't wait for a server that is away, and neither its end nor shoald's loses a line that the files

@@ -1,4 +1,4 @@
-"""This module checks whether journald's socket is there for conmon to write to."""
+"""Checks whether journald's socket is there for conmon to write to."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""This module copies a container's log into `ID-json.log`, in dockerd's format, for shippers that read files.
+"""Copies a container's log into `ID-json.log`, in dockerd's format, for shippers that read files.
 
     {"log":"a line\\n","stream":"stdout","attrs":{"tag":"web"},"time":"2026-11-21T12:47:23.02021389Z"}
 

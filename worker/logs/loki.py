@@ -1,4 +1,4 @@
-"""This module pushes a container's log to Loki, in batches, as JSON.
+"""Pushes a container's log to Loki, in batches, as JSON.
 
 https://grafana.com/docs/loki/latest/reference/loki-http-api/#ingest-logs
 Lines wait in the log's files, so only one batch is in memory and the container never waits for Loki.

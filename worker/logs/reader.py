@@ -1,4 +1,4 @@
-"""This module reads a container's log: its last lines, a span of time, or following it."""
+"""Reads a container's log: its last lines, a span of time, or following it."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable

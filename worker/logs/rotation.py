@@ -1,4 +1,4 @@
-"""This module rotates logs by Docker's options `max-size` and `max-file`, without losing a line.
+"""Rotates logs by Docker's options `max-size` and `max-file`, without losing a line.
 
 conmon itself can only cut a log off. Instead the file is renamed, to which conmon goes on writing, and conmon
 is told to open a new one (`2 0 0` on its control FIFO), as the kubelet does it. Sizes are checked once a

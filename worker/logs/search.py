@@ -1,4 +1,4 @@
-"""This module finds whole lines in a log, however many parts they were written in."""
+"""Finds whole lines in a log, however many parts they were written in."""
 
 from collections.abc import AsyncGenerator, AsyncIterator
 

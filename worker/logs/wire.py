@@ -1,4 +1,4 @@
-"""This module encodes log entries for syslog, GELF and fluentd.
+"""Encodes log entries for syslog, GELF and fluentd.
 
 - syslog: RFC 3164, RFC 5424, and RFC 5425's lengths over TLS; by default without a host's name, as on a
   machine's own socket.

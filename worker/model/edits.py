@@ -1,4 +1,4 @@
-"""This module applies a CDI device's edits (nodes, variables, mounts, hooks) to the OCI bundle.
+"""Applies a CDI device's edits (nodes, variables, mounts, hooks) to the OCI bundle.
 
 The fields are those of `containerEdits` in the Container Device Interface:
 https://github.com/cncf-tags/container-device-interface, SPEC.md.

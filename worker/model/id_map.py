@@ -1,4 +1,4 @@
-"""This module maps a container's users and groups to the host's, by /etc/subuid and /etc/subgid.
+"""Maps a container's users and groups to the host's, by /etc/subuid and /etc/subgid.
 
 Formats: subuid(5), subgid(5), user_namespaces(7).
 """

@@ -1,4 +1,4 @@
-"""This module manages a replicated volume's files on this node: the data that containers see, an incoming
+"""Manages a replicated volume's files on this node: the data that containers see, an incoming
 copy, and set-aside data. All of this blocks.
 
 `_data` is replaced only by a whole copy, at one moment. What a copy had when it broke off stays for the next

@@ -1,4 +1,4 @@
-"""This module tracks the replicated volumes on this node, with their containers and locks."""
+"""Tracks the replicated volumes on this node, with their containers and locks."""
 
 import asyncio
 import logging

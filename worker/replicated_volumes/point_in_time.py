@@ -1,4 +1,4 @@
-"""This module provides point-in-time views of a replicated volume, for copies and exports."""
+"""Provides point-in-time views of a replicated volume, for copies and exports."""
 
 import asyncio
 import math

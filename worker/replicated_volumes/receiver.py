@@ -1,4 +1,4 @@
-"""This module receives a copy of a replicated volume, and sets aside the data that was there if needed."""
+"""Receives a copy of a replicated volume, and sets aside the data that was there if needed."""
 
 import logging
 from collections.abc import AsyncIterator, Callable

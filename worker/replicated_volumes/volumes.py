@@ -1,4 +1,4 @@
-"""This module wires up a node's replicated volumes, and hands their data over to a new task."""
+"""Wires up a node's replicated volumes, and hands their data over to a new task."""
 
 import asyncio
 import logging

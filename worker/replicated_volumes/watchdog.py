@@ -1,4 +1,4 @@
-"""This module gives orders to the watchdog process, which enforces deadlines even when shoald can't."""
+"""Gives orders to the watchdog process, which enforces deadlines even when shoald can't."""
 
 import fcntl
 import hashlib

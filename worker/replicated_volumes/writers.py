@@ -1,4 +1,4 @@
-"""This module tracks who may write to a volume during a copy. Running containers are frozen; one that starts
+"""Tracks who may write to a volume during a copy. Running containers are frozen; one that starts
 meanwhile would make the copy inconsistent, so the copy is aborted."""
 
 from collections.abc import AsyncIterator

@@ -1,4 +1,4 @@
-"""This module lays out a container's directories on disk, and stores its records there.
+"""Lays out a container's directories on disk, and stores its records there.
 
     ROOT/<id>/container.json   config (0600)     RUN/bundles/<id>/  OCI bundle with rootfs/ (mount point),
     ROOT/<id>/state.json       state                                etc/, pid files, conmon's sockets

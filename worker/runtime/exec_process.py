@@ -1,4 +1,4 @@
-"""This module builds the process spec that the OCI runtime's exec takes."""
+"""Builds the process spec that the OCI runtime's exec takes."""
 
 from collections.abc import Sequence
 

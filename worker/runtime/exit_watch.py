@@ -1,4 +1,4 @@
-"""This module notices a container's exit, and releases its resources.
+"""Notices a container's exit, and releases its resources.
 
 conmon writes the exit code to a file, which inotify tells of; a pidfd tells when the process is gone, in case
 its monitor was killed and will never write.

@@ -1,4 +1,4 @@
-"""This module rotates, forwards and reads the logs of a runtime's containers."""
+"""Rotates, forwards and reads the logs of a runtime's containers."""
 
 import asyncio
 import logging

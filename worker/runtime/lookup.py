@@ -1,4 +1,4 @@
-"""This module looks up what a container has on this node: its entry, its files, its cgroup."""
+"""Looks up what a container has on this node: its entry, its files, its cgroup."""
 
 import os
 from collections.abc import AsyncIterator, Sequence

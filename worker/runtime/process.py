@@ -1,4 +1,4 @@
-"""This module identifies processes by more than their pids, which are reused, also across reboots."""
+"""Identifies processes by more than their pids, which are reused, also across reboots."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""This module records a runtime's container configs and states, in memory and on disk."""
+"""Records a runtime's container configs and states, in memory and on disk."""
 
 import asyncio
 import logging

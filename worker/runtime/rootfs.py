@@ -1,4 +1,4 @@
-"""This module mounts a container's root file system on overlayfs, and gives safe access into it."""
+"""Mounts a container's root file system on overlayfs, and gives safe access into it."""
 
 import errno
 import os

@@ -1,4 +1,4 @@
-"""This module starts conmon and the OCI runtime cheaply, with posix_spawn and waitpid in a few threads.
+"""Starts conmon and the OCI runtime cheaply, with posix_spawn and waitpid in a few threads.
 
 Every thread of the pool has a working directory of its own (unshare(CLONE_FS)), because conmon drops a file
 named `oom` in the directory it was started in, and posix_spawn can't set one.

@@ -1,4 +1,4 @@
-"""This module parses stop signals, and waits for a container to exit within its grace period."""
+"""Parses stop signals, and waits for a container to exit within its grace period."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module resolves a container's `user[:group]` and supplementary groups by Docker's rules."""
+"""Resolves a container's `user[:group]` and supplementary groups by Docker's rules."""
 
 from collections.abc import Iterator, Sequence
 

@@ -1,4 +1,4 @@
-"""This module drives one DRBD 8.4 device with `drbdsetup` and `drbdmeta`, without a configuration file.
+"""Drives one DRBD 8.4 device with `drbdsetup` and `drbdmeta`, without a configuration file.
 
 It decides nothing. Operations may be repeated, and raise ShoalError or OSError.
 """

@@ -1,4 +1,4 @@
-"""This module knows a sync volume's ext4: its layout and its errors. It blocks, and raises OSError."""
+"""Knows a sync volume's ext4: its layout and its errors. It blocks, and raises OSError."""
 
 import os
 import struct

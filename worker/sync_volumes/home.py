@@ -1,4 +1,4 @@
-"""This module makes, converts and tidies the folder in which a node keeps a sync volume."""
+"""Makes, converts and tidies the folder in which a node keeps a sync volume."""
 
 import logging
 from collections.abc import Callable

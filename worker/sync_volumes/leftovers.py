@@ -1,4 +1,4 @@
-"""This module stops the devices of sync volumes that a stopped shoald has left. Their files stay."""
+"""Stops the devices of sync volumes that a stopped shoald has left. Their files stay."""
 
 import asyncio
 from collections.abc import Iterable

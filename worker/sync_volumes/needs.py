@@ -1,4 +1,4 @@
-"""This module finds what a node lacks for sync volumes. It runs at each start, so it imports little."""
+"""Finds what a node lacks for sync volumes. It runs at each start, so it imports little."""
 
 import subprocess
 from contextlib import suppress

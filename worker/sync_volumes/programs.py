@@ -1,4 +1,4 @@
-"""This module runs the programs of DRBD and ext4, a few at a time."""
+"""Runs the programs of DRBD and ext4, a few at a time."""
 
 import asyncio
 

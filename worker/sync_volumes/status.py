@@ -1,4 +1,4 @@
-"""This module reads what `drbdsetup` of DRBD 8.4 prints about its resources."""
+"""Reads what `drbdsetup` of DRBD 8.4 prints about its resources."""
 
 import re
 from collections import defaultdict

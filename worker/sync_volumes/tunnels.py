@@ -1,4 +1,4 @@
-"""This module keeps the tunnels of sync volumes for whichever id the node has at present."""
+"""Keeps the tunnels of sync volumes for whichever id the node has at present."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable

@@ -1,4 +1,4 @@
-"""This module runs the loops of a node's sync volumes, and lets containers start only on mounted ones."""
+"""Runs the loops of a node's sync volumes, and lets containers start only on mounted ones."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module runs one tunnel on the task's node, from the client's first frame until it hangs up."""
+"""Runs one tunnel on the task's node, from the client's first frame until it hangs up."""
 
 import asyncio
 import logging

@@ -1,1 +1,1 @@
-"""This package manages the node's named and anonymous local volumes."""
+"""Manages the node's named and anonymous local volumes."""

@@ -1,4 +1,4 @@
-"""This module prepares a volume that stands for a project's folder, before the folder's files are mounted."""
+"""Prepares a volume that stands for a project's folder, before the folder's files are mounted."""
 
 import logging
 import os

@@ -1,4 +1,4 @@
-"""This module reports which named local volumes hold data, so that tasks are scheduled where it is."""
+"""Reports which named local volumes hold data, so that tasks are scheduled where it is."""
 
 import os
 from collections.abc import Iterable, Mapping

@@ -1,4 +1,4 @@
-"""This module resolves the mounts that a user requests to mount points on this node."""
+"""Resolves the mounts that a user requests to mount points on this node."""
 
 import os
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""This module detects packet loss between nodes that each have a session."""
+"""Detects packet loss between nodes that each have a session."""
 
 from collections.abc import Mapping
 

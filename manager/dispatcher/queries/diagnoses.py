@@ -1,4 +1,4 @@
-"""This module asks the nodes, over their sessions, for their health and their connectivity to each other."""
+"""Asks the nodes, over their sessions, for their health and their connectivity to each other."""
 
 import asyncio
 import itertools

@@ -1,4 +1,4 @@
-"""This module checks whether other nodes can still connect to the machines of nodes that are down."""
+"""Checks whether other nodes can still connect to the machines of nodes that are down."""
 
 from collections.abc import Mapping
 

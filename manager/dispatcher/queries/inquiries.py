@@ -1,4 +1,4 @@
-"""This module handles the leader's requests to agents besides assignments: logs, diagnoses and usage."""
+"""Handles the leader's requests to agents besides assignments: logs, diagnoses and usage."""
 
 from collections.abc import Collection, Mapping
 

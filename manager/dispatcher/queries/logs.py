@@ -1,4 +1,4 @@
-"""This module gathers container logs over the agents' sessions, for a reader at the managers."""
+"""Gathers container logs over the agents' sessions, for a reader at the managers."""
 
 import asyncio
 import itertools

@@ -1,4 +1,4 @@
-"""This module defines what the leader knows of the nodes beyond the store."""
+"""Defines what the leader knows of the nodes beyond the store."""
 
 from collections.abc import Collection, Mapping
 from typing import NamedTuple

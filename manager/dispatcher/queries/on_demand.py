@@ -1,4 +1,4 @@
-"""This module caches slow answers of the nodes, and refreshes them only while a caller polls."""
+"""Caches slow answers of the nodes, and refreshes them only while a caller polls."""
 
 import asyncio
 import logging

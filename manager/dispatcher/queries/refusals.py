@@ -1,4 +1,4 @@
-"""This module tracks nodes whose certificate or its renewal was refused. They retry within half a minute."""
+"""Tracks nodes whose certificate or its renewal was refused. They retry within half a minute."""
 
 import logging
 from collections.abc import Mapping

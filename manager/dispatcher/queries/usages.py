@@ -1,4 +1,4 @@
-"""This module collects the resource usage of nodes and tasks. It polls only when a caller, the autoscaler
+"""Collects the resource usage of nodes and tasks. It polls only when a caller, the autoscaler
 or the trends' recorder asks, and then lets the values expire."""
 
 from collections.abc import Mapping

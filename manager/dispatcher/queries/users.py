@@ -1,4 +1,4 @@
-"""This module sends the users to every node, and collects from the nodes when each was last active."""
+"""Sends the users to every node, and collects from the nodes when each was last active."""
 
 from collections.abc import Iterable, Mapping
 

@@ -1,4 +1,4 @@
-"""This module sends orders to the nodes' CSI drivers over their sessions."""
+"""Sends orders to the nodes' CSI drivers over their sessions."""
 
 import asyncio
 from itertools import count

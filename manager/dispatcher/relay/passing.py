@@ -1,4 +1,4 @@
-"""This module is a follower's side of the relay: it forwards agents' sessions to the leader."""
+"""A follower's side of the relay: it forwards agents' sessions to the leader."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""This module accepts relayed sessions on the leader, and chooses the manager for a new agent."""
+"""Accepts relayed sessions on the leader, and chooses the manager for a new agent."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping

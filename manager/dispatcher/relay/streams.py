@@ -1,4 +1,4 @@
-"""This module multiplexes agents' frames on one connection between two managers. Each agent's frames stay in
+"""Multiplexes agents' frames on one connection between two managers. Each agent's frames stay in
 order, and no agent blocks the others.
 
 Frames are sent in batches. In each stream a side may be only a window of frames ahead of the other's reader,

@@ -1,4 +1,4 @@
-"""This module transfers leadership to another member."""
+"""Transfers leadership to another member."""
 
 from pysyncobj import FAIL_REASON
 

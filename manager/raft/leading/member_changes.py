@@ -1,4 +1,4 @@
-"""This module changes Raft's membership, one member at a time.
+"""Changes Raft's membership, one member at a time.
 
 A joining node first learns the log without a vote (as one of pysyncobj's read-only nodes), so that a slow or
 unreachable one can't stall the cluster: a vote counts for the majority from the moment it is logged.

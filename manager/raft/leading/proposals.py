@@ -1,4 +1,4 @@
-"""This module appends proposals to the log, and passes committed entries to the state machine.
+"""Appends proposals to the log, and passes committed entries to the state machine.
 
 Replaces pysyncobj's queue: see D11 in docs/concepts/raft.md.
 """

@@ -1,4 +1,4 @@
-"""This module replicates the leader's log, and sends snapshots to followers that are too far behind.
+"""Replicates the leader's log, and sends snapshots to followers that are too far behind.
 
 It replaces pysyncobj's sending. Its differences from upstream keep acknowledged writes: see D6, D8 and D15 in
 docs/concepts/raft.md.

@@ -1,4 +1,4 @@
-"""This module handles a leader whose disk, or too many followers' disks, are full (see disk_reserve.py)."""
+"""Handles a leader whose disk, or too many followers' disks, are full (see disk_reserve.py)."""
 
 import logging
 

@@ -1,4 +1,4 @@
-"""This module tracks the known managers, and decides which may connect."""
+"""Tracks the known managers, and decides which may connect."""
 
 import logging
 from collections.abc import Callable

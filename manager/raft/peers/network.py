@@ -1,4 +1,4 @@
-"""This module defines connections between managers, and implements them as TCP with mutual TLS 1.3.
+"""Defines connections between managers, and implements them as TCP with mutual TLS 1.3.
 
 A peer's identity comes from its certificate alone: CN is the node, OU the role, O the cluster.
 """

@@ -1,4 +1,4 @@
-"""This module defines a peer: a member of the managers' Raft group."""
+"""Defines a peer: a member of the managers' Raft group."""
 
 import zlib
 

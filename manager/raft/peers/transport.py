@@ -1,4 +1,4 @@
-"""This module carries messages to and from the other members.
+"""Carries messages to and from the other members.
 
 Each pair of members has two connections: everyone dials everyone, and sends only on the connection it opened.
 The accepting side answers the first frame (Welcome or Refused), so both sides know why a connection fails.

@@ -1,4 +1,4 @@
-"""This module defines Raft's messages: msgpack structs in length-prefixed frames. Nothing is unpickled."""
+"""Defines Raft's messages: msgpack structs in length-prefixed frames. Nothing is unpickled."""
 
 import logging
 import struct

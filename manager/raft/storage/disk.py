@@ -1,4 +1,4 @@
-"""This module defines Raft's disk interface: few operations, each of which a simulator can fail or lose."""
+"""Defines Raft's disk interface: few operations, each of which a simulator can fail or lose."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""This module reserves disk space for the log, and frees it when the disk fills, so Raft can step down.
+"""Reserves disk space for the log, and frees it when the disk fills, so Raft can step down.
 
 A manager that can't write its log must not acknowledge anything. Exiting would not help: its state is intact,
 can serve reads, and a vote is a few bytes. So a reserve file of a fixed size stands by. When a write to the

@@ -1,4 +1,4 @@
-"""This module fences a manager that a forced new cluster left behind, so that it never votes again.
+"""Fences a manager that a forced new cluster left behind, so that it never votes again.
 
 Those left behind may still be a majority of the old members. Each that reaches the new cluster is told so and
 remembers it on disk: it takes no further part until it joins anew, or a new cluster is forced on itself.

@@ -1,4 +1,4 @@
-"""This module keeps the snapshots that newer ones replaced (`swarm update --max-snapshots`)."""
+"""Keeps the snapshots that newer ones replaced (`swarm update --max-snapshots`)."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""This module encodes checksummed frames; a frame is the unit of a log file that one sync made durable.
+"""Encodes checksummed frames; a frame is the unit of a log file that one sync made durable.
 
 Sequence number, length, checksum of the header, checksum of the payload; the payload is a list of records,
 encrypted. The checksums are of what is on disk: whether a frame is whole is known without any key, and a

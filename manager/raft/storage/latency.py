@@ -1,4 +1,4 @@
-"""This module measures how long the log's latest syncs took."""
+"""Measures how long the log's latest syncs took."""
 
 from collections import deque
 from dataclasses import dataclass

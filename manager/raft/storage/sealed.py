@@ -1,4 +1,4 @@
-"""This module reads and writes encrypted files sequentially like plain ones, for snapshots."""
+"""Reads and writes encrypted files sequentially like plain ones, for snapshots."""
 
 import sys
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""This module coordinates live migration: it decides which task may run, and relays the task's memory."""
+"""Coordinates live migration: it decides which task may run, and relays the task's memory."""
 
 from collections.abc import Callable
 

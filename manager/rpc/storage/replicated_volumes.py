@@ -1,4 +1,4 @@
-"""This module answers the nodes' requests about replicated volumes (`manager.replicated_volumes`)."""
+"""Answers the nodes' requests about replicated volumes (`manager.replicated_volumes`)."""
 
 from collections.abc import Callable
 from functools import partial

@@ -1,4 +1,4 @@
-"""This module answers the nodes' requests about sync volumes (`manager.sync_volumes`)."""
+"""Answers the nodes' requests about sync volumes (`manager.sync_volumes`)."""
 
 from collections.abc import Callable
 

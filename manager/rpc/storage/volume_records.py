@@ -1,4 +1,4 @@
-"""This module writes the records of replicated volumes, for the handlers of nodes' requests."""
+"""Writes the records of replicated volumes, for the handlers of nodes' requests."""
 
 from collections.abc import Callable
 

@@ -1,4 +1,4 @@
-"""This module answers users' requests, sent by nodes, to mount, replace, remove or inspect a volume."""
+"""Answers users' requests, sent by nodes, to mount, replace, remove or inspect a volume."""
 
 from aiohttp import web
 from msgspec.structs import replace

@@ -1,4 +1,4 @@
-"""This module tells nodes where their tasks' cluster volumes are, and what the CSI driver needs.
+"""Tells nodes where their tasks' cluster volumes are, and what the CSI driver needs.
 
 Any manager answers from its own state. If it knows the task, what it knows of the volume holds while the task
 uses it: a volume is not taken from a node while a task there has it.

@@ -1,1 +1,1 @@
-"""This package assembles and loads eBPF programs, such as load balancing at connect(), and their maps."""
+"""Assembles and loads eBPF programs, such as load balancing at connect(), and their maps."""

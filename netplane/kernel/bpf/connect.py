@@ -1,4 +1,4 @@
-"""This module load-balances virtual IPs at connect(), for TCP in all containers of this node.
+"""Load-balances virtual IPs at connect(), for TCP in all containers of this node.
 
 The programs are attached to the containers' parent cgroup and keep their maps alive. Both outlive the daemon,
 whose next run adopts them, and are removed when the node leaves the cluster. A kernel without support is no

@@ -1,4 +1,4 @@
-"""This module wraps bpf(2): maps, programs and cgroup attachments. Layouts are those of linux/bpf.h."""
+"""Wraps bpf(2): maps, programs and cgroup attachments. Layouts are those of linux/bpf.h."""
 
 import contextlib
 import ctypes

@@ -1,4 +1,4 @@
-"""This module builds the rtnetlink messages for macvlan and ipvlan links."""
+"""Builds the rtnetlink messages for macvlan and ipvlan links."""
 
 import socket
 import struct

@@ -1,4 +1,4 @@
-"""This module reads and deletes the conntrack entries of one namespace, through ctnetlink.
+"""Reads and deletes the conntrack entries of one namespace, through ctnetlink.
 
 The kernel keeps the entries of all namespaces in one hash table, so that each dump walks the whole host's:
 about 10 ms where the table has 262,144 buckets, however few entries match. Addresses may be of both families.

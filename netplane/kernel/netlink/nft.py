@@ -1,4 +1,4 @@
-"""This module builds the nf_tables messages for a sandbox's rules; one batch serves many namespaces.
+"""Builds the nf_tables messages for a sandbox's rules; one batch serves many namespaces.
 
 The host's own table is written as text through libnftables (`kernel.libnftables`). Constants are those
 of linux/netfilter/nf_tables.h. What rules are made of is in `nft_expressions`.

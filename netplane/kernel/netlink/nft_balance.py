@@ -1,4 +1,4 @@
-"""This module builds nf_tables messages that replace only the backends in a published port's chain.
+"""Builds nf_tables messages that replace only the backends in a published port's chain.
 
 nft(8)'s library reads all chains and sets of a table before each change, which takes milliseconds where there
 are thousands; these few messages do not. They write what it would write, so that it can read it.

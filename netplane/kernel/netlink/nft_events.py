@@ -1,4 +1,4 @@
-"""This module subscribes to the changes that others make to nftables in a network namespace.
+"""Subscribes to the changes that others make to nftables in a network namespace.
 
 Each change comes as messages of its transaction, which carry the netlink port of whoever made it. A filter in
 the kernel leaves out those of our own sockets, so that our changes cost nothing here.

@@ -1,4 +1,4 @@
-"""This module builds nf_tables expressions: each function returns the bytes of one or more.
+"""Builds nf_tables expressions: each function returns the bytes of one or more.
 
 Registers are the 32-bit ones: an expression loads into them from the first on, and the next ones use what is
 there. Constants are those of linux/netfilter/nf_tables.h.

@@ -1,4 +1,4 @@
-"""This module builds rtnetlink messages for links, addresses, routes, rules and neighbours."""
+"""Builds rtnetlink messages for links, addresses, routes, rules and neighbours."""
 
 import socket
 import struct

@@ -1,4 +1,4 @@
-"""This module subscribes to changes of the links, addresses, neighbours and sysctls of a network namespace.
+"""Subscribes to changes of the links, addresses, neighbours and sysctls of a network namespace.
 
 The kernel tells of Shoal's own changes, too, and there are many with each container that starts and each task
 that moves. So a filter in the kernel keeps back what can't take anything away, and what is left is compared

@@ -1,4 +1,4 @@
-"""This module wraps pyroute2's IPRoute so that interrupted dumps are retried.
+"""Wraps pyroute2's IPRoute so that interrupted dumps are retried.
 
 While links or addresses change, the kernel marks a dump as interrupted (NLM_F_DUMP_INTR in
 <linux/netlink.h>): it may lack entries and must be repeated. That is common while containers start.

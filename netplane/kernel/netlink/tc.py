@@ -1,4 +1,4 @@
-"""This module builds the messages that attach a program to a link's tc(8) hooks. Constants are those of
+"""Builds the messages that attach a program to a link's tc(8) hooks. Constants are those of
 linux/pkt_sched.h, linux/rtnetlink.h and linux/pkt_cls.h."""
 
 import socket

@@ -1,4 +1,4 @@
-"""This module implements netlink framing: attributes, messages, and a socket that sends batches."""
+"""Implements netlink framing: attributes, messages, and a socket that sends batches."""
 
 import errno as errors
 import os

@@ -1,1 +1,1 @@
-"""This package is the DNS server that every sandbox on a user-defined network has at 127.0.0.11."""
+"""The DNS server that every sandbox on a user-defined network has at 127.0.0.11."""

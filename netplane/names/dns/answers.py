@@ -1,4 +1,4 @@
-"""This module builds the encoded answer to a DNS query from the networks' zones. It does no I/O."""
+"""Builds the encoded answer to a DNS query from the networks' zones. It does no I/O."""
 
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,4 +1,4 @@
-"""This module caches upstream DNS answers for their TTL (RFC 1035), negative ones too (RFC 2308)."""
+"""Caches upstream DNS answers for their TTL (RFC 1035), negative ones too (RFC 2308)."""
 
 import struct
 from dataclasses import dataclass

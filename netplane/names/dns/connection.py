@@ -1,4 +1,4 @@
-"""This module serves DNS over one TCP connection (RFC 7766). A client may pipeline any number of queries, and
+"""Serves DNS over one TCP connection (RFC 7766). A client may pipeline any number of queries, and
 each is answered as soon as its answer is ready."""
 
 import asyncio

@@ -1,4 +1,4 @@
-"""This module builds a network's SRV records (RFC 2782): its services' hosts and ports. It does no I/O."""
+"""Builds a network's SRV records (RFC 2782): its services' hosts and ports. It does no I/O."""
 
 from collections.abc import Callable, Iterable, Mapping
 

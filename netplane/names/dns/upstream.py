@@ -1,4 +1,4 @@
-"""This module forwards encoded DNS queries to upstream servers."""
+"""Forwards encoded DNS queries to upstream servers."""
 
 import asyncio
 import secrets

@@ -1,4 +1,4 @@
-"""This module parses and builds DNS messages as bytes, without objects: enough for address, PTR and SRV
+"""Parses and builds DNS messages as bytes, without objects: enough for address, PTR and SRV
 queries (RFC 1035, RFC 2782, RFC 6891)."""
 
 import ipaddress

@@ -1,4 +1,4 @@
-"""This module builds the DNS zone of one network. It does no I/O.
+"""Builds the DNS zone of one network. It does no I/O.
 
 A zone is merged from parts, one for each service and one for all standalone containers, so a service's change
 costs only its own part and the merge.

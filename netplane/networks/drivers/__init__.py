@@ -1,4 +1,4 @@
-"""This package holds the network drivers: one interface, and a registry by the names that users write."""
+"""Holds the network drivers: one interface, and a registry by the names that users write."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""This module chooses the subnets and gateways of a local network."""
+"""Chooses the subnets and gateways of a local network."""
 
 import contextlib
 import hashlib

@@ -1,4 +1,4 @@
-"""This module is the bridge driver, for the default network and those that users create."""
+"""The bridge driver, for the default network and those that users create."""
 
 import hashlib
 import ipaddress

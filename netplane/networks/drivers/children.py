@@ -1,4 +1,4 @@
-"""This module has the macvlan and ipvlan drivers: each sandbox gets its own link on a host device."""
+"""The macvlan and ipvlan drivers: each sandbox gets its own link on a host device."""
 
 import hashlib
 import ipaddress

@@ -1,4 +1,4 @@
-"""This module defines the interface of a network driver.
+"""Defines the interface of a network driver.
 
 Drivers keep no state: `open` makes a network's devices or finds them, and `sweep` removes what no known
 network has.

@@ -1,4 +1,4 @@
-"""This module manages macvlan and ipvlan parents: a host device, a VLAN of one, or Shoal's own dummy.
+"""Manages macvlan and ipvlan parents: a host device, a VLAN of one, or Shoal's own dummy.
 
 A VLAN that Shoal creates carries the network's id in its alias, so that it is recognized after a crash and no
 foreign VLAN is ever removed. One message sets the alias and the final name; until then the VLAN has a

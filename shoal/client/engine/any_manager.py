@@ -1,4 +1,4 @@
-"""This module turns to another manager of the same cluster when the one that was named is away.
+"""Turns to another manager of the same cluster when the one that was named is away.
 
 Only a read, a request that has not been sent, or one that a node has refused as it is no manager, goes to the
 next manager. A write that got no answer may have been carried out, so it ends the command.

@@ -1,4 +1,4 @@
-"""This module reads registry credentials as `docker login` stores them: in `config.json` or a helper.
+"""Reads registry credentials as `docker login` stores them: in `config.json` or a helper.
 
 Every command reads that file and few need a login, so what only logins need is imported on use.
 """

@@ -1,4 +1,4 @@
-"""This module reads Docker contexts: named engines with their TLS files (`docker context create`)."""
+"""Reads Docker contexts: named engines with their TLS files (`docker context create`)."""
 
 import hashlib
 import os

@@ -1,4 +1,4 @@
-"""This module decides which engine a command talks to: by flags, variables, contexts or the default."""
+"""Decides which engine a command talks to: by flags, variables, contexts or the default."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""This module has the system end a TCP connection whose other end has vanished, as in a power loss.
+"""Has the system end a TCP connection whose other end has vanished, as in a power loss.
 
 Keepalive probes watch an idle connection. They pause while sent data waits for its acknowledgement, so that
 wait needs a timeout of its own, which each system names differently.

@@ -1,4 +1,4 @@
-"""This module remembers the clusters that a client has used, in `shoal/clusters.json` of Docker's folder.
+"""Remembers the clusters that a client has used, in `shoal/clusters.json` of Docker's folder.
 
 The file has addresses and ids, and nothing secret.
 """

@@ -1,4 +1,4 @@
-"""This module sends an HTTP/1.1 request and reads its whole answer, which is all that most commands need.
+"""Sends an HTTP/1.1 request and reads its whole answer, which is all that most commands need.
 
 It stands in for http.client, which takes longer to import than such a request takes: that brings ssl and the
 email package along. Streams and uploads do use http.client.

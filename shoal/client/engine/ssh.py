@@ -1,4 +1,4 @@
-"""This module logs in to a machine with the user's own ssh command: its configuration, keys and prompts.
+"""Logs in to a machine with the user's own ssh command: its configuration, keys and prompts.
 
 All that one `shoal` command runs on a machine shares one login, through ssh's connection sharing. The ssh of
 Windows has none, so each program is a login there.

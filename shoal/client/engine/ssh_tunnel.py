@@ -1,4 +1,4 @@
-"""This module connects to an engine behind ssh, through the input and output of a `dial-stdio` there.
+"""Connects to an engine behind ssh, through the input and output of a `dial-stdio` there.
 
 Threads copy between ssh's pipes and a socket, so that callers have a real socket, also on Windows.
 """

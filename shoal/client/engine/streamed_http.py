@@ -1,4 +1,4 @@
-"""This module sends the requests whose body or answer is a stream, through http.client."""
+"""Sends the requests whose body or answer is a stream, through http.client."""
 
 import http.client
 import socket

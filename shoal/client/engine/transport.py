@@ -1,4 +1,4 @@
-"""This module opens connections to an engine's address, and says what to do when that fails.
+"""Opens connections to an engine's address, and says what to do when that fails.
 
 TLS and ssh are imported only for an address that needs them, so that other commands start sooner.
 """

@@ -1,4 +1,4 @@
-"""This module finds out why the tunnel of a command or a copy was lost: the connection just ends."""
+"""Finds out why the tunnel of a command or a copy was lost: the connection just ends."""
 
 import threading
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""This module implements `shoal info`, `shoal version`, `shoal ps` and `shoal logs`."""
+"""Implements `shoal info`, `shoal version`, `shoal ps` and `shoal logs`."""
 
 from datetime import UTC, datetime
 from typing import Any

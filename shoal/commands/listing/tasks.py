@@ -1,4 +1,4 @@
-"""This module lists tasks for `service ps`, `node ps` and `stack ps`."""
+"""Lists tasks for `service ps`, `node ps` and `stack ps`."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

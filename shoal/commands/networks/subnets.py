@@ -1,4 +1,4 @@
-"""This module groups the address flags of `network create` by subnet, into IPAM configs."""
+"""Groups the address flags of `network create` by subnet, into IPAM configs."""
 
 from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_network

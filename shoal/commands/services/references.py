@@ -1,4 +1,4 @@
-"""This module resolves the names of networks, secrets and configs in flags to their ids."""
+"""Resolves the names of networks, secrets and configs in flags to their ids."""
 
 from collections.abc import Iterable, Sequence
 from typing import TypeVar

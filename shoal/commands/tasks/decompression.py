@@ -1,4 +1,4 @@
-"""This module reads a tar that may be compressed with gzip, bzip2 or xz, as `docker cp` accepts it."""
+"""Reads a tar that may be compressed with gzip, bzip2 or xz, as `docker cp` accepts it."""
 
 import io
 import lzma

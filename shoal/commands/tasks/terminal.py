@@ -1,4 +1,4 @@
-"""This module connects the user's terminal, or pipes, to a process in a task: raw mode, size and signals."""
+"""Connects the user's terminal, or pipes, to a process in a task: raw mode, size and signals."""
 
 import errno
 import os

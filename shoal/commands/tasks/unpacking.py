@@ -1,4 +1,4 @@
-"""This module unpacks a task's tar on the user's machine. The tar is not trusted: it stays in its target."""
+"""Unpacks a task's tar on the user's machine. The tar is not trusted: it stays in its target."""
 
 import os
 import stat

@@ -1,1 +1,1 @@
-"""This package sends backups to a restic repository, and restores them."""
+"""Sends backups to a restic repository, and restores them."""

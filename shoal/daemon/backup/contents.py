@@ -1,4 +1,4 @@
-"""This module reads from the cluster what a backup stores."""
+"""Reads from the cluster what a backup stores."""
 
 from collections.abc import AsyncIterator
 from functools import partial

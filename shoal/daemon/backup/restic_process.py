@@ -1,4 +1,4 @@
-"""This module runs one restic command at low priority, and turns its failure into a sentence.
+"""Runs one restic command at low priority, and turns its failure into a sentence.
 
 Secrets reach restic in its environment and in files in memory, never on its command line or the disk.
 """

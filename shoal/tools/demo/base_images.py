@@ -1,4 +1,4 @@
-"""This module makes stand-ins for Docker Hub's `postgres`, `redis` and `python` from this system's packages.
+"""Makes stand-ins for Docker Hub's `postgres`, `redis` and `python` from this system's packages.
 
 They take what examples/shop gives to the originals, and have the distribution's versions, whatever their tags
 say. The archives are kept between runs.

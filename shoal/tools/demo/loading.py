@@ -1,4 +1,4 @@
-"""This module loads an image archive on a host, as `docker load` does."""
+"""Loads an image archive on a host, as `docker load` does."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""This module unpacks the distribution's packages into a folder, without installing or starting them."""
+"""Unpacks the distribution's packages into a folder, without installing or starting them."""
 
 import os
 import re

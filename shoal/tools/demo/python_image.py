@@ -1,4 +1,4 @@
-"""This module builds the web server's image from this machine's Python, without Debian's packages.
+"""Builds the web server's image from this machine's Python, without Debian's packages.
 
 Each task answers as that of `web_image` does: "TASK CLIENT VERSION".
 """

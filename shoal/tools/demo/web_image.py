@@ -1,4 +1,4 @@
-"""This module builds a web server's image from packages; each task answers with its own name."""
+"""Builds a web server's image from packages; each task answers with its own name."""
 
 import shutil
 import tempfile

@@ -1,4 +1,4 @@
-"""This module collects the facts about this machine. Trials run in namespaces that end with them."""
+"""Collects the facts about this machine. Trials run in namespaces that end with them."""
 
 import ctypes
 import os

@@ -1,4 +1,4 @@
-"""This module finds other programs that hold the ports for traffic between nodes."""
+"""Finds other programs that hold the ports for traffic between nodes."""
 
 import errno
 import threading

@@ -1,4 +1,4 @@
-"""This module adds and removes the system user and group that shoald needs."""
+"""Adds and removes the system user and group that shoald needs."""
 
 import grp
 import pwd

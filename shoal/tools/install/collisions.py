@@ -1,7 +1,7 @@
-"""This module detects other projects' packages that have the same names as Shoal's.
+"""Detects other projects' packages that have the same names as Shoal's.
 
 Shoal's packages are `cluster`, `netplane`, `worker`, `manager` and `shoal`. In a site-packages that several
-projects share, another package of such a name can replace one of them, or be replaced. This module is
+projects share, another package of such a name can replace one of them, or be replaced. The check is
 imported before any of them, so it needs the standard library alone.
 """
 

@@ -1,4 +1,4 @@
-"""This module implements `shoal install` and `shoal uninstall`."""
+"""Implements `shoal install` and `shoal uninstall`."""
 
 import os
 import shlex

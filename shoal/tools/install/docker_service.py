@@ -1,4 +1,4 @@
-"""This module lets shoald answer to the name `docker.service` on a machine without Docker.
+"""Lets shoald answer to the name `docker.service` on a machine without Docker.
 
 An `Alias=` would be a link in /etc, which hides the unit of a Docker that is installed later. A generator
 puts the link where systemd looks last.

@@ -1,4 +1,4 @@
-"""This module generates the manual pages of `shoal` and its commands from their help (man-pages(7))."""
+"""Generates the manual pages of `shoal` and its commands from their help (man-pages(7))."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""This module finds and removes the kernel state that a stopped shoald leaves for its containers."""
+"""Finds and removes the kernel state that a stopped shoald leaves for its containers."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""This module writes shoald's systemd unit, and starts and stops the service."""
+"""Writes shoald's systemd unit, and starts and stops the service."""
 
 import fcntl
 import os

@@ -1,4 +1,4 @@
-"""This module installs the shell completion scripts and manual pages for all users."""
+"""Installs the shell completion scripts and manual pages for all users."""
 
 from pathlib import Path
 

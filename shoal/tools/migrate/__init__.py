@@ -1,1 +1,1 @@
-"""This package migrates a Docker swarm to Shoal: read it, write it to the new cluster, compare, cut over."""
+"""Migrates a Docker swarm to Shoal: read it, write it to the new cluster, compare, cut over."""

@@ -1,4 +1,4 @@
-"""This module creates a playground's hosts, connects them, and runs their daemons."""
+"""Creates a playground's hosts, connects them, and runs their daemons."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""This module finds a playground's condition, and the command to suggest next.
+"""Finds a playground's condition, and the command to suggest next.
 
 Two empty files in its folder tell it, so that they can be made on a full disk too: `.unfinished` stands while
 `up` or `down` is at work, and stays when it is interrupted; `.disposable` says that the hosts' state is worth

@@ -1,4 +1,4 @@
-"""This module forms a cluster from freshly started engines, through the Engine API as a user would."""
+"""Forms a cluster from freshly started engines, through the Engine API as a user would."""
 
 import time
 from collections.abc import Callable, Sequence

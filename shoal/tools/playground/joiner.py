@@ -1,4 +1,4 @@
-"""This module starts a command as a member of a cgroup."""
+"""Starts a command as a member of a cgroup."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-"""This module finds and kills a playground's processes.
+"""Finds and kills a playground's processes.
 
 Nothing is trusted to have been recorded: a supervisor is recognised by its command line, which names the
 playground's folder and the host. When process 1 of a host dies, the kernel kills everything in the host.

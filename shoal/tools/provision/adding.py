@@ -1,4 +1,4 @@
-"""This module adds machines to a cluster: it looks at all, installs on all, and joins one after the other.
+"""Adds machines to a cluster: it looks at all, installs on all, and joins one after the other.
 
 Each step is decided from what is found, so an interrupted command goes on when it is run again.
 """

@@ -1,4 +1,4 @@
-"""This module decides what `shoal node add` does with a machine, from what it and the cluster say."""
+"""Decides what `shoal node add` does with a machine, from what it and the cluster say."""
 
 import re
 from collections.abc import Collection, Sequence

@@ -1,4 +1,4 @@
-"""This module looks at one machine, installs Shoal there and runs its commands, over ssh and as root.
+"""Looks at one machine, installs Shoal there and runs its commands, over ssh and as root.
 
 Passwords and tokens travel on standard input, never on a command line.
 """

@@ -1,4 +1,4 @@
-"""This module packs the Shoal that is running into a wheel, for pip on another machine.
+"""Packs the Shoal that is running into a wheel, for pip on another machine.
 
 It works from a clone and from an installation, on any system. Dependencies are only named, since the other
 machine needs them built for its own processor.

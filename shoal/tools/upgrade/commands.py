@@ -1,4 +1,4 @@
-"""This module has the command `shoal upgrade` and its loop over the machines."""
+"""The command `shoal upgrade` and its loop over the machines."""
 
 import secrets
 import time

@@ -1,4 +1,4 @@
-"""This module copies a release to one machine by ssh, checks it there, and installs it as an operator
+"""Copies a release to one machine by ssh, checks it there, and installs it as an operator
 would."""
 
 import re

@@ -1,4 +1,4 @@
-"""This module generates the folders that a build is given, with their ignore files."""
+"""Generates the folders that a build is given, with their ignore files."""
 
 import posixpath
 from random import Random

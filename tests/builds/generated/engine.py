@@ -1,4 +1,4 @@
-"""This module builds a case on an engine through buildx, and reads the image without starting a container."""
+"""Builds a case on an engine through buildx, and reads the image without starting a container."""
 
 import gzip
 import hashlib

@@ -1,4 +1,4 @@
-"""This module generates a case from a seed. It tracks which files exist, so that most builds succeed."""
+"""Generates a case from a seed. It tracks which files exist, so that most builds succeed."""
 
 import json
 import posixpath

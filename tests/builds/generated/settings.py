@@ -1,4 +1,4 @@
-"""This module generates the instructions that change only an image's configuration, and their words."""
+"""Generates the instructions that change only an image's configuration, and their words."""
 
 from random import Random
 

@@ -1,4 +1,4 @@
-"""This module makes a case smaller while it keeps a property."""
+"""Makes a case smaller while it keeps a property."""
 
 import re
 from collections.abc import Callable, Iterator

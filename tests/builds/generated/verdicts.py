@@ -1,4 +1,4 @@
-"""This module judges Shoal's answer to a case by BuildKit's."""
+"""Judges Shoal's answer to a case by BuildKit's."""
 
 from enum import Enum
 

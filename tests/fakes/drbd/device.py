@@ -1,4 +1,4 @@
-"""This module models a DRBD 8.4 device with the options that `worker.sync_volumes.drbd` gives it.
+"""Models a DRBD 8.4 device with the options that `worker.sync_volumes.drbd` gives it.
 
 It follows the kernel's drbd_state.c, drbd_nl.c and drbd_receiver.c. Each end of a connection notices its
 loss by itself, and learns of the other's state a tick late. Reads, barriers and torn blocks are left out.

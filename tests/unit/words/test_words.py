@@ -48,6 +48,8 @@ def complaints(source: str) -> Iterator[str]:
     module = ast.parse(source)
     if not ast.get_docstring(module):
         yield "the module has no docstring"
+    elif re.search(r"\bThis (module|package)\b", ast.get_docstring(module)):
+        yield "say what the module does, without 'This module'"
     for name in top_level_names(module):
         yield from (f"{name}: use {term}" for each, term in NAMES.items() if re.search(each, name))
     if _BANNED.search(source):
@@ -74,6 +76,7 @@ def test_the_manual_uses_the_fields_words() -> None:
     ("source", "expected"),
     [
         ("LIMIT = 1", ["the module has no docstring"]),
+        ('"""This module reads."""', ["say what the module does, without 'This module'"]),
         ('"""A."""\n_MOST_TASKS, B = 1, 2', ["_MOST_TASKS: use MAX_"]),
         ('"""A."""\nJOIN_PATIENCE: int = 1', ["JOIN_PATIENCE: use TIMEOUT"]),
         ('"""A."""\noption(help="Mends it.")', ["line 2: write repair or fix, not 'Mends'"]),

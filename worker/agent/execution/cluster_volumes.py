@@ -1,4 +1,4 @@
-"""This module turns a task's cluster volumes into bind mounts or devices of its container."""
+"""Turns a task's cluster volumes into bind mounts or devices of its container."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""This module tracks a task's health, which decides whether it is replaced, and its readiness, which decides
+"""Tracks a task's health, which decides whether it is replaced, and its readiness, which decides
 whether it gets connections."""
 
 import asyncio

@@ -1,4 +1,4 @@
-"""This module renders a task's secrets and configs as files and variables, with templates expanded."""
+"""Renders a task's secrets and configs as files and variables, with templates expanded."""
 
 from collections.abc import Mapping
 

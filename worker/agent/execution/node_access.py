@@ -1,4 +1,4 @@
-"""This module checks a task's requests for host privileges and devices, before anything is pulled."""
+"""Checks a task's requests for host privileges and devices, before anything is pulled."""
 
 import os
 import stat

@@ -1,4 +1,4 @@
-"""This module words a task's error when its image can't be pulled."""
+"""Phrases a task's error when its image can't be pulled."""
 
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.errors import AccessDenied, RegistryUnauthorized

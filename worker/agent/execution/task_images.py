@@ -1,4 +1,4 @@
-"""This module finds the images of tasks, on this node or in their registries."""
+"""Finds the images of tasks, on this node or in their registries."""
 
 from collections.abc import Callable, Collection
 

@@ -1,4 +1,4 @@
-"""This module expands templates (see `cluster.template`) for one task on one node."""
+"""Expands templates (see `cluster.template`) for one task on one node."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""This module filters GET /containers/json. Values of one key are alternatives; all keys must match."""
+"""Filters GET /containers/json. Values of one key are alternatives; all keys must match."""
 
 import re
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""This module renders containers in the Engine API's JSON."""
+"""Renders containers in the Engine API's JSON."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

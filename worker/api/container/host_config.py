@@ -1,4 +1,4 @@
-"""This module renders a container's limits and privileges as the Engine API's HostConfig.
+"""Renders a container's limits and privileges as the Engine API's HostConfig.
 
 dockerd always sends every key, and clients with typed models count on it: what Shoal does not offer has
 dockerd's value for "not set".

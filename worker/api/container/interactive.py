@@ -1,4 +1,4 @@
-"""This module copies bytes between a client and a process's standard streams, for attach and exec."""
+"""Copies bytes between a client and a process's standard streams, for attach and exec."""
 
 import asyncio
 from collections.abc import AsyncGenerator

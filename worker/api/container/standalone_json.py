@@ -1,4 +1,4 @@
-"""This module renders a standalone container's requested settings for inspect, with all dockerd's keys."""
+"""Renders a standalone container's requested settings for inspect, with all dockerd's keys."""
 
 from typing import Any
 

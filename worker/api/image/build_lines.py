@@ -1,4 +1,4 @@
-"""This module formats the progress of `POST /build` as the legacy builder's lines."""
+"""Formats the progress of `POST /build` as the legacy builder's lines."""
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""This module parses a query's platforms, OCI JSON objects, as dockerd does since API version 1.48."""
+"""Parses a query's platforms, OCI JSON objects, as dockerd does since API version 1.48."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""This module streams the progress of an image transfer to the client, line by line."""
+"""Streams the progress of an image transfer to the client, line by line."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

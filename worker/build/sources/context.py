@@ -1,4 +1,4 @@
-"""This module unpacks a build context into a directory. Its functions block."""
+"""Unpacks a build context into a directory. Its functions block."""
 
 import os
 import shutil

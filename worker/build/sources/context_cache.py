@@ -1,4 +1,4 @@
-"""This module caches recent build contexts, so that clients resend only changed files. It blocks.
+"""Caches recent build contexts, so that clients resend only changed files. It blocks.
 
 A folder is called by the client's word for it, and by a number that no other has. It never changes.
 """

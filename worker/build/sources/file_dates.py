@@ -1,4 +1,4 @@
-"""This module dates the files of a stack's builds, so that tools such as make see each change.
+"""Dates the files of a stack's builds, so that tools such as make see each change.
 
 A cache mount keeps what earlier builds on this node made. So a file keeps its date only while its path keeps
 its content, and every other file is dated after the stack's last build here. Forgetting a date is safe.

@@ -1,4 +1,4 @@
-"""This module checks out one commit of a Git repository, with its submodules, and never prompts.
+"""Checks out one commit of a Git repository, with its submodules, and never prompts.
 
 URLs: Docker's manual, "Build context", "URL fragments" and "URL queries".
 """

@@ -1,4 +1,4 @@
-"""This module hides the credentials of URLs in what a build shows and stores."""
+"""Hides the credentials of URLs in what a build shows and stores."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""This module fetches a remote build context: a Git repository, an archive or a lone Dockerfile."""
+"""Fetches a remote build context: a Git repository, an archive or a lone Dockerfile."""
 
 import asyncio
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""This module parses a Dockerfile into instructions, with their flags, heredocs and line numbers.
+"""Parses a Dockerfile into instructions, with their flags, heredocs and line numbers.
 
 Format: the Dockerfile reference, "Format", "Parser directives" and "Here-Documents". What the instructions
 mean is not looked at here.

@@ -1,4 +1,4 @@
-"""This module parses `--chmod`: octal, or symbolic as in chmod(1), "SYMBOLIC MODES"."""
+"""Parses `--chmod`: octal, or symbolic as in chmod(1), "SYMBOLIC MODES"."""
 
 import re
 from collections.abc import Callable

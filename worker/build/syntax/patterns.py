@@ -1,4 +1,4 @@
-"""This module matches paths against `.dockerignore`, `--exclude`, and the wildcards of COPY and ADD.
+"""Matches paths against `.dockerignore`, `--exclude`, and the wildcards of COPY and ADD.
 
 Format: the Dockerfile reference, ".dockerignore file", and Go's filepath.Match. Paths are relative, without a
 slash at either end.

@@ -1,4 +1,4 @@
-"""This module parses the mounts of RUN. Format: the Dockerfile reference, "RUN --mount"."""
+"""Parses the mounts of RUN. Format: the Dockerfile reference, "RUN --mount"."""
 
 import csv
 import re

@@ -1,4 +1,4 @@
-"""This module splits a Dockerfile into stages, and finds those that a target needs.
+"""Splits a Dockerfile into stages, and finds those that a target needs.
 
 Format: the Dockerfile reference, "FROM", "ARG", "Understand how ARG and FROM interact".
 """

@@ -1,4 +1,4 @@
-"""This module parses and validates Container Device Interface (CDI) specs, and looks up their devices.
+"""Parses and validates Container Device Interface (CDI) specs, and looks up their devices.
 
 https://github.com/cncf-tags/container-device-interface, SPEC.md, version 1.1.0.
 """

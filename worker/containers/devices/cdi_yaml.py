@@ -1,4 +1,4 @@
-"""This module reads the YAML or JSON of a CDI spec into lists, mappings and texts."""
+"""Reads the YAML or JSON of a CDI spec into lists, mappings and texts."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""This module resolves device requests: `--gpus`, and `--device vendor.com/class=name`.
+"""Resolves device requests: `--gpus`, and `--device vendor.com/class=name`.
 
 Every driver here gives its devices by CDI.
 """

@@ -1,4 +1,4 @@
-"""This module reads a container's writable layer for `docker diff`. It blocks."""
+"""Reads a container's writable layer for `docker diff`. It blocks."""
 
 import os
 import stat

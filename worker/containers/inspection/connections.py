@@ -1,4 +1,4 @@
-"""This module counts a container's inbound TCP connections from /proc/PID/net."""
+"""Counts a container's inbound TCP connections from /proc/PID/net."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""This module reads a container's cgroups and interfaces for `docker stats`, in dockerd's format."""
+"""Reads a container's cgroups and interfaces for `docker stats`, in dockerd's format."""
 
 import os
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""This module reads image archives: `docker save` tars (docker-archive) and OCI layouts, plain or compressed.
+"""Reads image archives: `docker save` tars (docker-archive) and OCI layouts, plain or compressed.
 
 The archive lies spooled on disk, so that its members can be read in any order in little memory.
 """

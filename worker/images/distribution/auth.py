@@ -1,4 +1,4 @@
-"""This module parses registry credentials and challenges (RFC 9110 section 11, the token specification)."""
+"""Parses registry credentials and challenges (RFC 9110 section 11, the token specification)."""
 
 import base64
 import logging

@@ -1,4 +1,4 @@
-"""This module lists a registry's endpoints: mirrors, HTTPS, and HTTP where the operator allows it."""
+"""Lists a registry's endpoints: mirrors, HTTPS, and HTTP where the operator allows it."""
 
 import ipaddress
 from collections.abc import Iterable, Sequence

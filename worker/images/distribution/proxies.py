@@ -1,4 +1,4 @@
-"""This module selects a request's proxy by HTTP_PROXY, HTTPS_PROXY and NO_PROXY, as Docker does.
+"""Selects a request's proxy by HTTP_PROXY, HTTPS_PROXY and NO_PROXY, as Docker does.
 
 The rules are those of Go's golang.org/x/net/http/httpproxy.
 """

@@ -1,4 +1,4 @@
-"""This module is a client of the distribution API for one repository (OCI distribution spec)."""
+"""A client of the distribution API for one repository (OCI distribution spec)."""
 
 import copy
 import functools

@@ -1,4 +1,4 @@
-"""This module reads what the answers of registries and token servers have in common: errors and redirects."""
+"""Reads what the answers of registries and token servers have in common: errors and redirects."""
 
 from urllib.parse import urljoin, urlsplit
 

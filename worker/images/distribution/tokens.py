@@ -1,4 +1,4 @@
-"""This module gets a bearer token from a registry's token server (the distribution token specification)."""
+"""Gets a bearer token from a registry's token server (the distribution token specification)."""
 
 from collections.abc import Sequence
 from urllib.parse import urlencode, urljoin, urlsplit

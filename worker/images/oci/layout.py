@@ -1,4 +1,4 @@
-"""This module writes an image archive's metadata: a docker-archive and an OCI layout, as `docker save`."""
+"""Writes an image archive's metadata: a docker-archive and an OCI layout, as `docker save`."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

@@ -1,4 +1,4 @@
-"""This module parses Docker schema 2 and OCI manifests and indexes, and selects a platform in them."""
+"""Parses Docker schema 2 and OCI manifests and indexes, and selects a platform in them."""
 
 import platform as machine
 import re

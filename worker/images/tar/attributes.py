@@ -1,4 +1,4 @@
-"""This module keeps extended attributes in tar archives, as GNU tar, Docker and libarchive do."""
+"""Keeps extended attributes in tar archives, as GNU tar, Docker and libarchive do."""
 
 import errno
 import os

@@ -1,4 +1,4 @@
-"""This module decompresses gzip, zstd, bzip2 and xz streams, detected by magic bytes as docker does."""
+"""Decompresses gzip, zstd, bzip2 and xz streams, detected by magic bytes as docker does."""
 
 import bz2
 import lzma

@@ -1,4 +1,4 @@
-"""This module compresses and decompresses gzip, with ISA-L where available: it is faster than zlib."""
+"""Compresses and decompresses gzip, with ISA-L where available: it is faster than zlib."""
 
 import zlib
 from typing import Any, Protocol

@@ -1,4 +1,4 @@
-"""This module streams a function's output through a pipe, so that it needs no disk space."""
+"""Streams a function's output through a pipe, so that it needs no disk space."""
 
 import fcntl
 import io

@@ -1,4 +1,4 @@
-"""This module confines untrusted paths to a directory.
+"""Confines untrusted paths to a directory.
 
 Parents are resolved by openat2 with RESOLVE_IN_ROOT: symbolic links are followed as if the directory were the
 root, as they will be in the container; `..` and absolute targets stay inside (openat2(2), Linux 5.6).

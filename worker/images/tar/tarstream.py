@@ -1,4 +1,4 @@
-"""This module reads an untrusted tar in one pass and bounded memory: ustar, pax and GNU long names.
+"""Reads an untrusted tar in one pass and bounded memory: ustar, pax and GNU long names.
 
 The standard library's tarfile reads extension headers of any size into memory; this reader bounds them.
 Format: POSIX.1-2008 pax; GNU tar manual, "Basic Tar Format". Sparse files: sparse.py.

@@ -1,4 +1,4 @@
-"""This module unpacks a layer into a directory that overlayfs can use as a lower directory.
+"""Unpacks a layer into a directory that overlayfs can use as a lower directory.
 
 Whiteouts (OCI image spec, layer.md): `.wh.NAME` becomes a character device 0/0, `.wh..wh..opq` the attribute
 trusted.overlay.opaque (kernel, overlayfs.rst). The layer is untrusted: nothing is written outside the

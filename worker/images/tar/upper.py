@@ -1,4 +1,4 @@
-"""This module reads an overlayfs upper directory as the members of a layer's tar. It blocks."""
+"""Reads an overlayfs upper directory as the members of a layer's tar. It blocks."""
 
 import os
 import stat

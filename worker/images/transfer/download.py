@@ -1,4 +1,4 @@
-"""This module downloads one blob to a file, verifies it, and resumes after an interruption."""
+"""Downloads one blob to a file, verifies it, and resumes after an interruption."""
 
 from pathlib import Path
 from typing import Self

@@ -1,4 +1,4 @@
-"""This module pulls an image's manifest, configuration and layers from a registry."""
+"""Pulls an image's manifest, configuration and layers from a registry."""
 
 import asyncio
 import threading

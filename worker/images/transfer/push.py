@@ -1,4 +1,4 @@
-"""This module pushes images to a registry (OCI distribution spec, "Pushing")."""
+"""Pushes images to a registry (OCI distribution spec, "Pushing")."""
 
 import asyncio
 import hashlib

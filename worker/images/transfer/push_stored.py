@@ -1,4 +1,4 @@
-"""This module pushes an image of the store, and compresses only the layers that the registry lacks."""
+"""Pushes an image of the store, and compresses only the layers that the registry lacks."""
 
 import threading
 from collections.abc import Iterable, Iterator

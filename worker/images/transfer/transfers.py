@@ -1,4 +1,4 @@
-"""This module pulls, pushes, resolves and searches images in registries."""
+"""Pulls, pushes, resolves and searches images in registries."""
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext

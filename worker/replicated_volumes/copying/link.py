@@ -1,4 +1,4 @@
-"""This module defines the messages and frames that two nodes exchange about a replicated volume.
+"""Defines the messages and frames that two nodes exchange about a replicated volume.
 
 The node with the data says HELLO, the other gives an Order. Data follows in one direction or both, and each
 side ends its part with an outcome: so a stream that breaks off is never taken for a whole one.

@@ -1,4 +1,4 @@
-"""This module runs both ends of rsync, as child processes that talk through a stream between nodes.
+"""Runs both ends of rsync, as child processes that talk through a stream between nodes.
 
 The node with the content runs rsync's server, which can read this one folder and write nothing; the other end
 can't name a path or a command.

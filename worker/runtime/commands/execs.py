@@ -1,4 +1,4 @@
-"""This module adds exec to the OCI runtime: commands in running containers."""
+"""Adds exec to the OCI runtime: commands in running containers."""
 
 import asyncio
 from collections.abc import AsyncIterator, Collection, Sequence

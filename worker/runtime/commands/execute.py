@@ -1,4 +1,4 @@
-"""This module runs commands in a running container, through the OCI runtime's exec."""
+"""Runs commands in a running container, through the OCI runtime's exec."""
 
 import asyncio
 import os

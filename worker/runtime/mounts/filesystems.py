@@ -1,4 +1,4 @@
-"""This module mounts the file systems of volumes: `--opt type=nfs --opt o=addr=… --opt device=…`.
+"""Mounts the file systems of volumes: `--opt type=nfs --opt o=addr=… --opt device=…`.
 
 Mounted on the volume's directory when a container first needs it, and left there until the last one is gone.
 """

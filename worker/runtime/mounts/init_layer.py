@@ -1,4 +1,4 @@
-"""This module adds the files that a root file system needs besides its image's, before anything runs."""
+"""Adds the files that a root file system needs besides its image's, before anything runs."""
 
 import errno
 import os

@@ -1,4 +1,4 @@
-"""This module finds a path's mount and its propagation in /proc/thread-self/mountinfo (proc(5))."""
+"""Finds a path's mount and its propagation in /proc/thread-self/mountinfo (proc(5))."""
 
 from pathlib import Path
 from typing import NamedTuple

@@ -1,4 +1,4 @@
-"""This module mounts images and volume subpaths on the node, before a container binds them.
+"""Mounts images and volume subpaths on the node, before a container binds them.
 
 Each becomes a mount below the bundle's `mounts/`, which the container then binds. A directory inside a volume
 is opened beneath the volume's root and mounted by its descriptor: no symlink that a container leaves there,

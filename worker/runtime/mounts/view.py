@@ -1,4 +1,4 @@
-"""This module gives the daemon a container's own view of its files, even if it is not running."""
+"""Gives the daemon a container's own view of its files, even if it is not running."""
 
 import os
 import stat

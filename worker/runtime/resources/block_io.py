@@ -1,4 +1,4 @@
-"""This module sets a container's per-device block I/O limits: weights, and bytes and operations a second.
+"""Sets a container's per-device block I/O limits: weights, and bytes and operations a second.
 
 Shoal writes them itself, before the container's process runs and when they change: the OCI runtimes can't
 lift one with cgroup version 2.

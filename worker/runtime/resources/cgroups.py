@@ -1,4 +1,4 @@
-"""This module detects the cgroup version, and finds, reads and removes containers' cgroups.
+"""Detects the cgroup version, and finds, reads and removes containers' cgroups.
 
 The OCI runtime makes them and sets the limits. Shoal sees to it that they can be set, reads events, and
 removes what a power loss left.

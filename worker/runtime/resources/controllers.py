@@ -1,4 +1,4 @@
-"""This module delegates cgroup v2 controllers, so that containers' groups can have limits.
+"""Delegates cgroup v2 controllers, so that containers' groups can have limits.
 
 A group's limits exist only where every group above hands the controller on, and a group that has processes of
 its own can hand on none that matter ("Top-down Constraint" and "No Internal Process Constraint" in Linux'

@@ -1,4 +1,4 @@
-"""This module lists a container's device nodes, and the device rules of its cgroup."""
+"""Lists a container's device nodes, and the device rules of its cgroup."""
 
 import os
 import re

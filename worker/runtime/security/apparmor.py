@@ -1,4 +1,4 @@
-"""This module loads Docker's default AppArmor profile, under Docker's name, if the kernel has AppArmor.
+"""Loads Docker's default AppArmor profile, under Docker's name, if the kernel has AppArmor.
 
 The rules are what containers have beyond their namespaces, capabilities and seccomp filter: no mounting, no
 writing to the kernel's settings, signals and tracing only among the containers.

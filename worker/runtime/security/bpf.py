@@ -1,4 +1,4 @@
-"""This module compiles a seccomp profile to BPF once, instead of in every start of a container.
+"""Compiles a seccomp profile to BPF once, instead of in every start of a container.
 
 libseccomp takes about 12 ms for the default profile and its three x86 architectures: as much as all else that
 crun does. crun takes a ready filter in the annotation `run.oci.seccomp_bpf_data`; what comes out here is what

@@ -1,4 +1,4 @@
-"""This module builds a bundle's seccomp section: Docker's default policy, none, or a user's profile."""
+"""Builds a bundle's seccomp section: Docker's default policy, none, or a user's profile."""
 
 from collections.abc import Mapping
 from functools import cache

@@ -1,4 +1,4 @@
-"""This module converts users' seccomp profiles, in Docker's or OCI's format, to OCI's.
+"""Converts users' seccomp profiles, in Docker's or OCI's format, to OCI's.
 
 https://docs.docker.com/engine/security/seccomp/ and config-linux.md of the OCI's runtime-spec.
 """

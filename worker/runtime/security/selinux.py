@@ -1,4 +1,4 @@
-"""This module computes the SELinux contexts of containers, on nodes that have SELinux."""
+"""Computes the SELinux contexts of containers, on nodes that have SELinux."""
 
 from pathlib import Path
 

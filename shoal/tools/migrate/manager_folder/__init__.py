@@ -1,1 +1,1 @@
-"""This package reads a stopped Docker manager's disk: SwarmKit's store, encrypted in etcd's journal."""
+"""Reads a stopped Docker manager's disk: SwarmKit's store, encrypted in etcd's journal."""
