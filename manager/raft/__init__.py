@@ -21,7 +21,7 @@ else:  # shoald reads Raft's files, and never runs it
             "StateMachine": "delivery",
             "Raft": "engine",
             "Environment": "environment",
-            "TlsMaterial": "network",
+            "TlsMaterial": "peers.network",
         },
     )
 
