@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from shoal.stack.stack import Stack
+from shoal.compose.stack import Stack
 
 ALL = "*"
 

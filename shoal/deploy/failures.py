@@ -7,8 +7,8 @@ from cluster.errors import ShoalError
 from cluster.extensions.cron import LABEL as SCHEDULE
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.task_ends import is_retired
+from shoal.compose.stack import Stack
 from shoal.deploy.result import Failure
-from shoal.stack.stack import Stack
 from shoal.stack.state import name_of
 from shoal.stack.waiting import log_tail
 

@@ -8,7 +8,7 @@ import msgspec
 
 from cluster.spec import ConfigSpec, SecretReference, SecretSpec, ServiceSpec
 from shoal.client.engine.requests import Json
-from shoal.stack.stack import Stack
+from shoal.compose.stack import Stack
 from shoal.stack.state import name_of
 
 _BOUND = re.compile(r".*[._][0-9a-f]{8}")

@@ -15,7 +15,7 @@ from shoal.client.engine.requests import Json
 from shoal.compose.project.storage import anonymous_name
 from shoal.compose.sections.namespace import IMAGE
 from shoal.compose.sections.services import Service
-from shoal.stack.stack import Stack
+from shoal.compose.stack import Stack
 from shoal.stack.state import name_of
 
 MARK = "shoal.image-volume"

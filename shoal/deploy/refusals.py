@@ -7,10 +7,10 @@ from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.affinity import affinity
 from cluster.volumes.empty_volumes import FLAG, GO_ON
 from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import ComposeError, Node
 from shoal.earlier.older_managers import too_old_for
 from shoal.stack.planning import check_volumes
-from shoal.stack.stack import Stack
 
 
 def check_plan(engine: Engine, plan: Json, external: Mapping[str, Node], *, allow_empty: bool) -> None:

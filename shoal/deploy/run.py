@@ -14,6 +14,7 @@ from shoal.cli.output import say
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, Json
 from shoal.compose.sections.namespace import Namespace
+from shoal.compose.stack import Stack
 from shoal.deploy.base_changes import base_changes
 from shoal.deploy.build_warnings import missing_copies, taken_secrets
 from shoal.deploy.building import build_images
@@ -39,7 +40,6 @@ from shoal.stack.planning import plan_of, stack_proposal
 from shoal.stack.probation import Probation
 from shoal.stack.project import Project
 from shoal.stack.secret_commands import with_values
-from shoal.stack.stack import Stack
 from shoal.stack.state import name_of
 
 T = TypeVar("T")

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 
 from shoal.client.engine.requests import Engine, Json
+from shoal.compose.stack import Stack
 from shoal.stack.live_runs import is_in_progress, live_tasks
 from shoal.stack.reruns import lacks_tasks
-from shoal.stack.stack import Stack
 from shoal.stack.state import name_of
 
 

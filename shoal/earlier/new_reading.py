@@ -8,8 +8,8 @@ import click
 from cluster.errors import Conflict
 from shoal.cli.output import say
 from shoal.client.engine.requests import Engine
+from shoal.compose.stack import Stack
 from shoal.earlier.compose.risks import FLAG
-from shoal.stack.stack import Stack
 
 new_reading_option = click.option(
     FLAG,

@@ -14,7 +14,8 @@ from shoal.commands import logs
 from shoal.commands.listing import tasks
 from shoal.commands.stacks import stack
 from shoal.compose.compose_file import read_files
-from shoal.stack.stack import Stack, load
+from shoal.compose.stack import Stack
+from shoal.stack.stack import load
 
 
 def read_stack(files: tuple[str, ...], arguments: tuple[str, ...]) -> Stack:

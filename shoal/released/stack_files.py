@@ -16,13 +16,14 @@ from shoal.compose import compose_file
 from shoal.compose.sections import deploy_section, mounts, networks, outside, payloads, services
 from shoal.compose.sections.namespace import Namespace
 from shoal.compose.sections.payloads import Payload
-from shoal.compose.sections.service_section import ServiceReader
+from shoal.compose.sections.service_section import Fallback, ServiceReader
+from shoal.compose.stack import Stack
 from shoal.compose.syntax import document, environment, reading
 from shoal.compose.syntax.interpolation import Variables
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
 from shoal.compose.syntax.reading import Config
+from shoal.earlier.compose.comparison import refused_env_file
 from shoal.released.merging import merge
-from shoal.stack.stack import Stack
 
 
 @contextmanager
@@ -77,6 +78,10 @@ def interpolate(node: Node, variables: Mapping[str, str], unset: Callable[[str],
 
 def read_environment(path: Path) -> dict[str, str | None]:
     return environment.parse(text_file.read(path), str(path))
+
+
+def env_file_fallback() -> Fallback:
+    return refused_env_file
 
 
 def fields(node: Node, known: Collection[str]) -> dict[str, Node]:
@@ -241,7 +246,8 @@ class Surroundings:
 
 
 def service(name: str, node: Node, around: Surroundings) -> services.Service:
-    given = ServiceReader(around.folder, around.variables, remarks := Remarks())(node)
+    remarks = Remarks()
+    given = ServiceReader(around.folder, around.variables, remarks, fallback=refused_env_file)(node)
     remarks.check()
     around.warnings.extend(remarks.warnings)
     around.networks.attachments(node.items.get("networks"), name)  # so they count as used

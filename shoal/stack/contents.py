@@ -11,8 +11,8 @@ from cluster.spec import ContainerSpec
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.compose.sections.payloads import Payload
 from shoal.compose.sections.services import Service
+from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.stack import Stack
 from shoal.stack.state import Present, name_of
 
 _Key = tuple[str, str]

@@ -24,6 +24,7 @@ from shoal.client.typed import same_spec
 from shoal.compose.sections.namespace import IMAGE
 from shoal.compose.sections.networks import PREDEFINED
 from shoal.compose.sections.services import Service
+from shoal.compose.stack import Stack
 from shoal.compose.steps import explained, first_services
 from shoal.compose.syntax.node import ComposeError
 from shoal.stack.batches import Write, send
@@ -40,7 +41,6 @@ from shoal.stack.reruns import (
     would_change,
 )
 from shoal.stack.restarts import with_new_revision, with_seen, with_stored_labels
-from shoal.stack.stack import Stack
 from shoal.stack.state import Present, name_of
 from shoal.stack.updating import update_service
 from shoal.stack.waiting import Hopeless, Waiter

@@ -4,7 +4,7 @@ from cluster.errors import NotFound, ShoalError
 from cluster.volumes.replicated import follows
 from shoal.client.engine.requests import Engine
 from shoal.commands.volume import problem_text
-from shoal.stack.stack import Stack
+from shoal.compose.stack import Stack
 
 
 def failover_warnings(engine: Engine, stack: Stack) -> list[str]:

@@ -7,10 +7,10 @@ from cluster.volumes.empty_volumes import FLAG
 from shoal.cli.output import print_json, print_line
 from shoal.cli.session import Session
 from shoal.client.engine.requests import Engine, Json
+from shoal.compose.stack import Stack
 from shoal.earlier.compose.risks import FLAG as NEW_READING
 from shoal.earlier.new_reading import CAUSE, risks
 from shoal.stack.deploy import NEVER, Deployment, Options
-from shoal.stack.stack import Stack
 
 
 def show_stack(session: Session, found: Stack, prune: bool, form: str, resolve: str = NEVER) -> None:

@@ -25,10 +25,10 @@ from shoal.compose.project.tree import Trees
 from shoal.compose.sections import payloads
 from shoal.compose.sections.namespace import Namespace
 from shoal.compose.sections.service_section import IGNORED
+from shoal.compose.stack import Stack, check
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
 from shoal.compose.syntax.reading import Config
-from shoal.stack.stack import Stack, check
 
 _MAX_NAME = 63
 
@@ -142,7 +142,7 @@ def _read(root: Node, source: Source, remarks: Remarks) -> ComposeFiles:
         "secrets": partial(_payload, secret=True),
         "configs": _payload,
     }
-    files = read_trees([known], source, remarks, own)
+    files = read_trees([known], source, remarks, own, fallback=None)
     remarks.check()
     return files
 

@@ -19,10 +19,10 @@ from cluster.errors import Conflict, InvalidArgument
 from shoal.cli.output import say
 from shoal.compose.project.origin import Origin
 from shoal.compose.sections.payloads import Payload
+from shoal.compose.stack import Stack
 from shoal.compose.syntax.interpolation import Filled
 from shoal.compose.syntax.node import ComposeError, Node
 from shoal.stack.secret_command import output_of
-from shoal.stack.stack import Stack
 
 FLAG = "--allow-commands"
 commands_option = click.option(

@@ -15,11 +15,13 @@ from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.engine.credentials import Credentials
 from shoal.commands.listing import lists
-from shoal.compose.compose_file import read, read_files, without_collector
+from shoal.compose.compose_file import read_files, without_collector
 from shoal.compose.profiles import with_profiles
 from shoal.compose.sections.namespace import Namespace
+from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import Remarks
 from shoal.compose.syntax.yaml_text import yaml_text
+from shoal.earlier.compose.comparison import read
 from shoal.earlier.new_reading import confirm, new_reading_option
 from shoal.earlier.older_managers import warn_of_ignored_options
 from shoal.stack.deploy import RESOLVE, Deployment, Options
@@ -29,7 +31,7 @@ from shoal.stack.planning import show_stack
 from shoal.stack.probation import Probation
 from shoal.stack.remove import remove
 from shoal.stack.secret_commands import commands_option, with_values
-from shoal.stack.stack import Stack, examine, load
+from shoal.stack.stack import examine, load
 from shoal.stack.state import name_of
 
 files_option = click.option(

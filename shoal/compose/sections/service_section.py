@@ -2,12 +2,13 @@
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.depends_on import CONDITIONS
-from cluster.values import env_file, text_file
+from cluster.values import env_file
 from shoal.compose.sections import (
     container_options,
     deploy_section,
@@ -21,7 +22,6 @@ from shoal.compose.sections import (
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
 from shoal.compose.syntax.reading import Config
-from shoal.earlier.compose import texts
 
 IGNORED: dict[str, reading.Reader] = {
     "build": lambda node: _build(node),
@@ -203,13 +203,18 @@ KEPT = ("healthcheck", "init", "logging", "stop_grace_period")
 
 _ODD = re.compile(r"""\A(["']).*\1\Z|[ \t]#|[ \t]\Z""", re.DOTALL)
 """Values of an `env_file` that other programs read otherwise."""
+Fallback = Callable[[Path, Mapping[str, str]], tuple[dict[str, str], str]]
+"""Reads an `env_file` that docker refuses, and gives a warning with it. Raises InvalidArgument."""
 
 
 class ServiceReader:
     """This reader reads services. Relative paths start from `folder`; `variables` are the caller's
     environment."""
 
-    def __init__(self, folder: Path, variables: Mapping[str, str], remarks: Remarks) -> None:
+    def __init__(
+        self, folder: Path, variables: Mapping[str, str], remarks: Remarks, *, fallback: Fallback | None
+    ) -> None:
+        self._fallback = fallback
         self._remarks = remarks
         self._folder = folder
         self._variables = variables
@@ -261,20 +266,17 @@ class ServiceReader:
         try:
             found = env_file.read(path, self._variables)
         except InvalidArgument as error:
-            return name, self._as_earlier(item, path, error)
+            return name, self._refused_file(item, path, error)
         if odd := [variable for variable, value in found.items() if _ODD.search(value)]:
             words = "quotes, remarks and blanks at its end are part of a value, as with docker"
             self._remarks.warn(item, f"{words}: see {', '.join(odd)} in {name}")
         return name, found
 
-    def _as_earlier(self, item: Node, path: Path, refusal: InvalidArgument) -> dict[str, str]:
-        """Read an `env_file` that docker refuses as the first release did. Raises ComposeError."""
-        try:
-            given = texts.variables(text_file.read(path))
-        except InvalidArgument:
-            raise ComposeError(item, str(refusal)) from refusal
-        self._remarks.warn(
-            item, f"{refusal}; the file is read as an earlier release read it, without quotes and remarks"
-        )
-        found = {name: self._variables.get(name) if value is None else value for name, value in given.items()}
-        return {name: value for name, value in found.items() if value is not None}
+    def _refused_file(self, item: Node, path: Path, refusal: InvalidArgument) -> dict[str, str]:
+        """Read an `env_file` that docker refuses by the fallback. Raises ComposeError."""
+        if self._fallback is not None:
+            with suppress(InvalidArgument):
+                variables, warning = self._fallback(path, self._variables)
+                self._remarks.warn(item, f"{refusal}; {warning}")
+                return variables
+        raise ComposeError(item, str(refusal)) from refusal

@@ -5,8 +5,9 @@ from pathlib import Path
 import pytest
 
 from shoal.compose.compose_file import read_files
+from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.stack import Stack, load
+from shoal.stack.stack import load
 
 BESIDE = {
     ".env": 'P="a\\nb"\nQ=x${V}y\n',

@@ -1,0 +1,297 @@
+"""Makes a whole stack of its Compose files, and checks it as the managers would."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Protocol, TypeVar
+
+import msgspec
+
+from cluster.errors import InvalidArgument, ShoalError
+from cluster.extensions.registry import label_warnings
+from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, VolumeSpec
+from cluster.validation.specs import check_config, check_network, check_secret, check_service_content
+from cluster.values.addresses import is_ip
+from shoal.client.engine.requests import Json
+from shoal.compose.affinity import with_group_needs
+from shoal.compose.blame import Place, blame, refusal
+from shoal.compose.compose_file import ComposeFiles
+from shoal.compose.order import Circle, start_order
+from shoal.compose.sections import cluster_volumes, container_options, networks, payloads, services
+from shoal.compose.sections.namespace import Namespace
+from shoal.compose.sections.payloads import Payload
+from shoal.compose.sections.service_section import IGNORED
+from shoal.compose.sections.services import Service
+from shoal.compose.steps import awaited_names, with_label_dependencies, with_steps
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.reading import X_SHOAL, Config
+
+T = TypeVar("T")
+_USUAL_MODES = frozenset(
+    f"{owner}{group}{others}"
+    for owner in (4, 5, 6, 7)
+    for group in (0, 4, 5, 6, 7)
+    for others in (0, 4, 5, 6, 7)
+    if owner | group == owner and group | others == group
+)
+"""Permissions that people give files, in octal: who writes one without its 0 has forgotten that."""
+
+
+class Readings(Protocol):
+    """Compares a stack's files with another reading of them; `shoal.earlier` has the first release's."""
+
+    def risks(self, services: Sequence[Json], all_networks: Sequence[Json]) -> list[str]:
+        """Return what the difference would do to these running services."""
+
+
+@dataclass(frozen=True)
+class Stack:
+    """A stack has the desired state of its objects, in the form that the Engine API takes."""
+
+    namespace: Namespace
+    services: tuple[Service, ...]
+    """In the order in which they start."""
+    networks: Mapping[str, NetworkSpec]
+    places: Mapping[str, Node]
+    """Where the networks are written, by their names."""
+    outside_networks: Mapping[str, Node]
+    secrets: tuple[Payload, ...]
+    configs: tuple[Payload, ...]
+    volumes: tuple[VolumeSpec, ...] = ()
+    """Those of the cluster; nodes make their own."""
+    warnings: tuple[str, ...] = ()
+    readings: Readings | None = None
+    """None where the first release refused the files."""
+
+
+@dataclass(frozen=True)
+class Examined:
+    """An examined stack is as much as could be made of its files, with the remarks on them."""
+
+    files: ComposeFiles
+    stack: Stack
+    remarks: Remarks
+    readable: bool
+    """Any mistakes are only ones that the managers would find."""
+
+
+def check(files: ComposeFiles, namespace: Namespace, variables: Mapping[str, str], remarks: Remarks) -> Stack:
+    """Return the stack that the files describe; what the managers would refuse becomes remarks."""
+    return _Checker(files, namespace, variables, remarks).stack()
+
+
+class _Checker:
+    """Makes specifications of the files, and remarks of what the managers would refuse."""
+
+    def __init__(
+        self, files: ComposeFiles, namespace: Namespace, variables: Mapping[str, str], remarks: Remarks
+    ) -> None:
+        self._files = files
+        self._config = files.config
+        self._namespace = namespace
+        self._variables = variables
+        self._remarks = remarks
+
+    def stack(self) -> Stack:
+        """All that could be made."""
+        something = any(self._config.get(part) for part in ("services", "secrets", "configs"))
+        if not something and not self._remarks.mistakes:
+            self._remarks.mistakes.append(ComposeError(self._files.at("services"), "there are no services"))
+        made, places, outside = self._networks()
+        return Stack(
+            namespace=self._namespace,
+            services=tuple(self._with_steps(self._in_order(with_label_dependencies(self._services())))),
+            networks=made,
+            places=places,
+            outside_networks=outside,
+            secrets=tuple(self._payloads("secret", SecretSpec, check_secret)),
+            configs=tuple(self._payloads("config", ConfigSpec, check_config)),
+            volumes=tuple(self._volumes()),
+            warnings=tuple(self._remarks.warnings),
+        )
+
+    def _wrong(self, words: str, *path: str | int) -> None:
+        self._remarks.mistakes.append(ComposeError(self._files.at(*path), words))
+
+    # --- services -----------------------------------------------------------------------------------------
+
+    def _services(self) -> dict[str, Service]:
+        found: dict[str, Service] = {}
+        for name, given in self._config["services"].items():
+            if "image" not in given:
+                self._wrong(
+                    "image is missing: a cluster runs images from a registry, it builds none",
+                    "services",
+                    name,
+                )
+                continue
+            self._remark(name, given)
+            try:
+                spec = services.spec(name, given, self._config, self._namespace)
+                check_service_content(spec)
+            except ShoalError:
+                for path, words in self._refusals(name, given):
+                    self._wrong(words, "services", name, *path)
+                continue
+            for words in label_warnings(spec):
+                inner = ("labels",) if words.startswith("container label") else ("deploy", "labels")
+                self._remarks.warn(self._files.at("services", name, *inner), words)
+            node, profiles = self._files.at("services", name), tuple(given.get("profiles", ()))
+            found[name] = Service(
+                name,
+                spec,
+                services.depends_on(given),
+                node,
+                profiles,
+                resolve=given.get("resolve", ""),
+                starts_again=given.get("starts_again", False),
+            )
+        return found
+
+    def _refusals(self, name: str, given: Config) -> Iterator[tuple[Place, str]]:
+        """What the managers would say of a service, and of which of its keys."""
+
+        def make(name: str, part: Config) -> None:
+            check_service_content(services.spec(name, {"image": "a", **part}, self._config, self._namespace))
+
+        if words := refusal(partial(make, name), {}):
+            yield (), words
+            name = "a"
+        whole = partial(make, name)
+        rest = {key: value for key, value in given.items() if key != X_SHOAL}
+        if X_SHOAL in given and (words := refusal(whole, given)) != refusal(whole, rest):
+            yield (X_SHOAL,), words  # its keys depend on each other and on the service's: none is tried alone
+        else:
+            yield from blame(whole, rest)
+
+    def _remark(self, name: str, given: Config) -> None:
+        """Warn of what means little, or another thing than it seems to."""
+        node = self._files.at("services", name)
+        if ignored := [*(key for key in IGNORED if key in node.items), *container_options.ignored(given)]:
+            self._remarks.warn(node, f"ignored in a cluster: {', '.join(ignored)}")
+        for key in ("command", "entrypoint"):
+            if any("\u00a0" in word for word in given.get(key, ())):
+                self._remarks.warn(
+                    self._files.at("services", name, key),
+                    "a no-break space separates no words, as with docker: type a plain one",
+                )
+        for key in ("secrets", "configs"):
+            for reference in given.get(key, ()):
+                digits = str(reference.get("mode", ""))
+                if digits in _USUAL_MODES:
+                    self._remarks.warn(
+                        self._files.at("services", name, key),
+                        f"mode {digits} is a decimal number, 0{int(digits):o} in octal: write 0{digits}",
+                    )
+        for server in given.get("dns", ()):
+            if not is_ip(server):
+                self._remarks.warn(
+                    self._files.at("services", name, "dns"), f"{server!r} is no IP address, and left out"
+                )
+        for network, attachment in given.get("networks", {}).items():
+            if fixed := {"ipv4_address", "ipv6_address"} & (attachment or {}).keys():
+                self._remarks.warn(
+                    self._files.at("services", name, "networks", network),
+                    f"ignored in a cluster: {', '.join(sorted(fixed))}",
+                )
+
+    def _with_steps(self, ordered: list[Service]) -> list[Service]:
+        """Return the services with the steps as jobs, and warn of others that seem to run once."""
+        found = with_steps(with_group_needs(ordered))
+        awaited = awaited_names(found)
+        for service in found:
+            given = self._config["services"][service.name]
+            if service.name in awaited and not service.is_step:
+                self._remarks.warn(
+                    self._files.at("services", service.name),
+                    "with a schedule or 0 replicas this is no step: a deployment does not run it, and may "
+                    "update the services that wait for it all the same",
+                )
+            if given.get("restart") == "no" and service.spec.task_template.restart_policy is None:
+                self._remarks.warn(
+                    self._files.at("services", service.name, "restart"),
+                    "ignored as with docker, unless another service waits for this one to complete: write "
+                    "deploy.restart_policy.condition: none",
+                )
+        return found
+
+    def _in_order(self, found: dict[str, Service]) -> list[Service]:
+        """The services in the order in which they start. What can't be waited for is not."""
+        for name, service in found.items():
+            if unknown := [other for other in service.depends_on if other not in self._config["services"]]:
+                words = f"no service of the file, and not waited for: {', '.join(unknown)}"
+                self._remarks.warn(self._files.at("services", name, "depends_on"), words)
+            known = {other: how for other, how in service.depends_on.items() if other in found}
+            found[name] = replace(service, depends_on=known)
+        while True:
+            try:
+                order = start_order({name: service.depends_on for name, service in found.items()})
+                return [found[name].ordered() for name in order]
+            except Circle as circle:
+                first = circle.names[0]
+                words = f"this goes in a circle, and is not waited for: {circle}"
+                self._remarks.warn(self._files.at("services", first, "depends_on"), words)
+                for name in circle.names:
+                    others = {k: v for k, v in found[name].depends_on.items() if k not in circle.names}
+                    found[name] = replace(found[name], depends_on=others)
+
+    # --- networks, secrets, configs -----------------------------------------------------------------------
+
+    def _networks(self) -> tuple[dict[str, NetworkSpec], dict[str, Node], dict[str, Node]]:
+        """Networks that the stack makes, their places, and places of those that must exist, by name."""
+        made: dict[str, NetworkSpec] = {}
+        places: dict[str, Node] = {}
+        outside: dict[str, Node] = {}
+        given: Mapping[str, Config] = self._config.get("networks", {})
+        for key in networks.used(self._config["services"].values()):
+            network = given.get(key, {})
+            if network.get("external"):
+                outside[network.get("name", key)] = self._files.at("networks", key)
+            elif key in given or key == networks.DEFAULT:
+                spec = self._checked(partial(self._network, key), network, "networks", key)
+                if spec is not None:
+                    made[spec.name] = spec
+                    places[spec.name] = self._files.at("networks", key)
+        return made, places, outside
+
+    def _checked(self, make: Callable[[Config], T], given: Config, *path: str) -> T | None:
+        """What `make` makes of a part of the files; None when it refuses, which becomes remarks."""
+        try:
+            return make(given)
+        except ShoalError:
+            for inner, words in blame(make, given):
+                self._wrong(words, *path, *inner)
+            return None
+
+    def _network(self, key: str, network: Config) -> NetworkSpec:
+        spec = networks.spec(key, network, self._namespace)
+        check_network(spec)
+        return spec
+
+    def _volumes(self) -> Iterator[VolumeSpec]:
+        secrets = self._config.get("secrets", {})
+        for key, volume in self._config.get("volumes", {}).items():
+            if cluster_volumes.KEY in volume and not volume.get("external"):
+                try:
+                    yield cluster_volumes.spec(key, volume, secrets, self._namespace)
+                except InvalidArgument as error:
+                    self._wrong(str(error), "volumes", key, cluster_volumes.KEY)
+
+    def _payloads(
+        self, kind: str, cls: type[SecretSpec] | type[ConfigSpec], check: Callable[..., None]
+    ) -> Iterator[Payload]:
+        def make(key: str, payload: Config) -> SecretSpec | ConfigSpec:
+            spec = payloads.spec(cls, key, payload, self._namespace, self._variables)
+            check(msgspec.structs.replace(spec, data="YQ==") if payloads.command_of(payload) else spec)
+            return spec
+
+        for key, payload in self._config.get(f"{kind}s", {}).items():
+            node = self._files.at(f"{kind}s", key)
+            if words := payloads.ignored_command(payload):
+                self._remarks.warn(node, words)
+            if payload.get("external"):
+                yield Payload(payload.get("name", key), node, None)
+            elif spec := self._checked(partial(make, key), payload, f"{kind}s", key):
+                command = payloads.command_of(payload)
+                written = self._files.at(f"{kind}s", key, X_SHOAL, "command") if command else None
+                yield Payload(spec.name, node, spec, command, written)
