@@ -14,11 +14,11 @@ from shoal.cli.output import print_json, print_line, say, say_lines
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
+from shoal.compose.project.loading import load_project
 from shoal.deploy.identity import FLAG as TAKE_OVER
 from shoal.deploy.result import Result, Status
 from shoal.deploy.run import Choices, Run
 from shoal.stack.deploy import CHANGED, RESOLVE
-from shoal.stack.project import load_project
 from shoal.stack.secret_commands import commands_option
 
 _INTERRUPTED = (

@@ -13,6 +13,7 @@ from cluster.values.cluster_images import reference_of
 from shoal.cli.output import say
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, Json
+from shoal.compose.project.loading import Project
 from shoal.compose.sections.namespace import Namespace
 from shoal.compose.stack import Stack
 from shoal.deploy.base_changes import base_changes
@@ -38,7 +39,6 @@ from shoal.stack.failovers import failover_warnings
 from shoal.stack.interference import check_untouched
 from shoal.stack.planning import plan_of, stack_proposal
 from shoal.stack.probation import Probation
-from shoal.stack.project import Project
 from shoal.stack.secret_commands import with_values
 from shoal.stack.state import name_of
 

@@ -52,7 +52,7 @@ from netplane.names.dns.cache import Cache
 from netplane.names.dns.zone import Zone
 from shoal.client.engine import plain_http
 from shoal.client.engine.ssh import Destination
-from shoal.stack.project import load_project
+from shoal.compose.project.loading import load_project
 from shoal.stack.stack import Source, load
 from shoal.tools.migrate.manager_folder.journal import entries
 from shoal.tools.migrate.manager_folder.reading import answers as answers_of

@@ -7,8 +7,8 @@ import pytest
 
 from cluster.errors import InvalidArgument
 from shoal.compose.compose_file import read_files
+from shoal.compose.project.loading import load_project
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.project import load_project
 from shoal.stack.secret_command import output_of
 from shoal.stack.secret_commands import with_values
 from shoal.stack.stack import load

@@ -11,6 +11,7 @@ from cluster.errors import Conflict, InvalidArgument
 from cluster.values.cluster_images import reference_of
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, Json
+from shoal.compose.project.loading import load_project
 from shoal.compose.sections.namespace import Namespace
 from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.image_volumes import ImageVolumes
@@ -22,7 +23,6 @@ from shoal.deploy.result import Result, Status
 from shoal.deploy.rollout import Rollout
 from shoal.deploy.run import Choices, Run
 from shoal.stack.deploy import Options
-from shoal.stack.project import load_project
 from tests.fakes.engine_api import FakeEngine, serve
 
 PLAN: Json = {"Services": [], "Complete": True}

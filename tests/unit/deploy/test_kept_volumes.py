@@ -4,8 +4,8 @@ from pathlib import Path
 
 from cluster.api.spec_json import spec_json
 from shoal.client.engine.requests import Json
+from shoal.compose.project.loading import load_project
 from shoal.deploy.kept_volumes import with_image_volumes
-from shoal.stack.project import load_project
 
 KEPT = {"/data": "s_db.data.{{.Task.Slot}}"}
 

@@ -9,10 +9,10 @@ import pytest
 
 from shoal.cli.session import Session
 from shoal.compose.compose_file import Source
+from shoal.compose.project.loading import Project, load_project
 from shoal.compose.syntax.node import Remarks
 from shoal.deploy import command
 from shoal.earlier.compose.comparison import read
-from shoal.stack.project import Project, load_project
 
 FILLED = """
 x-any: ["$X", {a: "$X"}]

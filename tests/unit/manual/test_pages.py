@@ -7,8 +7,8 @@ import pytest
 from click.testing import CliRunner
 
 from shoal.cli.main import shoal
+from shoal.compose.project.loading import load_project
 from shoal.daemon.main import main as shoald
-from shoal.stack.project import load_project
 from tests.manual.blocks import ROOT, blocks, pages, prose
 from tests.manual.commands import complaints
 from tests.manual.places import named

@@ -11,7 +11,7 @@ from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState
 from manager.scheduler import NodeTable, decide
-from shoal.stack.project import load_project
+from shoal.compose.project.loading import load_project
 from tests.unit.scheduler.cluster_of import node, task
 
 

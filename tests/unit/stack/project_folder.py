@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from cluster.api.spec_json import spec_json
+from shoal.compose.project.loading import Project, load_project
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.project import Project, load_project
 
 
 class Folder:

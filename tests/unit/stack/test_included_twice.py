@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from shoal.compose.project.loading import Project, load_project
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.project import Project, load_project
 
 
 def load(top: Path, one: str, other: str, more: str = "") -> Project:

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
+from shoal.compose.project.loading import load_project
 from shoal.compose.project.variables import parse_env, substitute
 from shoal.compose.syntax.node import Remarks
-from shoal.stack.project import load_project
 from tests.unit.stack.project_folder import Folder, files, mounts
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cluster.errors import InvalidArgument
-from shoal.stack.project import load_project
+from shoal.compose.project.loading import load_project
 from tests.unit.stack.compose import stack
 from tests.unit.stack.project_folder import Folder
 

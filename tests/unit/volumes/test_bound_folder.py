@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.spec import Mount
-from shoal.stack.project import load_project
+from shoal.compose.project.loading import load_project
 from tests.fakes.clock import ManualClock
 from worker.volumes.bound_folder import prepare_folders
 from worker.volumes.mounts import resolve_mounts

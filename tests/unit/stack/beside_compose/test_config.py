@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from cluster.api.spec_json import spec_json
+from shoal.compose.project.loading import Project, load_project
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.project import Project, load_project
 from tests.unit.stack.beside_compose.projects import ANSWERS, CASES, ENVIRONMENT, FOLDER
 
 RECORDED = json.loads(ANSWERS.read_text())
