@@ -13,12 +13,12 @@ from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, VolumeSpec
 from cluster.validation.specs import check_config, check_network, check_secret, check_service_content
 from cluster.values.addresses import is_ip
 from shoal.client.engine.requests import Json
+from shoal.client.stacks.namespace import Namespace
+from shoal.client.stacks.order import Circle, start_order
 from shoal.compose.affinity import with_group_needs
 from shoal.compose.blame import Place, blame, refusal
 from shoal.compose.compose_file import ComposeFiles
-from shoal.compose.order import Circle, start_order
 from shoal.compose.sections import cluster_volumes, container_options, networks, payloads, services
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.sections.payloads import Payload
 from shoal.compose.sections.service_section import IGNORED
 from shoal.compose.sections.services import Service

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable
 from cluster.errors import ShoalError
 from cluster.extensions.cron import LABEL as SCHEDULE
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.stacks.state import name_of
 from shoal.client.task_ends import is_retired
 from shoal.compose.stack import Stack
 from shoal.deploy.result import Failure
-from shoal.stack.state import name_of
 from shoal.stack.waiting import log_tail
 
 CRASHES = 5

@@ -16,9 +16,9 @@ from pathlib import Path
 from cluster.errors import Conflict
 from cluster.values.cluster_images import is_cluster_image
 from shoal.client.engine.requests import Engine, Json
-from shoal.compose.sections.namespace import IMAGE, Namespace
+from shoal.client.stacks.namespace import IMAGE, Namespace
+from shoal.client.stacks.state import name_of
 from shoal.stack.contents import find
-from shoal.stack.state import name_of
 
 FLAG = "--take-over"
 RECORD = "shoal.project"

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from cluster.values.cluster_images import is_cluster_image
 from shoal.client.engine.requests import Engine, EngineError, Json
-from shoal.compose.sections.namespace import Namespace
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.sections.services import Service
 from shoal.deploy.kept_volumes import marked, paths
 from shoal.deploy.registries import Registries

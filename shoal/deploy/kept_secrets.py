@@ -8,8 +8,8 @@ import msgspec
 
 from cluster.spec import ConfigSpec, SecretReference, SecretSpec, ServiceSpec
 from shoal.client.engine.requests import Json
+from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
-from shoal.stack.state import name_of
 
 _BOUND = re.compile(r".*[._][0-9a-f]{8}")
 """A bound file's name ends with the hash of its path, and is the same for a config and a secret."""

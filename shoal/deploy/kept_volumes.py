@@ -12,11 +12,11 @@ import msgspec
 
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, VolumeOptions
 from shoal.client.engine.requests import Json
+from shoal.client.stacks.namespace import IMAGE
+from shoal.client.stacks.state import name_of
 from shoal.compose.project.storage import anonymous_name
-from shoal.compose.sections.namespace import IMAGE
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
-from shoal.stack.state import name_of
 
 MARK = "shoal.image-volume"
 """A mount has this volume label if the image asked for it, and not the file."""

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from cluster.api.spec_json import spec_json
 from cluster.spec import ContainerSpec
 from shoal.client.engine.requests import Json
+from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
-from shoal.stack.state import name_of
 
 _FOLDERS = {"Configs": "/", "Secrets": "/run/secrets"}
 _NAMED = 5

@@ -9,6 +9,8 @@ from cluster.errors import ShoalError, Unavailable
 from shoal.cli.progress import display, naming_removal, service_and_tasks, wait
 from shoal.client.convergence import Convergence, combined, measure
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.probation import NEW_SECONDS, Probation
+from shoal.client.stacks.state import name_of
 from shoal.client.task_ends import newest_tasks, promotion_text
 from shoal.compose.stack import Stack
 from shoal.deploy.failures import CRASHES, Failures
@@ -16,8 +18,6 @@ from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.result import Result, Status
 from shoal.stack.deploy import Deployment, Options
 from shoal.stack.interference import check_untouched
-from shoal.stack.probation import NEW_SECONDS, Probation
-from shoal.stack.state import name_of
 from shoal.stack.waiting import Hopeless
 
 _UPDATED_SECONDS = 0.5

@@ -13,8 +13,10 @@ from cluster.values.cluster_images import reference_of
 from shoal.cli.output import say
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.probation import Probation
+from shoal.client.stacks.namespace import Namespace
+from shoal.client.stacks.state import name_of
 from shoal.compose.project.loading import Project
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.stack import Stack
 from shoal.deploy.base_changes import base_changes
 from shoal.deploy.build_warnings import missing_copies, taken_secrets
@@ -38,9 +40,7 @@ from shoal.stack.deploy import ALWAYS, NEVER, Deployment, Options
 from shoal.stack.failovers import failover_warnings
 from shoal.stack.interference import check_untouched
 from shoal.stack.planning import plan_of, stack_proposal
-from shoal.stack.probation import Probation
 from shoal.stack.secret_commands import with_values
-from shoal.stack.state import name_of
 
 T = TypeVar("T")
 _NOTHING = "Nothing would change."

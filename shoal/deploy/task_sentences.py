@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
 from shoal.stack.live_runs import is_in_progress, live_tasks
 from shoal.stack.reruns import lacks_tasks
-from shoal.stack.state import name_of
 
 
 def task_sentences(

@@ -11,10 +11,10 @@ from cluster.errors import InvalidArgument
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec
 from cluster.values import quantities, text_file
 from shoal.client.engine.requests import Json
+from shoal.client.stacks.namespace import Namespace
 from shoal.client.typed import typed
 from shoal.compose import compose_file
 from shoal.compose.sections import deploy_section, mounts, networks, outside, payloads, services
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.sections.payloads import Payload
 from shoal.compose.sections.service_section import Fallback, ServiceReader
 from shoal.compose.stack import Stack

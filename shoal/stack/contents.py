@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping, Sequence
 from cluster.api.spec_json import spec_json
 from cluster.spec import ContainerSpec
 from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.stacks.state import Present, name_of
 from shoal.compose.sections.payloads import Payload
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.state import Present, name_of
 
 _Key = tuple[str, str]
 """A secret or config is known by its kind and name."""

@@ -19,15 +19,16 @@ from shoal.cli.output import print_line
 from shoal.cli.progress import naming_removal
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.client.pinning import pin
+from shoal.client.stacks.batches import Write, send
+from shoal.client.stacks.namespace import IMAGE
+from shoal.client.stacks.state import Present, name_of
 from shoal.client.task_ends import may_still_run
 from shoal.client.typed import same_spec
-from shoal.compose.sections.namespace import IMAGE
 from shoal.compose.sections.networks import PREDEFINED
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
 from shoal.compose.steps import explained, first_services
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.batches import Write, send
 from shoal.stack.conditions import Progress
 from shoal.stack.contents import Contents, find, with_ids
 from shoal.stack.handover import Handover, is_in_the_way
@@ -41,7 +42,6 @@ from shoal.stack.reruns import (
     would_change,
 )
 from shoal.stack.restarts import with_new_revision, with_seen, with_stored_labels
-from shoal.stack.state import Present, name_of
 from shoal.stack.updating import update_service
 from shoal.stack.waiting import Hopeless, Waiter
 

@@ -8,8 +8,8 @@ from cluster.extensions.autoscaling import PREFIX as AUTOSCALING
 from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import stored_service
 from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.stacks.namespace import Namespace
 from shoal.client.typed import typed
-from shoal.compose.sections.namespace import Namespace
 
 
 def check_untouched(engine: Engine, namespace: Namespace, written: Mapping[str, Json]) -> None:

@@ -1,7 +1,7 @@
 """Loads a stack from its Compose files: today's reading, compared with the first release's."""
 
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.compose_file import Source, trees, without_collector
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.stack import Examined, Stack
 from shoal.compose.syntax.node import Remarks
 from shoal.earlier.compose.comparison import compared

@@ -14,6 +14,7 @@ from shoal.cli.formats import format_option, no_trunc_option, show_list, whole_i
 from shoal.cli.forms import Command, Group
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
+from shoal.client.stacks.namespace import NAMESPACE, Namespace
 from shoal.commands.listing.rows import (
     NETWORKS,
     NODES,
@@ -28,7 +29,6 @@ from shoal.commands.listing.rows import (
     stack_rows,
 )
 from shoal.commands.listing.tasks import ps_options, show_tasks
-from shoal.compose.sections.namespace import NAMESPACE, Namespace
 
 
 @click.command("ls", cls=Command)

@@ -14,10 +14,13 @@ from shoal.cli.progress import wait_for_services
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.engine.credentials import Credentials
+from shoal.client.probation import Probation
+from shoal.client.stacks.namespace import Namespace
+from shoal.client.stacks.remove import remove
+from shoal.client.stacks.state import name_of
 from shoal.commands.listing import lists
 from shoal.compose.compose_file import read_files, without_collector
 from shoal.compose.profiles import with_profiles
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import Remarks
 from shoal.compose.syntax.yaml_text import yaml_text
@@ -28,11 +31,8 @@ from shoal.stack.deploy import RESOLVE, Deployment, Options
 from shoal.stack.failovers import failover_warnings
 from shoal.stack.interference import check_untouched
 from shoal.stack.planning import show_stack
-from shoal.stack.probation import Probation
-from shoal.stack.remove import remove
 from shoal.stack.secret_commands import commands_option, with_values
 from shoal.stack.stack import examine, load
-from shoal.stack.state import name_of
 
 files_option = click.option(
     "-c", "--compose-file", "files", multiple=True, help="A Compose file, - for standard input; repeatable."

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection
 
 from cluster.extensions.publish import LABEL as PUBLISH
-from shoal.compose.order import Circle, start_order
+from shoal.client.stacks.order import Circle, start_order
 from shoal.compose.project.translation import Translation
 from shoal.compose.sections import ports
 from shoal.compose.sections.networks import DEFAULT, PREDEFINED, used

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from cluster.errors import InvalidArgument
 from cluster.values.booleans import yes_or_no
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.builds import Build
 from shoal.compose.compose_file import ComposeFiles, Source, read_trees, without_collector
 from shoal.compose.project import braces, confidential, connections, settings, storage
@@ -23,7 +24,6 @@ from shoal.compose.project.service import ServiceReader, refused
 from shoal.compose.project.translation import Translation
 from shoal.compose.project.tree import Trees
 from shoal.compose.sections import payloads
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.sections.service_section import IGNORED
 from shoal.compose.stack import Stack, check
 from shoal.compose.syntax import reading

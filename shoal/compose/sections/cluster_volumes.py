@@ -10,7 +10,7 @@ from cluster.spec import ClusterVolumeSpec, VolumeSpec
 from cluster.spec.naming import engine_name
 from cluster.validation.volume import checked
 from cluster.values import quantities
-from shoal.compose.sections.namespace import Namespace
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.syntax.reading import Config
 
 KEY = "x-cluster-spec"

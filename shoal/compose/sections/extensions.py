@@ -11,7 +11,7 @@ from cluster.extensions import secret_env
 from cluster.extensions.http import ACME, OFF, PASSWORD, TLS
 from cluster.extensions.options import NAMESPACE, PORT_SUFFIX, Form, Option
 from cluster.extensions.registry import OPTIONS, closest_label, option_of
-from shoal.compose.sections.namespace import Namespace
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
 from shoal.compose.syntax.reading import X_SHOAL, Config

@@ -18,7 +18,7 @@ from cluster.spec import (
 )
 from cluster.validation.mounts import PROPAGATIONS
 from cluster.values import quantities
-from shoal.compose.sections.namespace import Namespace
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.sections.outside import external, named
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import ComposeError, Node

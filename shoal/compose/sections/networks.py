@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from cluster.errors import InvalidArgument
 from cluster.networks import drivers
 from cluster.spec import IPAM, IPAMConfig, NetworkAttachmentConfig, NetworkSpec
-from shoal.compose.sections.namespace import Namespace
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.sections.outside import external, named
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import Node

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster.errors import InvalidArgument
 from cluster.spec import ConfigSpec, DriverConfig, FileTarget, SecretSpec
-from shoal.compose.sections.namespace import Namespace
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.sections.outside import external, named
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import ComposeError, Node

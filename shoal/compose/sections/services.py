@@ -26,6 +26,7 @@ from cluster.spec import (
 from cluster.values.addresses import is_ip
 from cluster.values.quantities import duration
 from shoal.client.pinning import whole_name
+from shoal.client.stacks.namespace import IMAGE, Namespace
 from shoal.compose.sections import (
     container_options,
     deploy_section,
@@ -37,7 +38,6 @@ from shoal.compose.sections import (
     ports,
 )
 from shoal.compose.sections.extensions import READINESS
-from shoal.compose.sections.namespace import IMAGE, Namespace
 from shoal.compose.syntax.node import Node
 from shoal.compose.syntax.reading import Config
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from cluster.values import text_file
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.compose_file import ComposeFiles, Source, read_trees, trees
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.stack import Examined, check
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
 from shoal.earlier.compose import texts

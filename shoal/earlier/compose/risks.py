@@ -9,9 +9,9 @@ from cluster.errors import InvalidArgument
 from cluster.extensions.container import label
 from cluster.networks.encryption import OPTION as ENCRYPTED
 from shoal.client.engine.requests import Json
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.compose_file import ComposeFiles
 from shoal.compose.sections import container_options, mounts, networks
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.syntax.reading import Config
 from shoal.earlier.compose.differences import IGNORED_BY_FIRST, applied
 

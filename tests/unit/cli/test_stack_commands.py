@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from shoal.client.engine.requests import Engine
+from shoal.client.stacks import remove
 from shoal.compose.project.loading import load_project
-from shoal.stack import deploy, remove
+from shoal.stack import deploy
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.stacks import Stacks

@@ -11,8 +11,8 @@ from cluster.errors import Conflict, InvalidArgument
 from cluster.values.cluster_images import reference_of
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.project.loading import load_project
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.left_volumes import moved_volumes

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.errors import Conflict
 from shoal.client.engine.requests import Engine, Json
-from shoal.compose.sections.namespace import Namespace
+from shoal.client.stacks.namespace import Namespace
 from shoal.compose.steps import explained
 from shoal.deploy.run import unchanged_plan
 from shoal.stack.interference import check_untouched, interference

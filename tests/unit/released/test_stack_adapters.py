@@ -5,13 +5,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from shoal.client.stacks.namespace import Namespace
 from shoal.commands.listing.tasks import show_tasks
 from shoal.commands.networks import network
 from shoal.commands.services import service_spec
 from shoal.commands.stacks.stack import read_stack
 from shoal.compose.compose_file import Source, read_files
 from shoal.compose.sections import deploy_section, mounts, networks, payloads, services
-from shoal.compose.sections.namespace import Namespace
 from shoal.compose.syntax import environment, interpolation, merging, reading
 from shoal.compose.syntax.document import parse
 from shoal.compose.syntax.node import ComposeError

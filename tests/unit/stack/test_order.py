@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.compose.order import Circle, start_order, stop_order
+from shoal.client.stacks.order import Circle, start_order, stop_order
 
 _NAMES = st.sampled_from("abcdefg")
 _GRAPHS = st.dictionaries(_NAMES, st.dictionaries(_NAMES, st.just("service_started"), max_size=3))

@@ -82,7 +82,7 @@ def _with_mode(mode: int) -> str:
 
 
 def test_a_bad_name_is_refused() -> None:
-    from shoal.compose.sections.namespace import Namespace
+    from shoal.client.stacks.namespace import Namespace
 
     for name in ("", "-a", "a b", "a" * 51):
         with pytest.raises(InvalidArgument, match="invalid stack name"):

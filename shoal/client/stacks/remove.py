@@ -6,10 +6,10 @@ from collections.abc import Callable
 from cluster.errors import NotFound, ShoalError
 from cluster.states import TaskState
 from shoal.client.engine.requests import Engine
-from shoal.compose.order import stop_order
-from shoal.compose.sections.namespace import Namespace
-from shoal.stack.batches import Write, send
-from shoal.stack.state import Present, name_of
+from shoal.client.stacks.batches import Write, send
+from shoal.client.stacks.namespace import Namespace
+from shoal.client.stacks.order import stop_order
+from shoal.client.stacks.state import Present, name_of
 
 _POLL_SECONDS = 0.2
 _STOP_SECONDS = 120.0

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from cluster.extensions.depends_on import LABEL, depends_on
 from shoal.client.engine.requests import Engine, Json
-from shoal.compose.sections.namespace import Namespace
+from shoal.client.stacks.namespace import Namespace
 
 
 @dataclass(frozen=True)

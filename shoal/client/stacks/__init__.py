@@ -1,0 +1,1 @@
+"""Names, lists and removes the objects of a stack."""
