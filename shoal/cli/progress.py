@@ -3,70 +3,19 @@
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from cluster.errors import NotFound, ShoalError
 from shoal.cli.text import plain
-from shoal.client.convergence import STEPS, Convergence, combined, measure
-from shoal.client.engine.requests import Engine, Json
-from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
+from shoal.client.convergence import STEPS, Convergence
+from shoal.client.engine.requests import Engine
+from shoal.client.observing import Unproven, observe, observe_all
+from shoal.client.waiting import converge
 
 if TYPE_CHECKING:  # rich takes its time: only who shows something waits for it
     from rich.console import Console, Group
 
-STABLE_SECONDS = 2.0
-"""All tasks must have run for this long before a service counts as stable."""
-
-Unproven = Callable[[Json, list[Json]], bool]
-"""This tells whether a service with these tasks has yet to show that it keeps running."""
-
-_POLL_SECONDS = 0.2
 _MAX_ROWS = 20
 _BAR = 40
-
-
-def service_and_tasks(engine: Engine, service_id: str) -> tuple[Json, list[Json]]:
-    """Return a service with its status, and the tasks of its present spec.
-
-    A task from before a rollback has that spec, too; it is left out while its slot has a newer one of
-    another.
-    """
-    matching = engine.get("/services", filters={"id": [service_id]}, status=True)
-    service: Json = matching[0] if matching else engine.get(f"/services/{service_id}")
-    tasks = engine.get("/tasks", filters={"service": [service_id], "_up-to-date": ["true"]})
-    if is_job(service) or not any(map(is_retired, newest_tasks(service, tasks).values())):
-        return service, tasks
-    ids = {task["ID"] for task in tasks}
-    newest = newest_tasks(service, engine.get("/tasks", filters={"service": [service_id]}))
-    current = {key for key, task in newest.items() if task["ID"] in ids}
-    return service, [task for task in tasks if not is_retired(task) or slot_key(service, task) in current]
-
-
-@contextmanager
-def naming_removal(name: str) -> Iterator[None]:
-    """Turn the engine's "not found" for an awaited service into an error that says what happened."""
-    try:
-        yield
-    except ShoalError as error:
-        if error.status != NotFound.status:
-            raise
-        raise NotFound(f"service {name} was removed while this command waited for it") from error
-
-
-def observe(
-    engine: Engine, service_id: str, *, rollback: bool = False, unproven: Unproven | None = None
-) -> Convergence:
-    """Return the service's current convergence, or that of its rollback if one was asked for.
-
-    Raises:
-        EngineError: the service is gone, or the cluster can't answer.
-    """
-    service, tasks = service_and_tasks(engine, service_id)
-    nodes = {node["ID"]: node for node in engine.get("/nodes")}
-    state = measure(service, tasks, nodes, rollback=rollback)
-    return replace(state, unproven=unproven(service, tasks)) if unproven else state
 
 
 def render(state: Convergence) -> "Group":
@@ -115,15 +64,6 @@ def _news(state: Convergence, told: list[str]) -> Iterator[str]:
         yield state.trial
 
 
-def _missing(state: Convergence) -> str:
-    """Return how far a service is, and the first slots that it still waits for."""
-    behind = [slot for slot in state.slots if slot.steps < len(STEPS)][:_MAX_ROWS]
-    words = [f"{state.running} out of {state.wanted} tasks are as asked"]
-    words += ["an update is under way"] if state.updating else []
-    words += [f"{slot.name} is {slot.state}" + (f" ({slot.error})" if slot.error else "") for slot in behind]
-    return "; ".join(filter(None, (*words, state.trial)))
-
-
 def wait(
     look: Callable[[], Convergence],
     console: "Console",
@@ -134,49 +74,22 @@ def wait(
     stable: float | None = None,
     last: str = "done",
 ) -> None:
-    """Show progress until the service has stayed converged for `stable` seconds, and then the line `last`.
-
-    A manager that can't answer for a moment, as at a change of leader, only delays the next look.
-
-    Raises:
-        ShoalError: the service will not converge, or has not within `timeout` seconds; says why.
-    """
+    """Show progress while `converge` waits, and then the line `last`. Raises ShoalError."""
     from rich.live import Live
 
-    stable_since: float | None = None
-    silent_since: float | None = None
     told: list[str] = [""]
-    deadline, stable = clock() + timeout, STABLE_SECONDS if stable is None else stable
+
+    def show(state: Convergence) -> None:
+        if console.is_terminal:
+            live.update(render(state), refresh=True)
+        else:
+            for line in _news(state, told):
+                console.print(plain(line), markup=False, highlight=False, soft_wrap=True)
+
     with Live(console=console, auto_refresh=False, transient=False) as live:
-        while True:
-            try:
-                state = look()
-                silent_since = None
-            except ShoalError as error:
-                if error.status < 500:
-                    raise
-                silent_since = silent_since or clock()
-                if clock() - silent_since > 30 or clock() > deadline:
-                    raise
-                sleep(_POLL_SECONDS)
-                continue
-            if console.is_terminal:
-                live.update(render(state), refresh=True)
-            else:
-                for line in _news(state, told):
-                    console.print(plain(line), markup=False, highlight=False, soft_wrap=True)
-            if state.stopped:
-                raise ShoalError(f"the service's update has stopped ({state.stopped})")
-            if state.stuck:
-                raise ShoalError(f"the wait has ended: {state.stuck}")
-            if not state.done and clock() > deadline:
-                raise ShoalError(f"waited {timeout:.0f} s: {_missing(state)}. The cluster goes on with it")
-            stable_since = (stable_since if stable_since is not None else clock()) if state.done else None
-            if stable_since is not None and clock() - stable_since >= stable and not state.unproven:
-                if last:
-                    console.print(last)
-                return
-            sleep(_POLL_SECONDS)
+        converge(look, timeout, show, clock, sleep, stable)
+        if last:
+            console.print(last)
 
 
 def wait_for_service(engine: Engine, service_id: str, *, quiet: bool, rollback: bool = False) -> None:
@@ -193,12 +106,7 @@ def wait_for_services(
     unproven: Unproven | None = None,
 ) -> None:
     """Wait for several services together; `services` maps names to ids."""
-
-    def see(name: str) -> Convergence:
-        with naming_removal(name):
-            return observe(engine, services[name], unproven=unproven)
-
-    _wait_for(lambda: combined({name: see(name) for name in services}), quiet=quiet, timeout=timeout)
+    _wait_for(lambda: observe_all(engine, services, unproven), quiet=quiet, timeout=timeout)
 
 
 def display(*, quiet: bool = False) -> "Console":

@@ -6,9 +6,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 from cluster.errors import ShoalError, Unavailable
-from shoal.cli.progress import display, naming_removal, service_and_tasks, wait
+from shoal.cli.progress import display, wait
 from shoal.client.convergence import Convergence, combined, measure
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.observing import naming_removal, service_and_tasks
 from shoal.client.probation import NEW_SECONDS, Probation
 from shoal.client.stacks.state import name_of
 from shoal.client.task_ends import newest_tasks, promotion_text

@@ -16,8 +16,8 @@ from cluster.errors import Conflict
 from cluster.extensions.depends_on import COMPLETED, Dependency
 from cluster.volumes.empty_volumes import ALLOW, GO_ON, HEADER
 from shoal.cli.output import print_line
-from shoal.cli.progress import naming_removal
 from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.observing import naming_removal
 from shoal.client.pinning import pin
 from shoal.client.stacks.batches import Write, send
 from shoal.client.stacks.namespace import IMAGE

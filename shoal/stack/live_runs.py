@@ -1,8 +1,8 @@
 """A step's last run may be alive when a deployment changes the step: on a node that answers, or not."""
 
 from cluster.errors import Conflict
-from shoal.cli.progress import service_and_tasks
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.observing import service_and_tasks
 from shoal.client.task_ends import is_job, is_retired, may_still_run, newest_tasks
 
 _UNASSIGNED = ("new", "pending")

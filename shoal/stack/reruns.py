@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable, Mapping
 
 from cluster.api.spec_json import spec_json
 from cluster.extensions.depends_on import COMPLETED, depends_on
-from shoal.cli.progress import service_and_tasks
 from shoal.client.convergence import measure
 from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.observing import service_and_tasks
 from shoal.client.task_ends import ENDED, is_job, may_still_run
 from shoal.compose.sections.services import Service
 from shoal.stack.conditions import Progress, progress

@@ -5,8 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from cluster.errors import ShoalError
-from shoal.cli.progress import naming_removal, service_and_tasks
 from shoal.client.engine.requests import Engine, Json, log_frames
+from shoal.client.observing import naming_removal, service_and_tasks
 from shoal.client.task_ends import failure_text, may_still_run
 from shoal.stack.conditions import Progress, progress
 from shoal.stack.live_runs import silent_hosts

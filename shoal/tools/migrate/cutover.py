@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from cluster.errors import ShoalError
 from cluster.states import TaskState
 from shoal.cli.output import print_line
-from shoal.cli.progress import STABLE_SECONDS, observe
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.observing import observe
+from shoal.client.waiting import STABLE_SECONDS
 from shoal.tools.migrate.pausing import is_job, is_paused, paused, resumed
 
 _POLL_SECONDS = 0.5

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from shoal.cli import progress
 from shoal.cli.main import main
+from shoal.client import waiting
 from tests.fakes.engine_api import FakeEngine, serve
 
 Run = Callable[..., "Result"]
@@ -46,7 +46,7 @@ def run(tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]) -> Run:
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Services count as stable at once, and the environment names no engine."""
-    monkeypatch.setattr(progress, "STABLE_SECONDS", 0.0)
+    monkeypatch.setattr(waiting, "STABLE_SECONDS", 0.0)
     for name in ("SHOAL_HOST", "DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "docker"))

@@ -9,6 +9,7 @@ from rich.console import Console
 
 from cluster.errors import ShoalError
 from shoal.cli import progress
+from shoal.client import waiting
 from shoal.client.convergence import Convergence, Slot, combined, measure
 from shoal.client.engine.requests import EngineError, Unreachable
 
@@ -159,7 +160,7 @@ def watch(*looks: Convergence | Exception, terminal: bool = False) -> tuple[str,
 
 
 def test_waits_until_it_has_been_stable(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(progress, "STABLE_SECONDS", 2.0)
+    monkeypatch.setattr(waiting, "STABLE_SECONDS", 2.0)
     shown, took = watch(state(0), state(1), state(0), state(1))
     assert shown.count("1 out of 1 tasks run") == 2
     assert 2.0 + 3 * 0.2 <= took < 3.0

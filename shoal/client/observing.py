@@ -1,0 +1,64 @@
+"""Asks the engine how far services are on the way to their specs."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+
+from cluster.errors import NotFound, ShoalError
+from shoal.client.convergence import Convergence, combined, measure
+from shoal.client.engine.requests import Engine, Json
+from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
+
+Unproven = Callable[[Json, list[Json]], bool]
+"""This tells whether a service with these tasks has yet to show that it keeps running."""
+
+
+def service_and_tasks(engine: Engine, service_id: str) -> tuple[Json, list[Json]]:
+    """Return a service with its status, and the tasks of its present spec.
+
+    A task from before a rollback has that spec, too; it is left out while its slot has a newer one of
+    another.
+    """
+    matching = engine.get("/services", filters={"id": [service_id]}, status=True)
+    service: Json = matching[0] if matching else engine.get(f"/services/{service_id}")
+    tasks = engine.get("/tasks", filters={"service": [service_id], "_up-to-date": ["true"]})
+    if is_job(service) or not any(map(is_retired, newest_tasks(service, tasks).values())):
+        return service, tasks
+    ids = {task["ID"] for task in tasks}
+    newest = newest_tasks(service, engine.get("/tasks", filters={"service": [service_id]}))
+    current = {key for key, task in newest.items() if task["ID"] in ids}
+    return service, [task for task in tasks if not is_retired(task) or slot_key(service, task) in current]
+
+
+@contextmanager
+def naming_removal(name: str) -> Iterator[None]:
+    """Turn the engine's "not found" for an awaited service into an error that says what happened."""
+    try:
+        yield
+    except ShoalError as error:
+        if error.status != NotFound.status:
+            raise
+        raise NotFound(f"service {name} was removed while this command waited for it") from error
+
+
+def observe(
+    engine: Engine, service_id: str, *, rollback: bool = False, unproven: Unproven | None = None
+) -> Convergence:
+    """Return the service's current convergence, or that of its rollback if one was asked for.
+
+    Raises:
+        EngineError: the service is gone, or the cluster can't answer.
+    """
+    service, tasks = service_and_tasks(engine, service_id)
+    nodes = {node["ID"]: node for node in engine.get("/nodes")}
+    state = measure(service, tasks, nodes, rollback=rollback)
+    return replace(state, unproven=unproven(service, tasks)) if unproven else state
+
+
+def observe_all(engine: Engine, services: Mapping[str, str], unproven: Unproven | None = None) -> Convergence:
+    """Return the convergence of several services together; `services` maps names to ids."""
+    states = {}
+    for name, service_id in services.items():
+        with naming_removal(name):
+            states[name] = observe(engine, service_id, unproven=unproven)
+    return combined(states)
