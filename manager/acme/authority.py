@@ -4,25 +4,19 @@ import asyncio
 import contextlib
 import importlib
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.objects import AcmeAccount
 from cluster.objects.acme import AcmeOrder
 from cluster.objects.ingress import Ingress
 from cluster.values.quantities import duration
 from manager.acme.decide import RenewalInfo
+from manager.acme.dns import Dns
 from manager.acme.dns_command import DnsCommand
 from manager.acme.dns_update import DnsUpdate
 
 if TYPE_CHECKING:
     from manager.acme.session import Session
-
-
-class Dns(Protocol):
-    """This protocol sets the records of DNS-01 challenges."""
-
-    async def change(self, name: str, value: str, *, present: bool) -> None:
-        """Add or delete one value of a TXT record. Raises NotPublished."""
 
 
 class Acme(NamedTuple):

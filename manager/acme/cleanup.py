@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cluster.errors import ShoalError
 from cluster.objects.acme import AcmeState, TxtRecord
 from cluster.seams import SECOND, Clock
-from manager.acme.authority import Dns
+from manager.acme.dns import Dns
 from manager.acme.errors import NotPublished
 
 log = logging.getLogger("shoal.acme")

@@ -26,7 +26,6 @@ from cluster.rbac import DIRECTORY, Caller
 from cluster.seams import SECOND, Clock, Random
 from cluster.spec import SecretSpec
 from manager.acme import limits, records
-from manager.acme.authority import Dns
 from manager.acme.cleanup import Cleanups, NotedDns
 from manager.acme.decide import (
     Candidate,
@@ -42,6 +41,7 @@ from manager.acme.decide import (
     supplants,
     team_of,
 )
+from manager.acme.dns import Dns
 from manager.acme.errors import NotPublished, OrderLost, Refused
 from manager.acme.renewals import Suggestions
 from manager.certificate_status import ACCOUNT, is_for_another, public_part

@@ -8,7 +8,7 @@ import base64
 import contextlib
 import logging
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import josepy
 from acme import challenges, messages
@@ -28,11 +28,9 @@ from cluster.pki.http_certificates import certificate_of, covers
 from cluster.seams import SECOND
 from cluster.values.acme import key_bytes
 from manager.acme.decide import RenewalInfo
+from manager.acme.dns import Dns
 from manager.acme.errors import NotPublished, OrderLost, Refused, Unanswered
 from manager.acme.session import NewOrder, Session, problem
-
-if TYPE_CHECKING:
-    from manager.acme.authority import Dns
 
 log = logging.getLogger("shoal.acme")
 
@@ -98,7 +96,7 @@ async def place(session: Session, host: str, profile: str, replaces: bytes) -> A
     return await post("")
 
 
-async def complete(session: Session, host: str, order: AcmeOrder, dns: "Dns | None", wait: int) -> str:
+async def complete(session: Session, host: str, order: AcmeOrder, dns: Dns | None, wait: int) -> str:
     """Return an order's certificate with its chain and key. Without `dns`, nodes answer by HTTP-01.
 
     `wait`: ns between setting a DNS record and asking for its check. Raises Refused.
@@ -157,7 +155,7 @@ def certificate_id(pem: bytes) -> str:
     return f"{_base64(issuer.key_identifier)}.{_base64(serial)}" if issuer.key_identifier else ""
 
 
-async def _authorize(session: Session, url: str, host: str, dns: "Dns | None", wait: int) -> None:
+async def _authorize(session: Session, url: str, host: str, dns: Dns | None, wait: int) -> None:
     found = await _fetch(session, url, messages.Authorization)
     if found.status != messages.STATUS_PENDING:
         return
@@ -173,7 +171,7 @@ async def _authorize(session: Session, url: str, host: str, dns: "Dns | None", w
 
 
 @contextlib.asynccontextmanager
-async def _published(dns: "Dns | None", name: str, value: str, wait: int) -> AsyncIterator[None]:
+async def _published(dns: Dns | None, name: str, value: str, wait: int) -> AsyncIterator[None]:
     """The record stays if leadership is lost: the next leader needs the same one. See `cleanup.py`."""
     if dns is None:
         yield
@@ -188,7 +186,7 @@ async def _published(dns: "Dns | None", name: str, value: str, wait: int) -> Asy
     await _withdraw(dns, name, value)
 
 
-async def _withdraw(dns: "Dns", name: str, value: str) -> None:
+async def _withdraw(dns: Dns, name: str, value: str) -> None:
     try:
         await dns.change(name, value, present=False)
     except NotPublished as error:

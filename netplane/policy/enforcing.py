@@ -13,8 +13,8 @@ from netplane.kernel.netlink import conntrack, nft
 from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket
 from netplane.model import SandboxRecord
 from netplane.networks.records import ClusterRecords, Touched
+from netplane.policy import rules as policy_rules
 from netplane.policy.filters import Filter, Filters, admits_udp, loses_udp_callers
-from netplane.rules import policy as policy_rules
 from netplane.rules.table import HostTable
 
 log = logging.getLogger("shoal.netplane")

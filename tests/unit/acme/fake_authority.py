@@ -7,8 +7,8 @@ from datetime import timedelta
 
 from cluster.objects import AcmeAccount
 from cluster.objects.acme import AcmeOrder
-from manager.acme.authority import Dns
 from manager.acme.decide import RenewalInfo
+from manager.acme.dns import Dns
 from manager.acme.errors import NotPublished, OrderLost, Refused
 from tests.fakes.clock import ManualClock
 from tests.support.certificates import certificate
