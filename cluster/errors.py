@@ -1,5 +1,24 @@
 """These errors reach users. Each has an HTTP status; the API layer renders `{"message": …}`."""
 
+from enum import StrEnum
+from typing import Self
+
+ERROR_CODE = "X-Shoal-Error"
+"""This header of an error response has its `ErrorCode`. The body stays as dockerd's."""
+
+
+class ErrorCode(StrEnum):
+    """Callers tell errors of one status apart by these codes, never by the message. A code never changes."""
+
+    OTHER = "other"
+    OUT_OF_SEQUENCE = "out-of-sequence"
+    NO_MANAGER_HERE = "no-manager-here"
+    NO_ROUTE = "no-route"
+    TLS_ONLY = "tls-only"
+    REGISTRY_DENIED = "registry-denied"
+    WRONG_MODE = "wrong-mode"
+    NO_ROOM_TO_START_FIRST = "no-room-to-start-first"
+
 
 class ShoalError(Exception):
     """A ShoalError has a message for the user that says what is wrong and what to do.
@@ -9,6 +28,12 @@ class ShoalError(Exception):
 
     status = 500
     code = ""
+    error_code: str = ErrorCode.OTHER
+
+    def coded(self, error_code: str) -> Self:
+        """Give the error an `ErrorCode`, and return it. A later release may send one that is unknown here."""
+        self.error_code = error_code
+        return self
 
 
 class InvalidArgument(ShoalError):
@@ -58,10 +83,11 @@ class Conflict(ShoalError):
 class OutOfSequence(InvalidArgument):
     """A write named an older version of the object than the stored one.
 
-    The Engine answers this with 500 in old versions and 400 in new ones; clients look at the words.
+    The Engine answers this with 500 in old versions and 400 in new ones; Docker's clients look at the words.
     """
 
     code = "Unknown"
+    error_code = ErrorCode.OUT_OF_SEQUENCE
 
     def __init__(self, what: str = "") -> None:
         super().__init__("update out of sequence" + (f": {what}" if what else ""))

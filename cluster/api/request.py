@@ -7,7 +7,7 @@ from typing import Protocol, TypeVar
 from cluster.api.filters import Filters
 from cluster.api.request_body import decoded
 from cluster.api.versions import Version, check_served, dropped, parsed
-from cluster.errors import BadRequest, InvalidArgument
+from cluster.errors import BadRequest, ErrorCode, InvalidArgument
 from cluster.values.booleans import truth
 from cluster.values.quantities import whole
 from cluster.values.timestamps import parse_timestamp
@@ -113,3 +113,8 @@ async def body(request: Request, kind: type[_T]) -> _T:
 def refusal(status: int, reason: str) -> str:
     """Return the error message for a request that matches no handler, or fails before it gets to one."""
     return _REFUSALS.get(status, reason.lower())
+
+
+def refusal_code(status: int) -> ErrorCode:
+    """Return the code that goes with `refusal`."""
+    return ErrorCode.NO_ROUTE if status == 404 else ErrorCode.OTHER

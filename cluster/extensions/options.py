@@ -12,7 +12,7 @@ from enum import Enum, auto
 from functools import cached_property
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from cluster.errors import InvalidArgument
+from cluster.errors import ErrorCode, InvalidArgument
 from cluster.extensions.spelling import respelled, unquoted
 from cluster.spec import ServiceSpec
 
@@ -66,6 +66,7 @@ class Fault(NamedTuple):
     label: str
     message: str
     effect: str = ""
+    error_code: str = ErrorCode.OTHER
 
 
 @dataclass(frozen=True)
@@ -227,7 +228,8 @@ class Extension:
                     yield Fault(label, f"label {label} goes with {needed} only: {add}", "It has no effect")
             if not self.modes.include(spec) and option.get(given) is not False:
                 how = ": --mode replicated-job or global-job" if self.modes is Modes.JOBS else ""
-                yield Fault(label, f"label {label} goes with {self.modes.value} only{how}")
+                message = f"label {label} goes with {self.modes.value} only{how}"
+                yield Fault(label, message, error_code=ErrorCode.WRONG_MODE)
         if not explained:
             named = [label for label in known if label in broken]
             yield from (Fault(label, broken, off) for label in named or known)
@@ -235,7 +237,7 @@ class Extension:
     def check(self, spec: ServiceSpec) -> None:
         """Raise InvalidArgument for the first fault of a service's labels of this extension."""
         for fault in self.faults(spec):
-            raise InvalidArgument(fault.message)
+            raise InvalidArgument(fault.message).coded(fault.error_code)
 
     def check_labels(self, labels: Labels) -> None:
         """Raise InvalidArgument for the first fault of these labels on a replicated service."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from cluster.errors import InvalidArgument
+from cluster.errors import ErrorCode, InvalidArgument
 from cluster.extensions import canary, failover, http, live_migration, min_running, rebalance, registry
 from cluster.extensions.autoscaling import replicas, scaling
 from cluster.extensions.container import container_options
@@ -18,9 +18,9 @@ def check_extensions(spec: ServiceSpec, stored: ServiceSpec | None = None) -> No
     An update is not refused for a fault that the `stored` spec has, unless it changes the label at fault.
     """
     known = set(_faults(stored)) if stored is not None else set()
-    for found in _faults(spec):
-        if found not in known:
-            raise InvalidArgument(found[0])
+    for message, value, error_code in _faults(spec):
+        if (message, value, error_code) not in known:
+            raise InvalidArgument(message).coded(error_code)
     _check_replicated_volumes(spec)
 
 
@@ -48,20 +48,20 @@ def precedence_warnings(spec: ServiceSpec) -> Iterator[str]:
         yield f"label {rebalance.LABEL} has no effect: tasks stay with their volumes of the driver {DRIVER}"
 
 
-def _faults(spec: ServiceSpec) -> Iterator[tuple[str, str | None]]:
-    """Yield each fault's message, with the value of its label."""
+def _faults(spec: ServiceSpec) -> Iterator[tuple[str, str | None, str]]:
+    """Yield each fault's message, with the value of its label and its code."""
     for fault in stored_faults(spec):
-        yield fault.message, (spec.labels or {}).get(fault.label)
+        yield fault.message, (spec.labels or {}).get(fault.label), fault.error_code
     container = spec.task_template.container_spec
     for label in sorted(registry.container_settings(container.labels if container else None)):
-        yield f"label {label} {registry.TO_THE_SERVICE}", None
+        yield f"label {label} {registry.TO_THE_SERVICE}", None, ErrorCode.OTHER
 
 
 def _conflicts(spec: ServiceSpec) -> Iterator[Fault]:
     labels = spec.labels or {}
 
-    def fault(label: str, words: str) -> Fault:
-        return Fault(label, f"label {label}{words}")
+    def fault(label: str, predicate: str) -> Fault:
+        return Fault(label, f"label {label}{predicate}")
 
     if canary.ERRORS in labels and http.HOST not in labels:
         yield fault(canary.ERRORS, f" goes with {http.HOST} only, by which requests are counted")
@@ -110,7 +110,9 @@ def _check_replicated_volumes(spec: ServiceSpec) -> None:
     if not follows(spec):
         return
     if not Modes.REPLICATED.include(spec):
-        raise InvalidArgument(f"volumes of the driver {DRIVER} go with replicated services only")
+        raise InvalidArgument(f"volumes of the driver {DRIVER} go with replicated services only").coded(
+            ErrorCode.WRONG_MODE
+        )
     load = scaling(spec)
     for mount in mounts(spec.task_template.container_spec):
         check_mount(mount, spec, load.most if load is not None else replicas(spec))

@@ -7,8 +7,8 @@ from pkgutil import resolve_name
 
 from aiohttp import web
 
-from cluster.api.request import check_api_version, flag, refusal
-from cluster.errors import ShoalError, Unavailable
+from cluster.api.request import check_api_version, flag, refusal, refusal_code
+from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
 from cluster.seams import MILLISECOND
 from manager.api import reads
 from manager.api.access import ACCESS, Access, SelfLeads
@@ -168,7 +168,7 @@ async def errors(request: web.Request, handler: Handler) -> web.StreamResponse:
     except ShoalError as error:
         return not_done(str(error)) if isinstance(error, NotLeader) else _refusal(request, error)
     except web.HTTPException as error:
-        return problem(error.status, refusal(error.status, error.reason))
+        return problem(error.status, refusal(error.status, error.reason), refusal_code(error.status))
     except web.RequestPayloadError as error:
         return problem(400, f"the request body can't be read: {error}")
     except (ConnectionResetError, ConnectionAbortedError):
@@ -182,12 +182,14 @@ def _refusal(request: web.Request, error: ShoalError) -> web.Response:
     """Return the error with dockerd's `rpc error` prefix: programs compare the whole message."""
     of_docker = request.method != "GET" and "/shoal/" not in request.path
     message = f"rpc error: code = {error.code} desc = {error}" if of_docker and error.code else str(error)
-    return problem(error.status, message)
+    return problem(error.status, message, error.error_code)
 
 
-def problem(status: int, message: str) -> web.Response:
+def problem(status: int, message: str, error_code: str = ErrorCode.OTHER) -> web.Response:
     """Return an error response, `{"message": …}`."""
-    return answer({"message": message}, status)
+    response = answer({"message": message}, status)
+    response.headers[ERROR_CODE] = error_code
+    return response
 
 
 async def ping(request: web.Request) -> web.Response:

@@ -6,7 +6,7 @@ update would wait for ever, so it is refused; one that may go on when a node com
 
 from msgspec.structs import replace
 
-from cluster.errors import InvalidArgument
+from cluster.errors import ErrorCode, InvalidArgument
 from cluster.extensions.http import is_routed
 from cluster.objects import Node, Service, Task, Volume
 from cluster.spec import ServiceSpec
@@ -46,7 +46,7 @@ def _refusal(why: str) -> InvalidArgument:
     return InvalidArgument(
         f"this update can't start new tasks first: {why}, so none fits beside the old ones. "
         "Update with stop-first (docker service update --update-order stop-first)"
-    )
+    ).coded(ErrorCode.NO_ROOM_TO_START_FIRST)
 
 
 def _exclusive(view: View, spec: ServiceSpec) -> str:

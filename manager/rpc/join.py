@@ -8,7 +8,7 @@ from typing import NamedTuple
 import aiohttp
 import msgspec
 
-from cluster.errors import ShoalError, Unavailable
+from cluster.errors import ERROR_CODE, ShoalError, Unavailable
 from cluster.pki.identity import Identity
 from cluster.seams import SECOND, Clock
 from manager.api.routes import NOT_DONE
@@ -35,6 +35,7 @@ class Answered(NamedTuple):
     status: int
     text: str
     not_done: bool
+    error_code: str | None = None
 
 
 Post = Callable[[str, str, bytes], Awaitable[Answered]]
@@ -51,7 +52,8 @@ async def posting(identity: Identity, timeout: aiohttp.ClientTimeout = TIMEOUT) 
             url = f"https://{manager}{path}"
             try:
                 async with http.post(url, data=content, server_hostname=MANAGER_NAME) as answer:
-                    return Answered(answer.status, await answer.text(), NOT_DONE in answer.headers)
+                    text, headers = await answer.text(), answer.headers
+                    return Answered(answer.status, text, NOT_DONE in headers, headers.get(ERROR_CODE))
             except aiohttp.ClientError as error:
                 raise ConnectionError(str(error) or type(error).__name__) from error
 

@@ -11,9 +11,10 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
+from cluster import earlier_messages
 from cluster.api.versions import parsed
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import ShoalError, Unavailable
+from cluster.errors import ERROR_CODE, ShoalError, Unavailable
 from cluster.pki.identity import Identity
 from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.messages import LogChunk, LogRequest
@@ -251,9 +252,10 @@ class LeaderClient:
             raise _unknown(str(error) or type(error).__name__) from error
         async with answer:
             if NOT_DONE in answer.headers:
-                raise NotDone(_message(await answer.read()))
+                raise NotDone(error_message(await answer.read()))
             if check and answer.status >= 400:
-                raise Refused(answer.status, _message(await answer.read()))
+                refused = Refused(answer.status, error_message(await answer.read()))
+                raise refused.coded(earlier_messages.error_code(answer.headers.get(ERROR_CODE), str(refused)))
             yield answer
 
     def _session(self) -> aiohttp.ClientSession:
@@ -275,11 +277,12 @@ def _unknown(reason: str) -> Unavailable:
     )
 
 
-def _message(content: bytes) -> str:
+def error_message(content: bytes | str) -> str:
+    """Return the message in the body of a manager's error response."""
     try:
         return str(msgspec.json.decode(content, type=dict[str, str])["message"])
     except (*UNREADABLE, KeyError):
-        return content.decode(errors="replace")
+        return content if isinstance(content, str) else content.decode(errors="replace")
 
 
 async def _relay(request: web.Request, answer: aiohttp.ClientResponse) -> web.StreamResponse:

@@ -13,11 +13,11 @@ from typing import Any
 
 from aiohttp import web
 
-from cluster.api.request import check_api_version, refusal
+from cluster.api.request import check_api_version, refusal, refusal_code
 from cluster.api.rules import Rule
 from cluster.api.versions import MAX_API_VERSION, written
 from cluster.api.versions import MIN_API_VERSION as LOWEST
-from cluster.errors import ShoalError
+from cluster.errors import ERROR_CODE, ErrorCode, ShoalError
 from worker.http.headers import common_headers
 
 log = logging.getLogger("shoal.api")
@@ -42,11 +42,11 @@ async def errors_middleware(request: web.Request, handler: Handler) -> web.Strea
         check_api_version(request)
         response = await handler(request)
     except ShoalError as error:
-        return failure(error.status, str(error))
+        return failure(error.status, str(error), error.error_code)
     except web.RequestPayloadError as error:
         return failure(400, f"the request body can't be read: {error}")
     except web.HTTPException as error:
-        return failure(error.status, refusal(error.status, error.reason))
+        return failure(error.status, refusal(error.status, error.reason), refusal_code(error.status))
     except ConnectionError:  # the client went away
         raise
     except OSError as error:
@@ -79,9 +79,11 @@ def answer(content: Any, *, status: int = 200) -> web.Response:
     )
 
 
-def failure(status: int, message: str) -> web.Response:
+def failure(status: int, message: str, error_code: str = ErrorCode.OTHER) -> web.Response:
     """Return an error response."""
-    return answer({"message": message}, status=status)
+    response = answer({"message": message}, status=status)
+    response.headers[ERROR_CODE] = error_code
+    return response
 
 
 async def add_common_headers(_: web.Request, response: web.StreamResponse) -> None:

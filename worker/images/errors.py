@@ -1,6 +1,6 @@
 """Images and registries fail with these errors. All are ShoalErrors, which the API renders as they are."""
 
-from cluster.errors import InvalidArgument, NotFound, ShoalError, Unauthorized
+from cluster.errors import ErrorCode, InvalidArgument, NotFound, ShoalError, Unauthorized
 
 
 class InvalidImage(InvalidArgument):
@@ -29,6 +29,8 @@ class ManifestUnknown(NotFound):
 
 class AccessDenied(NotFound):
     """The registry refuses, or hides, the repository (404, as dockerd answers it)."""
+
+    error_code = ErrorCode.REGISTRY_DENIED
 
 
 class RegistryUnauthorized(Unauthorized):

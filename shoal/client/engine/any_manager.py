@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from cluster.errors import ShoalError
 from shoal.cli.output import say
+from shoal.client.engine.errors import NotAManager
 from shoal.client.engine.known_clusters import KnownClusters
 from shoal.client.engine.requests import Engine, EngineError, Json, Unreachable
 
@@ -25,8 +26,6 @@ LOOK_SECONDS = 10.0
 """A manager has this long to say how it is, if there are others to ask."""
 SLOW_SECONDS = 2.0
 """A failure that takes this long is remembered, so that the next commands don't wait for it again."""
-_NO_MANAGER = "This node is not a swarm manager."
-"""A node says this in place of passing a request on, so nothing was carried out."""
 _T = TypeVar("_T")
 
 
@@ -124,9 +123,8 @@ class AnyManager(Engine):
         while True:
             try:
                 return send()
-            except EngineError as error:
-                refused = error.status == 503 and str(error).startswith(_NO_MANAGER)
-                if not refused or not self._of_cluster or hasattr(body, "read"):  # a file is read only once
+            except NotAManager as error:
+                if not self._of_cluster or hasattr(body, "read"):  # a file is read only once
                     raise
                 with self._lock:
                     demoted.add(self.host)

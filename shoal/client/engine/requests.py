@@ -14,9 +14,9 @@ from urllib.parse import quote, unquote, urlencode
 
 from cluster.api.consistency import CONSISTENCY, READ, STALE
 from cluster.api.versions import MAX_API_VERSION, parsed, written
-from cluster.errors import InvalidArgument, ShoalError
+from cluster.errors import ERROR_CODE, ErrorCode, InvalidArgument, ShoalError
 from shoal.client.engine import plain_http
-from shoal.client.engine.errors import EngineError, OlderEngine, Unreachable
+from shoal.client.engine.errors import EngineError, OlderEngine, Unreachable, engine_error
 from shoal.client.engine.keepalive import UPLOAD_TIMEOUT_SECONDS, keep_alive
 from shoal.client.engine.plain_http import SWITCHING_PROTOCOLS, Answer
 from shoal.client.engine.transport import CERTIFICATES, DEFAULT_HOST, TLSFiles, Transport, default_host
@@ -38,11 +38,6 @@ __all__ = [
     "log_frames",
 ]
 
-_OF_MANAGERS = re.compile(r"^rpc error: code = \w+ desc = ")
-"""What stands before the words of a manager, for programs that know them from dockerd."""
-_WANTS_TLS = "Client sent an HTTP request to an HTTPS server"
-"""As dockerd says it."""
-_NO_ROUTE = "page not found"
 _OWN_ROUTE = re.compile(r"/v[0-9.]+(/shoal/[^?]*)")
 _FORMAT = "/shoal/cluster/format"
 _AGAIN = "see what was done, and run the command again"
@@ -208,12 +203,12 @@ class Engine:
             self.labels.append(label)
         if answer.status < 400:
             return answer
-        message = _message(answer)
-        if message.startswith(_WANTS_TLS):
-            message = f"{self.host} takes TLS only: use {CERTIFICATES}"
-        if message == _NO_ROUTE and (own := _OWN_ROUTE.match(target)):
+        error = engine_error(answer.status, _message(answer), answer.headers.get(ERROR_CODE.lower()))
+        if error.error_code == ErrorCode.TLS_ONLY:
+            error.args = (f"{self.host} takes TLS only: use {CERTIFICATES}",)
+        if error.error_code == ErrorCode.NO_ROUTE and (own := _OWN_ROUTE.match(target)):
             raise self._without_route(unquote(own[1]))
-        raise EngineError(answer.status, message)
+        raise error
 
     def _unanswered(self, method: str, error: Exception, timeout: float | None) -> Unreachable:
         """Return the error for a request that was sent and got no answer."""
@@ -364,7 +359,7 @@ def _query_value(value: object) -> str:
 
 def _message(answer: Answer) -> str:
     try:
-        return _OF_MANAGERS.sub("", str(json.loads(answer.body)["message"]))
+        return str(json.loads(answer.body)["message"])
     except (ValueError, KeyError, TypeError):
         return answer.body.decode(errors="replace").strip() or f"HTTP {answer.status} {answer.reason}"
 

@@ -12,7 +12,8 @@ from cluster.seams import SECOND
 from shoal.cli.output import say
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.engine.errors import OlderEngine
+from shoal.client.engine.requests import Engine, Json
 from shoal.client.engine.tunnel import Lost, Tunnel
 from shoal.commands.tasks.exec import variables
 from shoal.commands.tasks.terminal import Input, converse, has_terminal, window_size
@@ -91,10 +92,8 @@ def run(
 def _create(engine: Engine, service: str, body: Json) -> Json:
     try:
         return dict(engine.post(f"/shoal/services/{service}/run", body))
-    except EngineError as error:
-        if error.status == NotFound.status and f"service {service}" not in str(error):
-            raise ShoalError("this manager's release has no one-off commands: upgrade it") from error
-        raise
+    except OlderEngine as error:
+        raise ShoalError("this manager's release has no one-off commands: upgrade it") from error
 
 
 def _wait_for_node(engine: Engine, task_id: str) -> None:

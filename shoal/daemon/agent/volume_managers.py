@@ -11,14 +11,15 @@ import msgspec
 from aiohttp import web
 from yarl import URL
 
-from cluster.errors import Conflict, Unavailable
+from cluster import earlier_messages
+from cluster.errors import Conflict, ErrorCode, Unavailable
 from cluster.seams import SECOND, Clock
 from cluster.volumes.leases import Holder, Promise
 from cluster.volumes.replicated import Named, OlderManagers
 from manager.api.routes import NOT_DONE
 from manager.keys.tls import MANAGER_NAME, client_context
 from manager.replicated_volumes.transfers import notice_loss
-from shoal.daemon.manager.client import UNKNOWN_ROUTE, Managers
+from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.proxy import RemoteError
 from shoal.daemon.membership import Membership, MembershipStore
 from worker.api.caller import ASKS
@@ -72,9 +73,9 @@ class VolumeManagers:
             try:
                 return await self._managers.ask("following", path, request, kind)
             except RemoteError as error:
-                if str(error) == UNKNOWN_ROUTE:
+                if error.error_code == ErrorCode.NO_ROUTE:
                     raise OlderManagers("the managers are too old for this: upgrade them first") from error
-                refusal = Conflict(str(error).rpartition(" desc = ")[2])
+                refusal = Conflict(earlier_messages.without_rpc_prefix(str(error)))
                 refusal.status = error.status if path in _FOR_USERS else refusal.status
                 raise refusal from error
             except Unavailable:

@@ -14,7 +14,7 @@ from cluster.protocol.images import Search
 from cluster.rbac import Caller, UserRole
 from cluster.spec import Limits
 from shoal.daemon.images.publisher import Publisher
-from shoal.daemon.manager.proxy import ManagerProxy
+from shoal.daemon.manager.proxy import ManagerProxy, NoManagerHere
 from worker.build import support
 from worker.build.bases import by_digest
 from worker.build.builder import Builder
@@ -73,7 +73,7 @@ class StackBuilds:
         """Raise ShoalError unless the caller may build for the stack on this node."""
         check_builder(caller, stack)
         if not self._proxy.attached:
-            raise Unavailable(self._proxy.refusal)
+            raise NoManagerHere(self._proxy.refusal)
 
     async def receive(self, stack: str, pieces: AsyncIterable[bytes]) -> None:
         """Keep an upload's files. Raises InvalidArgument, OSError."""

@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from cluster.errors import Forbidden, Unavailable
+from cluster.errors import ErrorCode, Forbidden, Unavailable
 from cluster.objects.cluster_image import COPIES, BuildInputs
 from cluster.protocol.images import Baseline, Publication, Search
 from cluster.rbac import Caller, UserRole
@@ -14,8 +14,7 @@ from cluster.seams import MILLISECOND, Clock
 from cluster.spec import Platform
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.images.reconciler import ImageReconciler
-from shoal.daemon.manager.client import UNKNOWN_ROUTE
-from shoal.daemon.manager.proxy import ManagerProxy, RemoteError
+from shoal.daemon.manager.proxy import ManagerProxy, NoManagerHere, RemoteError
 from shoal.daemon.membership import Membership
 from worker.api.caller import ASKS
 from worker.images.model import ResolvedDescriptor
@@ -82,7 +81,7 @@ class Publisher:
 
     async def _record(self, stack: str, service: str, image_id: str, inputs: BuildInputs) -> str:
         if (membership := self._membership()) is None or not self._proxy.attached:
-            raise Unavailable(self._proxy.refusal)
+            raise NoManagerHere(self._proxy.refusal)
         image, copies = self._images.get(image_id), self._images.copies
         document, described = self._images.document(image.id), copies.manifest(image)
         # As docker asks for it: nodes name ARM with its version, images don't.
@@ -129,7 +128,7 @@ class Publisher:
         try:
             return await self._proxy.call(method, path, body)
         except RemoteError as error:
-            if str(error) == UNKNOWN_ROUTE:
+            if error.error_code == ErrorCode.NO_ROUTE:
                 raise Unavailable(
                     "the leader is too old for cluster images: upgrade the managers with `shoal upgrade FILE`"
                 ) from error

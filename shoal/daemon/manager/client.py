@@ -5,9 +5,9 @@ from typing import TypeVar
 
 import msgspec
 
-from cluster.errors import Unavailable
+from cluster.errors import ErrorCode, Unavailable
 from manager.rpc.join import posting
-from shoal.daemon.manager.proxy import RemoteError
+from shoal.daemon.manager.proxy import RemoteError, remote_error
 from shoal.daemon.membership import Membership, MembershipStore
 
 T = TypeVar("T")
@@ -37,27 +37,21 @@ class Managers:
         async with posting(identity) as post:
             for manager in sorted(membership.managers, key=lambda each: each.address != self._answers):
                 try:
-                    said = await post(manager.address, f"/{part}/{membership.node_id}{path}", content)
+                    answer = await post(manager.address, f"/{part}/{membership.node_id}{path}", content)
                 except (OSError, TimeoutError) as error:
                     reason = f"{manager.address}: {str(error) or type(error).__name__}"
                     continue
-                if said.status == 404 and _message(said.text) == UNKNOWN_ROUTE:
+                if answer.status < 400:
+                    self._answers = manager.address
+                    return msgspec.json.decode(answer.text, type=kind)
+                refusal = remote_error(answer.status, answer.text, answer.error_code)
+                if refusal.error_code == ErrorCode.NO_ROUTE:
                     older = True  # another one may be upgraded already
                     continue
                 self._answers = manager.address
-                if said.status < 400:
-                    return msgspec.json.decode(said.text, type=kind)
-                if said.status < 500 and not said.not_done:
-                    raise RemoteError(said.status, _message(said.text))
-                answered = _message(said.text)
+                if answer.status < 500 and not answer.not_done:
+                    raise refusal
+                answered = str(refusal)
         if older and not answered:
-            raise RemoteError(404, UNKNOWN_ROUTE)
+            raise RemoteError(404, UNKNOWN_ROUTE).coded(ErrorCode.NO_ROUTE)
         raise Unavailable(answered or f"no manager could be asked: {reason}")
-
-
-def _message(text: str) -> str:
-    try:
-        content = msgspec.json.decode(text, type=dict[str, object])
-    except msgspec.DecodeError:
-        return text
-    return str(content.get("message", text))

@@ -10,9 +10,11 @@ import aiohttp
 from aiohttp import web
 from multidict import CIMultiDict
 
-from cluster.errors import ShoalError, Unavailable
+from cluster import earlier_messages
+from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
 from cluster.rbac import CALLER
 from cluster.telemetry.tracing import TRACEPARENT
+from manager.rpc.leader import error_message
 from manager.rpc.once import once
 from shoal.daemon.manager.link import ManagerAnswer, ManagerLink
 from shoal.daemon.request_traces import CURRENT
@@ -43,12 +45,24 @@ _HOP_BY_HOP = frozenset(
 )
 
 
+class NoManagerHere(Unavailable):
+    """This node runs no manager, so nothing was carried out, and the client may ask another node."""
+
+    error_code = ErrorCode.NO_MANAGER_HERE
+
+
 class RemoteError(ShoalError):
     """The manager refused a request; the error has the manager's status."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status = status
+
+
+def remote_error(status: int, content: bytes | str, error_code: str | None) -> RemoteError:
+    """Return the error for a manager's response. `error_code` is its header's, if it has one."""
+    message = error_message(content) or f"the manager answers with status {status}"
+    return RemoteError(status, message).coded(earlier_messages.error_code(error_code, message))
 
 
 class ManagerProxy:
@@ -112,7 +126,7 @@ class ManagerProxy:
 
     async def _send(self, request: web.Request, body: bytes) -> ManagerAnswer:
         if self._link is None:
-            raise Unavailable(self.refusal)
+            raise NoManagerHere(self.refusal)
         headers = _end_to_end(request.headers)
         headers[CALLER] = ASKS.get().header()  # in place of whatever the client says
         if (trace := CURRENT.get()) is not None:
@@ -131,8 +145,7 @@ class ManagerProxy:
             raise Unavailable(_restarting(error)) from error
         async with answer:
             if answer.status >= 400:
-                content = await answer.json(content_type=None)
-                raise RemoteError(answer.status, str(content.get("message", "")))
+                raise await _refusal(answer)
             yield answer
 
     @contextlib.asynccontextmanager
@@ -173,12 +186,11 @@ class ManagerProxy:
                 asyncio.timeout(timeout),
                 http.request(method, f"http://manager{path}", json=body, headers=headers) as answer,
             ):
+                if answer.status >= 400:
+                    raise await _refusal(answer)
                 content = await answer.json(content_type=None) if answer.status != 204 else None
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             raise Unavailable(_restarting(error)) from error
-        if answer.status >= 400:
-            text = content.get("message", "") if isinstance(content, dict) else ""
-            raise RemoteError(answer.status, text or f"{method} {path}: {answer.status}")
         return content, answer.headers
 
     async def download(self, path: str, body: Any) -> AsyncGenerator[bytes]:
@@ -186,8 +198,7 @@ class ManagerProxy:
         try:
             async with self._require().post(f"http://manager{path}", json=body) as answer:
                 if answer.status >= 400:
-                    content = await answer.json(content_type=None)
-                    raise RemoteError(answer.status, str(content.get("message", "")))
+                    raise await _refusal(answer)
                 async for piece in answer.content.iter_any():
                     yield piece
         except (aiohttp.ClientError, OSError) as error:
@@ -205,8 +216,12 @@ class ManagerProxy:
 
     def _require(self) -> aiohttp.ClientSession:
         if self._http is None:
-            raise Unavailable(self.refusal)
+            raise NoManagerHere(self.refusal)
         return self._http
+
+
+async def _refusal(answer: aiohttp.ClientResponse) -> RemoteError:
+    return remote_error(answer.status, await answer.read(), answer.headers.get(ERROR_CODE))
 
 
 async def _passed_on(request: web.Request, answer: ManagerAnswer) -> web.StreamResponse:

@@ -16,7 +16,7 @@ from cluster.seams import SECOND, Clock, Random
 from cluster.states import Role
 from manager.keys.locks import Lock, lock_in, parse_unlock_key
 from manager.keys.sealing import new_key
-from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM
+from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM, NoManagerHere
 from shoal.daemon.membership import LOCKED, Membership
 from shoal.daemon.swarm.address_change import Moving
 from shoal.daemon.swarm.join import join
@@ -226,9 +226,9 @@ class SwarmNode:
         """Start a manager that autolock keeps from starting. Raises InvalidUnlockKey, InvalidArgument."""
         async with self._member.lock:
             if self._member.membership is None:
-                raise Unavailable(NOT_IN_SWARM)
+                raise NoManagerHere(NOT_IN_SWARM)
             if self._member.membership.role is not Role.MANAGER:
-                raise Unavailable(NOT_A_MANAGER)
+                raise NoManagerHere(NOT_A_MANAGER)
             if not self._member.store.locked:
                 raise Conflict("swarm is not locked")
             self._member.store.unlock(parse_unlock_key(text))

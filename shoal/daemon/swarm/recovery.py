@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from cluster.errors import Conflict, InvalidArgument, ShoalError, Unavailable
+from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import Clock, Random
 from cluster.spec import ClusterSpec
@@ -16,6 +16,7 @@ from cluster.states import Role
 from cluster.values.ports import host_and_port
 from manager.keys.locks import lock_of
 from shoal.daemon.manager.process import ManagerFailed
+from shoal.daemon.manager.proxy import NoManagerHere
 from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.addressing import moved
 from shoal.daemon.swarm.member import Member
@@ -61,7 +62,7 @@ class Recovery:
         if membership is None or membership.role is not Role.MANAGER or not self._member.store.has_raft():
             raise InvalidArgument(NO_STATE)
         if self._member.store.locked and not self._member.proxy.attached:
-            raise Unavailable(self._member.proxy.refusal)
+            raise NoManagerHere(self._member.proxy.refusal)
         request.check()
         await self._must_be_alone()
         forced = await asyncio.to_thread(_alone, membership, request)

@@ -7,7 +7,8 @@ from typing import cast
 
 import pytest
 
-from cluster.errors import InvalidArgument
+from cluster.errors import ErrorCode, InvalidArgument
+from shoal.client.engine.errors import NotAManager, StaleVersion, engine_error
 from shoal.client.engine.requests import (
     DEFAULT_HOST,
     Engine,
@@ -109,3 +110,27 @@ def test_json_lines_skip_blank_ones() -> None:
 def test_ping_never_raises(tmp_path: Path, client: Engine) -> None:
     assert client.ping()
     assert not Engine(f"unix://{tmp_path}/none").ping()
+
+
+@pytest.mark.parametrize(
+    ("message", "sent", "kind", "code"),
+    [
+        ("any wording", "out-of-sequence", StaleVersion, "out-of-sequence"),
+        ("any wording", "no-manager-here", NotAManager, "no-manager-here"),
+        ("any wording", "of-a-later-release", EngineError, "of-a-later-release"),
+        ("service update out of sequence not found", "other", EngineError, "other"),
+        ("rpc error: code = Unknown desc = update out of sequence", None, StaleVersion, "out-of-sequence"),
+        ("This node is not a swarm manager. Worker nodes can't", None, NotAManager, "no-manager-here"),
+        ("no such thing", None, EngineError, "other"),
+    ],
+)
+def test_an_error_is_typed_by_its_code_and_only_without_one_by_its_message(
+    message: str, sent: str | None, kind: type[EngineError], code: str
+) -> None:
+    error = engine_error(400, message, sent)
+    assert (type(error), error.error_code, error.status) == (kind, code, 400)
+
+
+def test_the_reference_has_every_error_code() -> None:
+    page = (Path(__file__).parents[3] / "docs/reference/api.md").read_text()
+    assert [code for code in ErrorCode if f"| `{code}` |" not in page] == []
