@@ -21,7 +21,7 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
     if cluster is not None and (restore := cluster.restore) is not None:
         because = f": {restore.waits}" if restore.waits else ""
         text = sentence(f"the restore of {restore.subject} is not finished{because}")
-        yield Problem("backup/restore", text, "See `shoal backup restore status`; then resume or abort it.")
+        yield Problem("backup/restore", text, "See `shoal restore status`; then resume or abort it.")
         return
     if cluster is None or (backups := cluster.backups) is None:
         return

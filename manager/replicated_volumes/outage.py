@@ -41,9 +41,7 @@ def blocked(nodes: Nodes, volume: ReplicatedVolume) -> str:
         hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
         copies = f", and its copies on {hosts} are away, too" if hosts else " without a copy"
         if volume.set_aside:
-            copies += (
-                f" (`shoal volume inspect {name}` lists set-aside data, for `shoal volume restore --force`)"
-            )
+            copies += f" (`shoal volume inspect {name}` lists IDs for `shoal restore set-aside --force`)"
         if left := left_behind(nodes, volume):
             there = host(nodes, left[-1].node_id)
             return (
@@ -71,7 +69,7 @@ def unfinished(volume: ReplicatedVolume) -> str:
     """Say why nobody may use a volume that is being filled; "" if it is not."""
     return volume.unfinished and (
         f"volume {volume.id} is being filled: if that was interrupted, "
-        f"`shoal volume restore {volume.id} {volume.unfinished}` finishes it"
+        f"`shoal restore set-aside {volume.id} {volume.unfinished}` finishes it"
     )
 
 
@@ -110,7 +108,7 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror) -> str
     if up and (volume.overtaken or any(not each.incomplete for each in volume.set_aside)):
         return (
             f"{lost}. The other nodes set their data aside when they are up (`shoal volume inspect {name}`): "
-            f"scale the service to 0, then `shoal volume restore --force {name} ID`, or restore a backup"
+            f"scale the service to 0, then `shoal restore set-aside --force {name} ID`, or restore a backup"
         )
     return f"{lost}, and there is no other whole copy: bring it back, or restore a backup"
 
@@ -129,7 +127,7 @@ def _better_than_copy(nodes: Nodes, volume: ReplicatedVolume, copy: VolumeCopy |
     return (
         f"the newest data that is known, last written at {utc(data.modified)}, is set aside on "
         f"{host(nodes, data.node_id)}. If no node that is away can have newer data, scale the service to 0, "
-        f"then `shoal volume restore --force {volume.id} {data.id}`"
+        f"then `shoal restore set-aside --force {volume.id} {data.id}`"
     )
 
 

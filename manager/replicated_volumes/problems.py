@@ -95,7 +95,7 @@ def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Probl
             name,
             "newer-data",
             f"volume {name} has newer data on {hostname(view, node_id)} than the restored managers know of",
-            "Unless it takes over, it is set aside within 2 minutes; `shoal volume restore` puts it back",
+            "Unless it takes over, it is set aside within 2 minutes; `shoal restore set-aside` puts it back",
         )
     yield from _of_failovers(view, volume)
     for node in view.all(Node):

@@ -10,7 +10,7 @@ from manager.scheduler.table import NodeTable
 
 Alike = tuple[str, int, int, str]
 _CONTENT, _COPY = -2, -1
-RESTORING = "its service waits for a restore from a backup, which `shoal backup restore status` shows"
+RESTORING = "its service waits for a restore from a backup, which `shoal restore status` shows"
 
 
 def alike(task: Task) -> Alike:

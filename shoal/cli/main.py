@@ -26,7 +26,7 @@ _COMMANDS = {
     "cluster": (
         "shoal.commands.cluster.cluster",
         "cluster",
-        "Check the managers; back up and restore the cluster.",
+        "Check the managers, and back up their state.",
     ),
     "completion": ("shoal.commands.completion", "completion", "Print a shell's completion script."),
     "config": ("shoal.commands.payloads", "config", "Manage configs: files for services."),
@@ -75,6 +75,7 @@ _COMMANDS = {
         "release",
         "Manage canary deployments and rolling updates.",
     ),
+    "restore": ("shoal.commands.restore", "restore", "Restore volumes, stacks, the managers or the cluster."),
     "rollback": ("shoal.commands.stacks.rollback", "rollback", "Roll back services to an earlier revision."),
     "run": ("shoal.commands.tasks.run", "run", "Run a one-off command with the settings of a service."),
     "secret": (

@@ -63,7 +63,7 @@ def _tell_result(name: str, answer: Json) -> None:
     say(f"its data is on {answer['Node']}")
     if kept := answer.get("SetAside"):
         say(
-            f"the data before is set aside: `shoal volume restore {name} {kept}` brings it back, "
+            f"the data before is set aside: `shoal restore set-aside {name} {kept}` brings it back, "
             f"`shoal volume rm {name} --set-aside {kept}` deletes it"
         )
     for warning in answer.get("Warnings", ()):
@@ -269,13 +269,16 @@ def repair(session: Session, name: str) -> None:
     say(f"{answer['Secondary']} sets its copy aside and gets a new one: see `shoal volume inspect {name}`")
 
 
-@volume.command()
+@volume.command(hidden=True)
 @click.argument("name", metavar="VOLUME")
 @click.argument("id")
 @flag("-f --force", "Go on although the volume's node is down; its machine must be off")
 @pass_session
 def restore(session: Session, name: str, id: str, force: bool) -> None:
-    """Make the set-aside data ID the present data of VOLUME; what is present now is set aside."""
+    """Bring back a replicated volume's set-aside data, without a backup.
+
+    `shoal volume inspect VOLUME` lists each ID. What is present now is set aside.
+    """
     _tell_result(name, _post(session, name, "restore", {"ID": id, "Force": force}))
 
 

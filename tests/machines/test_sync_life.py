@@ -135,7 +135,7 @@ def restored(trio: Trio) -> None:
     lines = _lines(trio)
     backed_up(trio)
     _primary(trio).run(f"rm {HOME}/_data/noise")
-    trio.ask(f"shoal backup restore volume {NAME}")
+    trio.ask(f"shoal restore volume {NAME}")
     _check_data(trio, lines)
 
 
@@ -161,7 +161,7 @@ def managers_restored(trio: Trio) -> None:
         _convert(trio, f"-o replication={kind} {given}", options)
         lines = _lines(trio)
         _stop(trio)
-        first.run(f"shoal cluster restore --force {PASSPHRASE} --advertise-addr {first.address} /root/state")
+        first.run(f"shoal restore managers --force {PASSPHRASE} --advertise-addr {first.address} /root/state")
         _until("the managers know of the conversion", lambda k=kind: _volume(trio)["Replication"] == k)
         _until("the volume is available", lambda: "unavailable" not in str(_volume(trio)["Problems"]))
         _deploy(trio, options)
@@ -173,7 +173,7 @@ def cluster_restored(trio: Trio) -> None:
     trio.run("docker swarm leave --force")
     _until("no node has a device", lambda: not any(trio.run(TRACES)))
     trio.run(f"docker volume rm --force {NAME}")
-    first.run(f"shoal backup restore cluster /root/repository {PASSPHRASE} --advertise-addr {first.address}")
+    first.run(f"shoal restore cluster /root/repository {PASSPHRASE} --advertise-addr {first.address}")
     _check_data(trio, 1)
     assert "has only one copy" in str(_volume(trio)["Problems"])
     for machine in others:

@@ -168,7 +168,7 @@ class SyncOrders:
         except (ShoalError, OSError) as error:
             raise Conflict(
                 f"volume {name} is not filled: {error}. Its data is set aside, and nobody can use it until "
-                f"`shoal volume restore {name} {source}` succeeds"
+                f"`shoal restore set-aside {name} {source}` succeeds"
             ) from error
 
     async def _begin(self, name: str, order: Order, asked: Refill) -> Refilling:

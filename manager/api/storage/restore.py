@@ -68,8 +68,8 @@ def _present(view: View, run: str) -> Restore | None:
     found = cluster_of(view).restore
     if found is not None and not run:
         raise Conflict(
-            f"the restore of {found.subject} is not finished: run `shoal backup restore resume` "
-            "or `shoal backup restore abort`"
+            f"the restore of {found.subject} is not finished: run `shoal restore resume` "
+            "or `shoal restore abort`"
         )
     if (found.run if found is not None else "") != run:
         raise Conflict("another command has taken this restore over, or ended it")

@@ -26,7 +26,7 @@ from manager.store import Transaction, View
 from manager.store.format import check_allows
 
 _ID_LENGTH = 12
-_RESTORING = "a restore is not finished: see `shoal backup restore status`"
+_RESTORING = "a restore is not finished: see `shoal restore status`"
 
 
 @documented(returns=Json)

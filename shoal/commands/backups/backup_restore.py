@@ -1,5 +1,6 @@
-"""`shoal backup restore …` brings a volume, a stack or the whole cluster back from a backup."""
+"""`shoal restore …` brings a volume, a stack or the whole cluster back from a backup."""
 
+import os
 import time
 from typing import Any
 from urllib.parse import quote
@@ -17,7 +18,7 @@ from shoal.commands.backups.backup_store import store_options, store_request
 
 _PATH = "/shoal/backup/restore"
 _POLL_SECONDS = 1.0
-_NEXT = "`shoal backup restore resume` continues it, and `shoal backup restore abort` ends it"
+_NEXT = "`shoal restore resume` continues it, and `shoal restore abort` ends it"
 _BACKUP = one("--backup", "The backup's id (default: the newest)")
 _IN_A_CLUSTER = options(
     one("--repository", "Read this repository instead of the cluster's own"),
@@ -51,9 +52,9 @@ class _Group(Group):
     command_class = _Command
 
 
-@click.group(cls=_Group)
+@click.group(cls=_Group, hidden=True)
 def restore() -> None:
-    """Restore a volume, a stack or the cluster from a backup."""
+    """The earlier spelling of `shoal restore`."""
 
 
 @restore.command()
@@ -65,7 +66,7 @@ def restore() -> None:
 @_COMMON
 @pass_session
 def volume(session: Session, /, name: str, backup: str | None, from_node: str | None, **given: Any) -> None:
-    """Restore a volume. Its services stop meanwhile, and its present data is set aside."""
+    """Restore a volume from a scheduled backup. Its services stop, and its present data is set aside."""
     own = {"Backup": backup, "FromNode": from_node, "Target": given.pop("as")}
     _restore(session, f"volumes/{quote(name, safe='')}", _common(**given), own)
 
@@ -77,7 +78,7 @@ def volume(session: Session, /, name: str, backup: str | None, from_node: str | 
 @_COMMON
 @pass_session
 def stack(session: Session, /, name: str, backup: str | None, **given: Any) -> None:
-    """Restore a stack's services and volumes. The volumes' present data is set aside."""
+    """Restore a stack with its volumes from a scheduled backup. Their present data is set aside."""
     _restore(session, f"stacks/{quote(name, safe='')}", _common(**given), {"Backup": backup})
 
 
@@ -91,7 +92,11 @@ def stack(session: Session, /, name: str, backup: str | None, **given: Any) -> N
 @flag("-d --detach", "Don't wait for other nodes to join")
 @pass_session
 def cluster(session: Session, /, backup: str | None, detach: bool, **given: Any) -> None:
-    """Restore a whole cluster on new machines, with this node as its first manager."""
+    """Restore a cluster with its volumes from a scheduled backup. This node becomes its first manager."""
+    if os.path.isfile(given["repository"]):
+        raise click.UsageError(
+            f"{given['repository']} is a file, not a repository: `shoal restore managers` reads those"
+        )
     names = ("advertise_addr", "listen_addr", "data_path_addr", "state_only")
     own = {name.title().replace("_", ""): given.pop(name) or None for name in names}
     _restore(session, "cluster", _common(**given), own | {"Backup": backup}, detach)
@@ -152,7 +157,7 @@ def _restore(session: Session, path: str, common: Json, own: Json, detach: bool 
         address = session.engine.get("/info")["Swarm"]["RemoteManagers"][0]["Addr"]
         say(f"the restore waits for nodes with the hostnames {', '.join(absent)}. Join them with:")
         print_line(f"    docker swarm join --token {token} {address}")
-        say("for other hostnames, run `shoal backup restore resume --node OLD=NEW`")
+        say("for other hostnames, run `shoal restore resume --node OLD=NEW`")
         if detach:
             return
         while not _ready(session) & set(absent):

@@ -15,8 +15,11 @@ from shoal.client.engine.requests import Json
 PASSPHRASE = "SHOAL_BACKUP_PASSPHRASE"  # noqa: S105 (a variable's name)
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
+passphrase_option = one(
+    "--passphrase-file", f"The passphrase is in this file (default: {PASSPHRASE}, or asked for)", _FILE
+)
 store_options = options(
-    one("--passphrase-file", f"The passphrase is in this file (default: {PASSPHRASE}, or asked for)", _FILE),
+    passphrase_option,
     one("--env-file", "For S3: a file with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", _FILE),
     one("--ssh-key", "For SFTP: a private key without a passphrase (default: root's on the manager)", _FILE),
     one("--known-hosts", "For SFTP: a file with the server's key (default: root's on the manager)", _FILE),

@@ -1,4 +1,4 @@
-"""`shoal cluster` checks the managers' health, finalizes upgrades, and backs up and restores the cluster."""
+"""`shoal cluster` checks the managers' health, finalizes upgrades, and writes and reads the state's file."""
 
 import json
 import os
@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import IO, Any
+from typing import IO
 
 import click
 
@@ -16,7 +16,7 @@ from shoal.cli.output import print_json, print_line, say, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.client.engine.requests import EngineError, Json
 from shoal.commands.address_options import address_options
-from shoal.commands.backups.backup_store import PASSPHRASE, read_passphrase
+from shoal.commands.backups.backup_store import passphrase_option, read_passphrase
 
 EXIT = {"healthy": 0, "degraded": 3, "danger": 4}
 """`health` exits with these statuses; 1 means that the request itself failed."""
@@ -24,7 +24,7 @@ EXIT = {"healthy": 0, "degraded": 3, "danger": 4}
 
 @click.group()
 def cluster() -> None:
-    """Check the managers; finalize an upgrade; back up and restore the cluster."""
+    """Check the managers; finalize an upgrade; back up their state."""
 
 
 @cluster.command()
@@ -123,18 +123,9 @@ def finalize(session: Session, dry_run: bool, allow_privileges: bool, form: str)
         print_line(f"The upgrade is finalized: format {found['Format']}. Turned on: {waiting}.")
 
 
-def _secret_options(command: "Callable[..., Any]") -> "Callable[..., Any]":
-    file = click.Path(exists=True, dir_okay=False, path_type=Path)
-    return click.option(
-        "--passphrase-file",
-        type=file,
-        help=f"The passphrase is in this file (default: {PASSPHRASE}, or asked for).",
-    )(command)
-
-
 @cluster.command()
 @click.argument("file")
-@_secret_options
+@passphrase_option
 @click.option("--unlock-key", is_flag=True, help="Encrypt with the cluster's unlock key, not a passphrase.")
 @click.option(
     "--verify", is_flag=True, help="Don't make a backup; check that FILE is complete and can be decrypted."
@@ -143,8 +134,8 @@ def _secret_options(command: "Callable[..., Any]") -> "Callable[..., Any]":
 def backup(session: Session, file: str, passphrase_file: Path | None, unlock_key: bool, verify: bool) -> None:
     """Write the cluster's state to FILE, encrypted (- for standard output).
 
-    It holds everything: services, secrets, the CA's key. It is taken from a confirmed state, on any manager,
-    while the cluster works, and it is checked as it is written.
+    It holds services, secrets and the CA's key, but no volumes; `shoal restore managers` reads it. It is
+    taken from a confirmed state, on any manager, while the cluster works, and checked as it is written.
     """
     if verify:
         with _opened(file) as source:
@@ -203,9 +194,9 @@ def _verify(read: Callable[[int], bytes], secret: str, name: str) -> None:
     )
 
 
-@cluster.command()
+@cluster.command(hidden=True)
 @click.argument("file")
-@_secret_options
+@passphrase_option
 @address_options
 @click.option("-f", "--force", is_flag=True, help="Leave the cluster that this node is in.")
 @pass_session
@@ -218,11 +209,14 @@ def restore(
     data_path_addr: str,
     force: bool,
 ) -> None:
-    """Make this engine the only manager of the cluster in FILE (- for standard input).
+    """Restore the managers' state, without volumes, from a FILE of `shoal cluster backup`.
 
-    The old managers are replaced, as by --force-new-cluster: stop them first. Their nodes stay known as
-    workers, and workers that still run come back by themselves when they can reach an address they know.
+    With - it reads standard input. This node becomes the cluster's only manager. The old managers are
+    replaced, as by --force-new-cluster: stop them first. Their nodes stay known as workers, and workers that
+    still run come back by themselves when they can reach an address they know.
     """
+    if os.path.isdir(file) or (":" in file and not os.path.exists(file)):
+        raise InvalidArgument(f"{file} is no file: `shoal restore cluster` reads a repository of backups")
     options = {
         "ListenAddr": listen_addr,
         "AdvertiseAddr": advertise_addr,

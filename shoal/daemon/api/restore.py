@@ -91,7 +91,7 @@ class _Handlers:
         from shoal.daemon.backup.restorer import Restorer
 
         if self._work is not None and not self._work.done():
-            raise Conflict("a restore is running on this manager: see `shoal backup restore status`")
+            raise Conflict("a restore is running on this manager: see `shoal restore status`")
         lines: asyncio.Queue[Json | None] = asyncio.Queue()
         restorer = Restorer(self._swarm, lambda text: lines.put_nowait({"Status": text}))
         self._work = running = asyncio.ensure_future(work(restorer))

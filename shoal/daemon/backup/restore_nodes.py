@@ -100,7 +100,7 @@ def of_managers(local: Iterable[RestoreStep], nodes: Iterable[Node]) -> Iterator
         if step.host in managers:
             yield (
                 f"volume {step.name} of the former manager {step.host} is not restored, so its services may "
-                f"start on an empty one: see `shoal backup restore volume {step.name}`"
+                f"start on an empty one: see `shoal restore volume {step.name}`"
             )
 
 

@@ -97,7 +97,7 @@ class Restorer:
         if asked.state_only and asked.nodes:
             raise InvalidArgument("--node has no effect with --state-only, which restores no volumes")
         if self._swarm.membership() is not None and not asked.force:
-            raise Conflict(f"{IN_A_CLUSTER}. `shoal backup restore resume` continues an unfinished restore")
+            raise Conflict(f"{IN_A_CLUSTER}. `shoal restore resume` continues an unfinished restore")
         await self._open(asked)
         backups = await self._backups(asked)
         options = RestoreRequest(

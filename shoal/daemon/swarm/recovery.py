@@ -28,7 +28,7 @@ log = logging.getLogger("shoal.daemon.swarm.recovery")
 
 NO_STATE = (
     "--force-new-cluster needs the state of an earlier cluster on this node, as a manager has it: run it on "
-    'a manager that survived, or restore a backup with "shoal cluster restore"'
+    'a manager that survived, or restore a backup with "shoal restore managers"'
 )
 NOTHING_LOST = (
     "this manager works with the others, so no quorum is lost, and a forced new cluster would be a second "

@@ -1,4 +1,6 @@
-"""`shoal backup restore` sends nothing that an unset variable or a slip has made, and shows warnings."""
+"""`shoal restore` sends nothing that an unset variable or a slip has made, and shows warnings."""
+
+from pathlib import Path
 
 import pytest
 
@@ -18,14 +20,14 @@ from tests.unit.cli.conftest import Run
     ],
 )
 def test_blank_values_are_refused(run: Run, words: tuple[str, ...]) -> None:
-    done = run("backup", "restore", *words)
+    done = run("restore", *words)
     assert done.status
     assert "it is empty" in done.err
 
 
 @pytest.mark.parametrize("nodes", [("",), ("=b",), ("a= ",), ("a=b", "a=c"), ("b", "c")])
 def test_unclear_nodes_are_refused(run: Run, nodes: tuple[str, ...]) -> None:
-    done = run("backup", "restore", "stack", "shop", *(f"--node={each}" for each in nodes))
+    done = run("restore", "stack", "shop", *(f"--node={each}" for each in nodes))
     assert done.status
     assert "--node takes" in done.err or "--node names both" in done.err
 
@@ -33,5 +35,37 @@ def test_unclear_nodes_are_refused(run: Run, nodes: tuple[str, ...]) -> None:
 def test_warnings_are_shown(engine: FakeEngine, run: Run) -> None:
     outcome = {"AbsentNodes": [], "Errors": [], "Warnings": ["db can't run there"]}
     engine.on("POST", "/shoal/backup/restore/volumes/db", outcome)
-    done = run("backup", "restore", "volume", "db")
+    done = run("restore", "volume", "db")
     assert (done.status, done.err) == (0, "warning: db can't run there\n")
+
+
+@pytest.mark.parametrize(
+    ("today", "earlier", "arguments", "path"),
+    [
+        ("volume", "backup restore volume", ["db"], "/shoal/backup/restore/volumes/db"),
+        ("stack", "backup restore stack", ["shop"], "/shoal/backup/restore/stacks/shop"),
+        ("cluster", "backup restore cluster", ["s3:example.com/b"], "/shoal/backup/restore/cluster"),
+        ("resume", "backup restore resume", [], "/shoal/backup/restore/resume"),
+        ("managers", "cluster restore", [__file__], "/shoal/cluster/restore"),
+        ("set-aside", "volume restore", ["db", "a1"], "/shoal/volumes/db/restore"),
+    ],
+)
+def test_an_earlier_spelling_does_the_same_and_only_todays_is_offered(
+    engine, run, monkeypatch, today, earlier, arguments, path
+):
+    monkeypatch.setenv("SHOAL_BACKUP_PASSPHRASE", "a passphrase")
+    engine.on("POST", path, (409, "not now"))
+    results = [run(*command, *arguments) for command in (["restore", today], earlier.split())]
+    assert [(each.status, each.err) for each in results] == [(1, "shoal: not now\n")] * 2
+    first, second = engine.asked("POST", path)
+    assert first.body == second.body
+    assert f"\n  {today} " in run("restore", "--help").out
+    assert "\n  restore " not in run(earlier.split()[0], "--help").out
+
+
+def test_the_wrong_kind_of_backup_names_the_command_that_reads_it(run: Run, tmp_path: Path) -> None:
+    done = run("restore", "cluster", __file__)
+    assert (done.status, "`shoal restore managers` reads" in done.err) == (2, True)
+    for repository in (str(tmp_path), "s3:example.com/backups"):
+        done = run("restore", "managers", repository)
+        assert (done.status, "`shoal restore cluster` reads" in done.err) == (2, True)

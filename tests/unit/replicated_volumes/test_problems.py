@@ -83,7 +83,7 @@ def test_a_failover_says_what_is_missing_and_how_to_get_it_back() -> None:
     assert SPAN in away.text
     assert "When host1 is back" in away.advice
     (back,) = found(failovers=(FAILOVER,), set_aside=(OVERTAKEN,))
-    assert "`shoal volume restore db a1`" in back.advice
+    assert "`shoal restore set-aside db a1`" in back.advice
     assert "`shoal volume acknowledge db`" in back.advice
 
 

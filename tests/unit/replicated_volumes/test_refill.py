@@ -31,11 +31,11 @@ def test_no_task_gets_the_volume_until_it_is_filled():
     view = view_of(*PAIR)
     begun, _ = refilled(view, COPIED, TO_SYNC, "a", NOW)
     assert (begun.sync.size, begun.copies, begun.generation) == (1 << 30, (), 4)
-    assert "shoal volume restore data x" in tasks.take(view, begun, task("t", "a"), NOW)[1].wait
+    assert "shoal restore set-aside data x" in tasks.take(view, begun, task("t", "a"), NOW)[1].wait
     assert refilled(view, begun, Refill("data", "", "end", "x"), "a", NOW)[0].unfinished == ""
     back, _ = refilled(view, MIRRORED, TO_ASYNC, "a", NOW)
     assert (back.sync, back.most_copies) == (None, 2)
-    assert "shoal volume restore data x" in decide.take(view, back, task("t", "a"), NOW)[1].wait
+    assert "shoal restore set-aside data x" in decide.take(view, back, task("t", "a"), NOW)[1].wait
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_half_a_volume_is_a_problem_and_is_not_copied():
     half = replace(COPIED, unfinished="x", receivers=("b",), folders=("a", "b"))
     for volume in (half, replace(MIRRORED, unfinished="x")):
         worst = problems(view_of(*PAIR), [volume], NOW)[0]
-        assert (worst.kind, "shoal volume restore data x" in worst.text) == ("unavailable", True)
+        assert (worst.kind, "shoal restore set-aside data x" in worst.text) == ("unavailable", True)
     assert decide.duty(view_of(*PAIR), half, "b") is None
 
 

@@ -254,7 +254,7 @@ async def test_no_copy_takes_over_unasked_once_newer_data_was_seen() -> None:
     kept = SetAside(id="x", reason="overtaken", modified=2**62)
     volume = operations.reported(view, volume, Folder("data", set_aside=(kept,), blank=True), "c")
     assert outage.wait(volume) == NEVER
-    assert "`shoal volume restore --force data x`" in outage.blocked(view.by_id(ClusterNode), volume)
+    assert "`shoal restore set-aside --force data x`" in outage.blocked(view.by_id(ClusterNode), volume)
 
 
 async def test_a_failover_from_an_unknown_node_does_not_let_a_removal_take_its_data() -> None:

@@ -22,7 +22,7 @@ async def test_a_conversion_that_broke_off_still_keeps_tasks_from_the_volume():
     managers = await from_backup()
     await managers.report("a", **OF_A, unfinished="x")
     await managers.report("b", **OF_B)
-    assert "shoal volume restore data x" in (await managers.use("t", starts=True)).wait
+    assert "shoal restore set-aside data x" in (await managers.use("t", starts=True)).wait
 
 
 async def test_neither_an_earlier_mirror_nor_a_stranger_takes_the_place_of_an_async_volume():

@@ -166,7 +166,7 @@ async def test_a_forced_copy_that_is_half_is_not_promoted_and_the_user_is_told_a
     obeyed, half = steps.obey(steps.Obeyed(), order), steps.Seen(disk="inconsistent", up=True)
     assert (order.role, order.alone) == ("primary", False)
     assert steps.next_step(obeyed, replace(order, alone=True), half) is None
-    assert "`shoal volume restore --force data ID`" in blocked(m.store.view().by_id(Node), m.volume)
+    assert "`shoal restore set-aside --force data ID`" in blocked(m.store.view().by_id(Node), m.volume)
 
 
 async def test_a_left_behind_copy_is_offered_only_after_a_report_from_outside_of_the_pair(m):
