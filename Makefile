@@ -29,7 +29,7 @@ RUNNING := required playground
 # For replicated volumes and the HTTP ingress. An installation goes on without one that the distribution lacks.
 RECOMMENDED := rsync btrfs haproxy
 # These packages of shoal also run on macOS and Windows.
-CLIENT := cli client commands compose deploy earlier stack tools.migrate tools.provision tools.top tools.upgrade
+CLIENT := cli client commands compose deploy earlier stack tools.migrate tools.provision tools.upgrade
 UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" tests/unit
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)

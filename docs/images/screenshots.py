@@ -11,11 +11,11 @@ from pathlib import Path
 
 from selenium.webdriver.common.by import By
 
+from shoal.commands.top.screen import Choice, Line, Style, draw
 from shoal.tools.demo import web_image
 from shoal.tools.demo.base_images import POSTGRES, REDIS
 from shoal.tools.demo.main import DEFAULT_CACHE
 from shoal.tools.playground.layout import CLIENT
-from shoal.tools.top.screen import Choice, Line, Style, draw
 from tests.support.browser import at_loopback, browser
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.shoal_command import shoal

@@ -93,7 +93,7 @@ _COMMANDS = {
     "system": ("shoal.commands.engine.dial", "system", "Serve remote clients on a node."),
     "task": ("shoal.commands.services.explain", "task", "Explain and move tasks, also by live migration."),
     "uninstall": ("shoal.tools.install.commands", "uninstall", "Remove Shoal's systemd service."),
-    "top": ("shoal.tools.top.commands", "top", "Show live resource usage and problems of the cluster."),
+    "top": ("shoal.commands.top.commands", "top", "Show live resource usage and problems of the cluster."),
     "upgrade": ("shoal.tools.upgrade.commands", "upgrade", "Perform a rolling upgrade of the cluster."),
     "user": ("shoal.commands.access.user", "user", "Manage users, roles and tokens (RBAC)."),
     "version": (

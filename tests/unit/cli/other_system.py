@@ -117,7 +117,7 @@ def main(platform: str, host: str) -> None:
     pretend(platform)
     for package in (f"shoal.{name}" for name in CLIENT if (HOME / "shoal" / name).is_dir()):
         for module in pkgutil.walk_packages(importlib.import_module(package).__path__, f"{package}."):
-            if module.name != "shoal.tools.top.terminal":  # imported only where there is curses
+            if module.name != "shoal.commands.top.terminal":  # imported only where there is curses
                 importlib.import_module(module.name)
     from shoal.cli import main as cli
 

@@ -19,8 +19,8 @@ import shoal
 from shoal.cli.text import plain, plain_json
 from shoal.commands.engine import image
 from shoal.commands.services import stats
-from shoal.tools.top import commands
-from shoal.tools.top.screen import TASKS, Choice, draw
+from shoal.commands.top import commands
+from shoal.commands.top.screen import TASKS, Choice, draw
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli import sample_health, sample_objects, sample_overview, sample_usage, sample_volumes
 from tests.unit.cli.conftest import Run

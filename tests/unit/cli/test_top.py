@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from shoal.tools.top.keys import logged, pressed
-from shoal.tools.top.screen import NODES, SERVICES, TASKS, Choice, Style, cpu, draw, rows, size
+from shoal.commands.top.keys import logged, pressed
+from shoal.commands.top.screen import NODES, SERVICES, TASKS, Choice, Style, cpu, draw, rows, size
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.sample_overview import node, service
@@ -101,7 +101,7 @@ def test_cpu_is_told_in_percent_of_one() -> None:
 
 
 def test_once(engine: FakeEngine, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("shoal.tools.top.commands._SECONDS", 0)
+    monkeypatch.setattr("shoal.commands.top.commands._SECONDS", 0)
     engine.on("GET", "/shoal/overview", FOUND)
     done = run("top", "--once")
     assert done.status == 0
@@ -111,8 +111,8 @@ def test_once(engine: FakeEngine, run: Run, monkeypatch: pytest.MonkeyPatch) -> 
 
 def test_a_python_without_curses_prints_once(engine, monkeypatch, run):
     terminal = SimpleNamespace(isatty=lambda: True)
-    monkeypatch.setattr("shoal.tools.top.commands.sys", SimpleNamespace(stdin=terminal, stdout=terminal))
-    monkeypatch.setattr("shoal.tools.top.commands._SECONDS", 0)
+    monkeypatch.setattr("shoal.commands.top.commands.sys", SimpleNamespace(stdin=terminal, stdout=terminal))
+    monkeypatch.setattr("shoal.commands.top.commands._SECONDS", 0)
     monkeypatch.setitem(sys.modules, "_curses", None)
     engine.on("GET", "/shoal/overview", FOUND)
     done = run("top")

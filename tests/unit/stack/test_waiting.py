@@ -11,8 +11,8 @@ from cluster.extensions.depends_on import COMPLETED
 from shoal.cli.progress import wait_for_services
 from shoal.cli.session import Session
 from shoal.commands.stacks.rollback import rollback
+from shoal.commands.top.screen import _why
 from shoal.stack.waiting import Waiter
-from shoal.tools.top.screen import _why
 
 
 def engine(mode: str, **explained: Any) -> Mock:

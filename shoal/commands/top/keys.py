@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from shoal.tools.top.screen import COLUMNS, NODES, SERVICES, TASKS, Choice, Json, rows
+from shoal.commands.top.screen import COLUMNS, NODES, SERVICES, TASKS, Choice, Json, rows
 
 UP, DOWN, TAB, ENTER, ESCAPE, BACKSPACE = "up", "down", "tab", "enter", "escape", "backspace"
 

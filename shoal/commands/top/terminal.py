@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable
 
 from cluster.errors import ShoalError
-from shoal.tools.top import keys
-from shoal.tools.top.screen import TASKS, Choice, Json, Line, Style, draw
+from shoal.commands.top import keys
+from shoal.commands.top.screen import TASKS, Choice, Json, Line, Style, draw
 
 Ask = Callable[[Choice], Json]
 """Return the overview, with the tasks of the chosen service."""

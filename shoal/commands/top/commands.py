@@ -11,7 +11,7 @@ from cluster.errors import ShoalError
 from shoal.cli.output import print_line, say, say_lines
 from shoal.cli.session import Session, pass_session
 from shoal.commands.services.service import logs
-from shoal.tools.top.screen import Choice, Json, Style, draw
+from shoal.commands.top.screen import Choice, Json, Style, draw
 
 _SECONDS = 2.0
 
@@ -33,7 +33,7 @@ def top(session: Session, once: bool) -> None:
             if line.text and line.style is not Style.FAINT:
                 print_line(line.text)
         return
-    from shoal.tools.top.terminal import show
+    from shoal.commands.top.terminal import show
 
     choice = Choice()
     while (wanted := show(partial(_ask, session), choice)) is not None:
