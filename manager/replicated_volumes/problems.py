@@ -174,10 +174,10 @@ def _uses(volume: ReplicatedVolume, data: SetAside) -> str:
         return "It can't be exported or restored"
     name = volume.id
     restorable = volume.sync is None or data.node_id == volume.node_id
-    command = f"restore {name} {data.id}" if restorable else f"import {name} FILE"
+    command = f"restore set-aside {name} {data.id}" if restorable else f"volume import {name} FILE"
     return (
         f"`shoal volume export {name} FILE --set-aside {data.id}` saves it, "
-        f"`shoal volume {command}` makes it the present data"
+        f"`shoal {command}` makes it the present data"
     )
 
 

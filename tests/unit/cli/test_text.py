@@ -204,26 +204,23 @@ def test_any_text_becomes_one_line_and_json_keeps_it(text: str) -> None:
 
 
 ROOT = Path(shoal.__file__).parent
-PRINTING = (
-    "cli/*.py",
-    "deploy/*.py",
-    "top/*.py",
-    "stack/*.py",
-    "migrate/*.py",
-    "upgrade/*.py",
-    "install/*.py",
-    "doctor/*.py",
-)
+PRINTING = [
+    f"{folder}/**/*.py"
+    for folder in (
+        *("cli", "client", "commands", "compose", "deploy", "earlier", "stack"),
+        *("tools/migrate", "tools/upgrade", "tools/install", "tools/doctor", "tools/provision"),
+    )
+]
 WAYS_OUT = {"print", "echo", "secho", "echo_via_pager", "Console"}
 HARMLESS = {"click.echo(name)", "click.echo(stack)", "click.echo(answer['Token'])"}
 """What the user has just typed, and what Shoal has made, needs no cleaning."""
 OWN_WAYS = {
     "cli/archive_files.py": {"sys.stdout.buffer"},
-    "cli/cluster.py": {"sys.stdout.buffer"},
-    "cli/cp.py": {"sys.stdout.buffer"},
-    "cli/logs.py": {"sys.stdout.buffer", "sys.stderr.buffer"},
-    "doctor/report.py": {"sys.stdout.buffer"},
-    "cli/image.py": {"Console"},
+    "commands/cluster/cluster.py": {"sys.stdout.buffer"},
+    "commands/tasks/cp.py": {"sys.stdout.buffer"},
+    "commands/logs.py": {"sys.stdout.buffer", "sys.stderr.buffer"},
+    "tools/doctor/report.py": {"sys.stdout.buffer"},
+    "commands/engine/image.py": {"Console"},
     "cli/progress.py": {"Console"},
 }
 """Archives, backups, reports and logs are exact; the two live displays call `plain` themselves."""
