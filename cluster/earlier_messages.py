@@ -8,8 +8,11 @@ those that the tables below name. `tests/unit/released/test_earlier_messages.py`
 """
 
 import re
+from collections.abc import Mapping
+from typing import Any
 
 from cluster.errors import ErrorCode
+from cluster.states import TaskReason
 
 _RPC_ERROR = re.compile(r"^rpc error: code = \w+ desc = ")
 _ERRORS = {
@@ -21,13 +24,50 @@ _ERRORS = {
     r"services only": ErrorCode.WRONG_MODE,
     r"--update-order stop-first": ErrorCode.NO_ROOM_TO_START_FIRST,
 }
+_TASK_MESSAGES = {
+    r"^waited for$": TaskReason.AWAITED,
+    r"^finished before it was healthy$": TaskReason.NEVER_HEALTHY,
+    r"^its machine stops$": TaskReason.MACHINE_STOPS,
+    r"^started with its memory": TaskReason.CONNECTIONS_LOST,
+}
+_TASK_ERRORS = {
+    r"^waits for ": TaskReason.DEPENDENCY,
+    r"^task: non-zero exit \(\d+\)$": TaskReason.EXIT_CODE,
+    r"^task: non-zero exit \(\d+\): out of memory$": TaskReason.OUT_OF_MEMORY,
+    r"No such image": TaskReason.NO_IMAGE,
+    r"is in use by": TaskReason.PORT_IN_USE,
+}
+
+
+def _lookup(table: Mapping[str, str], text: str) -> str:
+    return next((value for pattern, value in table.items() if re.search(pattern, text)), "") if text else ""
 
 
 def error_code(sent: str | None, message: str) -> str:
     """Return the code that came with an error, or else the one that its message stands for."""
-    return sent or next((code for mark, code in _ERRORS.items() if re.search(mark, message)), ErrorCode.OTHER)
+    return sent or _lookup(_ERRORS, message) or ErrorCode.OTHER
 
 
 def without_rpc_prefix(message: str) -> str:
     """Return a manager's message without what stands before it for programs that know dockerd."""
     return _RPC_ERROR.sub("", message)
+
+
+def task_reason(message: str, error: str) -> str:
+    """Return the `TaskReason` of a status that has none."""
+    return _lookup(_TASK_MESSAGES, message) or _lookup(_TASK_ERRORS, error)
+
+
+def reason_in(status: Mapping[str, Any]) -> str:
+    """Return the `TaskReason` of a task's `Status` in the API."""
+    return status.get("Reason") or task_reason(status.get("Message", ""), status.get("Err", ""))
+
+
+def missing_bind_source(error: str) -> str:
+    """Return the path whose absence a task's error reports, or ""."""
+    return error.partition("bind source path does not exist: ")[2]
+
+
+def is_not_replaced(stopped_because: str) -> bool:
+    """Return whether a task was stopped without a successor."""
+    return stopped_because.startswith("not replaced")

@@ -55,6 +55,14 @@ class FailedPrecondition(InvalidArgument):
     code = "FailedPrecondition"
 
 
+class MissingBindSource(InvalidArgument):
+    """The node lacks the path that a container is to bind (400)."""
+
+    def __init__(self, source: str) -> None:
+        super().__init__(f'invalid mount config for type "bind": bind source path does not exist: {source}')
+        self.source = source
+
+
 class Unauthorized(ShoalError):
     """Credentials are missing or wrong (401)."""
 

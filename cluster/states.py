@@ -38,6 +38,21 @@ class TaskState(IntEnum):
         return self > TaskState.COMPLETE
 
 
+class TaskReason(StrEnum):
+    """Code decides by a status's reason, never by its message or error. Most statuses have none."""
+
+    NONE = ""
+    DEPENDENCY = "dependency"  # it waits for other services; not stored
+    AWAITED = "awaited"  # its node is down, and it is waited for; not stored
+    NEVER_HEALTHY = "never-healthy"
+    MACHINE_STOPS = "machine-stops"
+    CONNECTIONS_LOST = "connections-lost"  # in a live migration
+    EXIT_CODE = "exit-code"  # the error says no more than that
+    OUT_OF_MEMORY = "out-of-memory"
+    NO_IMAGE = "no-image"
+    PORT_IN_USE = "port-in-use"
+
+
 class NodeState(StrEnum):
     """A node state is the managers' view of whether a node is up."""
 

@@ -8,6 +8,7 @@ from cluster.engine_json.base import Json, NetworkOf, meta
 from cluster.engine_json.networks import ipv6_of, swarm_network_json
 from cluster.objects import Network, NetworkAttachment, Service, Task, TaskStatus
 from cluster.spec.sent_objects import with_objects
+from cluster.states import TaskReason
 from cluster.values.timestamps import rfc3339
 
 ServiceOf = Callable[[str], Service | None]
@@ -55,6 +56,8 @@ def _task_json(task: Task, spec: Json, network: Callable[[str], tuple[Network | 
     if task.node_id:
         result["NodeID"] = task.node_id
     result["Status"] = task_status_json(task.status)
+    if task.held and task.status.error:
+        result["Status"]["Reason"] = TaskReason.DEPENDENCY.value
     result["DesiredState"] = task.desired_state.word
     if task.networks:
         of_node = task.status.container.addresses if task.status.container is not None else {}
@@ -78,6 +81,8 @@ def task_status_json(status: TaskStatus) -> Json:
     }
     if status.error:
         result["Err"] = status.error
+    if status.reason in (TaskReason.AWAITED, TaskReason.NEVER_HEALTHY):  # the others are as dockerd's tasks
+        result["Reason"] = str(status.reason)
     if (container := status.container) is not None:
         result["ContainerStatus"] = {
             "ContainerID": container.container_id,

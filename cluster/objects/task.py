@@ -2,6 +2,7 @@
 
 from typing import ClassVar
 
+from cluster import earlier_messages
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.service import Endpoint
 from cluster.released.structs import Adaptable
@@ -36,6 +37,13 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     healthy: bool = True  # False while a health check fails: keeps the task out of the balancer
     ready: bool = True  # False while its readiness check fails: the same, and it goes on
     applied_by: str = ""  # node id of the manager or agent that wrote it
+    reason: str = ""  # a TaskReason, or a later release's; read `known_reason`
+    missing_path: str = ""  # the bind source for lack of which it was rejected
+
+    @property
+    def known_reason(self) -> str:
+        """Return the `TaskReason`, also of a status that an earlier release wrote."""
+        return self.reason or earlier_messages.task_reason(self.message, self.error)
 
     @property
     def fit(self) -> bool:
@@ -120,6 +128,12 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     one_off: OneOff | None = None
     bounded_log: bool = False  # the cluster's `bounded_logs`, when it was made
     ran_on: str = ""  # where the task that it replaces ran: that node takes it even with a full disk
+    not_replaced: bool = False  # it was stopped without a successor; read `has_no_successor`
+
+    @property
+    def has_no_successor(self) -> bool:
+        """Return `not_replaced`, also of a task that an earlier release stopped."""
+        return self.not_replaced or earlier_messages.is_not_replaced(self.stopped_because)
 
     @property
     def shown_slot(self) -> int | None:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cluster.extensions.failover import AWAITED
 from cluster.objects import Node, Service, TakenPort, Task
-from cluster.states import NodeState, TaskState
+from cluster.states import NodeState, TaskReason, TaskState
 from manager.explain.words import host
 from manager.failover.awaited import awaited
 from manager.store import View
@@ -54,7 +54,7 @@ class Notices:
         self._down = {node.id for node in view.all(Node) if node.status.state is NodeState.DOWN}
 
     def of(self, task: Task) -> str:
-        """Return the words for a task; "" for most."""
+        """Return the notice for a task; "" for most."""
         if self._awaited(task):
             return f"node {host(self._view, task.node_id)} is down: the task is waited for"
         running = task.status.state == task.desired_state == TaskState.RUNNING
@@ -68,12 +68,14 @@ class Notices:
         return self._known[task.service_id]
 
     def told(self, task: Task) -> Task:
-        """Return the task with these words."""
+        """Return the task with its notice."""
         notice = self.of(task)
         if not notice:
             return task
-        message = AWAITED if self._awaited(task) else task.status.message
-        return replace(task, status=replace(task.status, error=notice, message=message))
+        status = replace(task.status, error=notice)
+        if self._awaited(task):
+            status = replace(status, message=AWAITED, reason=TaskReason.AWAITED)
+        return replace(task, status=status)
 
     def _awaited(self, task: Task) -> bool:
         return task.node_id in self._down and awaited(self._view, task)

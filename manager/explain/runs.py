@@ -1,11 +1,13 @@
 """These sentences explain how a slot's tasks ended, and what helps."""
 
+import errno
+import os
 import re
 
 from cluster.objects import Task
 from cluster.quotas.task_limits import task_limits
 from cluster.seams import SECOND
-from cluster.states import TaskState
+from cluster.states import TaskReason, TaskState
 from manager.explain.words import amount, host
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import age
@@ -16,28 +18,25 @@ STEADY_AFTER = 5 * 60 * SECOND
 two crashes, too, it runs."""
 
 _ERRNO = re.compile(r"\[Errno -?\d+\] ")
-_EXIT = re.compile(r"^task: non-zero exit \(\d+\)(: )?")
 OUT_OF_MEMORY = "out of memory"
-_CURES = {
-    "No such image": "See that the image exists and may be pulled (`docker service update "
+_DISK_FULL = os.strerror(errno.ENOSPC)
+_ADVICE: dict[str, str] = {
+    TaskReason.NO_IMAGE: "See that the image exists and may be pulled (`docker service update "
     "--with-registry-auth`), and that the node reaches its registry.",
-    "is in use by": "Stop what has the port there, or publish another port.",
-    "No space left on device": "Free some space on the node: `docker system prune` there removes what is "
-    "unused.",
+    TaskReason.PORT_IN_USE: "Stop what has the port there, or publish another port.",
 }
-"""By words of the node's: what to do."""
 
 
 def siblings(view: View, task: Task) -> list[Task]:
     """Return all tasks of a task's slot and, for a job, of its execution, oldest first."""
-    found = (
+    tasks = (
         other
         for other in view.tasks_of_service(task.service_id)
         if other.slot == task.slot
         and (task.slot > 0 or other.node_id == task.node_id)
         and other.job_iteration == task.job_iteration
     )
-    return sorted(found, key=age)
+    return sorted(tasks, key=age)
 
 
 def ended_before(view: View, task: Task, now: int) -> Task | None:
@@ -53,22 +52,24 @@ def ended_before(view: View, task: Task, now: int) -> Task | None:
 def how_it_ended(view: View, task: Task) -> list[str]:
     """Return why a task's container has stopped."""
     status = task.status
-    words = _ERRNO.sub("", status.error or status.message)
+    detail = _ERRNO.sub("", status.error or status.message)
     reasons = []
     match status.state:
         case TaskState.COMPLETE:
             reasons.append("its container ended by itself with exit code 0")
         case TaskState.FAILED:
             number = status.container.exit_code if status.container is not None else 0
-            code, words = (f" (exit code {number})", _EXIT.sub("", words)) if number else ("", words)
-            reasons.append(f"it failed{code}{_after_colon(words)}{_limit(task)}")
+            code = f" (exit code {number})" if number else ""
+            if number and status.known_reason in (TaskReason.EXIT_CODE, TaskReason.OUT_OF_MEMORY):
+                detail = OUT_OF_MEMORY if status.known_reason == TaskReason.OUT_OF_MEMORY else ""
+            reasons.append(f"it failed{code}{_after_colon(detail)}{_limit(task)}")
         case TaskState.REJECTED:
-            reasons.append(f"node {host(view, task.node_id)} could not run it{_after_colon(words)}")
+            reasons.append(f"node {host(view, task.node_id)} could not run it{_after_colon(detail)}")
         case TaskState.ORPHANED:
-            reasons.append(f"nobody knows how it ended{_after_colon(words)}")
+            reasons.append(f"nobody knows how it ended{_after_colon(detail)}")
         case _:
             reasons.append(f"it was stopped: {task.stopped_because or status.message}")
-    if status.state != TaskState.SHUTDOWN and task.stopped_because and "not replaced" in task.stopped_because:
+    if status.state != TaskState.SHUTDOWN and task.has_no_successor:
         reasons.append(f"it was {task.stopped_because}")
     return reasons
 
@@ -76,24 +77,25 @@ def how_it_ended(view: View, task: Task) -> list[str]:
 def cure(task: Task) -> str:
     """Return what to do about a task that failed or was rejected; "" for others."""
     if task.status.state == TaskState.FAILED:
-        if OUT_OF_MEMORY in task.status.error:
+        if task.status.known_reason == TaskReason.OUT_OF_MEMORY:
             return (
                 f"Give it more memory (`docker service update --limit-memory … {task.service_name}`), or "
                 "find out why it takes so much."
             )
         return f"`docker service logs {task.id}` shows what it wrote"
     if task.status.state == TaskState.REJECTED:
-        known = (words for mark, words in _CURES.items() if mark in task.status.error)
-        return next(known, "See that the node has what the task needs.")
+        if _DISK_FULL in task.status.error:  # the kernel's text, whichever program passed it on
+            return "Free some space on the node: `docker system prune` there removes what is unused."
+        return _ADVICE.get(task.status.known_reason, "See that the node has what the task needs.")
     return ""
 
 
 def _limit(task: Task) -> str:
     limits = task_limits(task)
-    if OUT_OF_MEMORY not in task.status.error or not limits.memory_bytes:
+    if task.status.known_reason != TaskReason.OUT_OF_MEMORY or not limits.memory_bytes:
         return ""
     return f", with a limit of {amount(limits.memory_bytes)}"
 
 
-def _after_colon(words: str) -> str:
-    return f": {words}" if words else ""
+def _after_colon(detail: str) -> str:
+    return f": {detail}" if detail else ""

@@ -7,9 +7,8 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
-from cluster.objects.task import MACHINE_STOPS
 from cluster.spec import effective
-from cluster.states import NodeState, RestartCondition, TaskState
+from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
 from cluster.volumes.replicated import volumes_of
 from manager.explain.failover import left_data_of, wait_for
 from manager.explain.runs import cure, ended_before, how_it_ended, siblings
@@ -215,7 +214,7 @@ def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | No
 
 def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int) -> None:
     task = report.task
-    if task.status.message == MACHINE_STOPS:
+    if task.status.known_reason == TaskReason.MACHINE_STOPS:
         report.why.append("its machine stops: it gets no new connections, and is stopped")
         report.next.append("it is replaced as any task of a node that is down, or when the machine is back")
     elif task.status.healthy and not task.status.ready:
@@ -224,7 +223,7 @@ def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int
     elif task.status.healthy:
         again = f"it runs again for {span(now - task.running_at)}"
         report.why.append(AS_IT_SHOULD if report.ended is None else again)
-        if task.status.message not in ("", "started"):
+        if task.status.known_reason == TaskReason.CONNECTIONS_LOST:
             report.why.append(f"it {task.status.message}")
     else:
         report.why.append("its health check fails: it gets no connections any more")

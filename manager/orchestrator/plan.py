@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-import msgspec
+from msgspec.structs import replace
 
 from cluster.objects import Rollout, Service, Task, TaskStatus, UpdateStatus
 from cluster.spec import ServiceSpec
@@ -51,6 +51,7 @@ class Desire(Change):
     """Why it should stop; kept with the task."""
     while_idle: bool = False
     """It was decided because the task serves nobody: if it runs by now, its whole step is not written."""
+    not_replaced: bool = False
 
     def overtaken(self, tx: Transaction) -> bool:
         """Return whether the task has come to run since the decision, which was made because it did not."""
@@ -61,8 +62,9 @@ class Desire(Change):
         """Raise the desired state; never lower it."""
         task = tx.get(Task, self.task.id)
         if task is not None and task.desired_state < self.state:
-            because = task.stopped_because or self.reason
-            tx.update(msgspec.structs.replace(task, desired_state=self.state, stopped_because=because))
+            if not task.stopped_because:
+                task = replace(task, stopped_because=self.reason, not_replaced=self.not_replaced)
+            tx.update(replace(task, desired_state=self.state))
 
     def __str__(self) -> str:
         return f"{self.task.id}: desired {self.state.word}"
@@ -81,10 +83,10 @@ class Observe(Change):
         """Raise the state; never lower it."""
         task = tx.get(Task, self.task.id)
         if task is not None and task.status.state < self.state:
-            status: TaskStatus = msgspec.structs.replace(
+            status: TaskStatus = replace(
                 task.status, state=self.state, timestamp=self.at, message=self.message
             )
-            tx.update(msgspec.structs.replace(task, status=status))
+            tx.update(replace(task, status=status))
 
     def __str__(self) -> str:
         return f"{self.task.id}: {self.state.word} ({self.message})"
@@ -100,7 +102,7 @@ class Release(Change):
         """Release the task's addresses, if it still has any."""
         task = tx.get(Task, self.task.id)
         if task is not None and task.networks:
-            tx.update(msgspec.structs.replace(task, networks=()))
+            tx.update(replace(task, networks=()))
 
     def __str__(self) -> str:
         return f"{self.task.id}: release its addresses"
@@ -136,9 +138,9 @@ class SetUpdateStatus(Change):
             return
         if self.rollback_to is None:
             rollout = ended(service.spec) if self.status.state is UpdateState.COMPLETED else service.rollout
-            tx.update(msgspec.structs.replace(service, update_status=self.status, rollout=rollout))
+            tx.update(replace(service, update_status=self.status, rollout=rollout))
             return
-        back = returned(msgspec.structs.replace(service, previous_spec=self.rollback_to), self.status)
+        back = returned(replace(service, previous_spec=self.rollback_to), self.status)
         tx.update(back)
         record_own(tx, service, back)
 
@@ -174,7 +176,7 @@ class Promote(Change):
         """Write the change, unless the service changed since the decision."""
         service = tx.get(Service, self.service.id)
         if service is not None and service.version == self.service.version and service.rollout is not None:
-            promoted = with_rollout(service, msgspec.structs.replace(service.rollout, promoted=self.share))
+            promoted = with_rollout(service, replace(service.rollout, promoted=self.share))
             tx.update(promoted)
             record_own(tx, service, promoted)
 

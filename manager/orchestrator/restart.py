@@ -155,7 +155,8 @@ def replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, task: Task, verdi
     """Carry out a verdict: stop the task and, if so judged, make its successor."""
     service, now = snapshot.service, snapshot.now
     reason = verdict.reason if verdict.restart else f"{NOT_REPLACED}: {verdict.reason}"
-    stop = (Desire(task, TaskState.SHUTDOWN, reason),) if not task.desired_state.stops else ()
+    shutdown = Desire(task, TaskState.SHUTDOWN, reason, not_replaced=not verdict.restart)
+    stop = () if task.desired_state.stops else (shutdown,)
     if not verdict.restart:
         if stop:
             plan.do(*stop)

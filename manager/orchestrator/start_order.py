@@ -12,11 +12,11 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
-from cluster.extensions.depends_on import COMPLETED, HEALTHY, NEVER_HEALTHY, STARTED, depends_on, whole_name
+from cluster.extensions.depends_on import COMPLETED, HEALTHY, STARTED, depends_on, whole_name
 from cluster.objects import Node, Service, Task
 from cluster.seams import Clock
 from cluster.spec import ServiceSpec
-from cluster.states import TaskState
+from cluster.states import TaskReason, TaskState
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.failover.awaited import on_down_node
@@ -208,7 +208,7 @@ def _there(view: View, service: Service, slot: Slot, condition: str) -> bool:
     task, status = slot.newest, slot.newest.status
     if dirty(service, task, view.get(Node, task.node_id)):
         return False
-    if condition == HEALTHY and status.message == NEVER_HEALTHY:
+    if condition == HEALTHY and status.known_reason == TaskReason.NEVER_HEALTHY:
         return False
     if condition == COMPLETED or status.state is TaskState.COMPLETE:
         return status.state is TaskState.COMPLETE

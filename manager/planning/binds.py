@@ -3,6 +3,7 @@ tasks have shown."""
 
 from collections.abc import Collection, Iterator
 
+from cluster import earlier_messages
 from cluster.objects import Service, Task
 from cluster.spec import TaskSpec
 from cluster.states import TaskState
@@ -10,7 +11,6 @@ from manager.orchestrator.snapshot import age
 from manager.replicated_volumes.problems import hostname
 from manager.store import View
 
-_MISSING = "bind source path does not exist: "
 _EVERYWHERE = frozenset(("/", "/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "/var", "/var/run"))  # noqa: S108
 _SHOWN = 5
 
@@ -22,11 +22,11 @@ def doubtful_binds(before: View, after: View, ids: Collection[str]) -> Iterator[
         tasks = (task for task in after.tasks_of_service(service.id) if not task.desired_state.stops)
         nodes = {task.node_id for task in tasks if task.node_id and not _placed(before, task)}
         for source in sorted(_sources(service.spec.task_template) - _EVERYWHERE):
-            found = {node: _exists(before, node, source) for node in nodes}
+            exists = {node: _exists(before, node, source) for node in nodes}
             start = f"service {service.spec.name} binds {source}"
-            if missing := _names(after, [node for node in nodes if found[node] is False]):
+            if missing := _names(after, [node for node in nodes if exists[node] is False]):
                 yield f"{start}, which was missing on {missing} when a task last tried: create it there first"
-            if unknown := _names(after, [node for node in nodes if found[node] is None]):
+            if unknown := _names(after, [node for node in nodes if exists[node] is None]):
                 yield (
                     f"{start}, and the managers can't see whether that exists on {unknown}: where it is "
                     "missing, tasks are rejected"
@@ -51,7 +51,8 @@ def _sources(spec: TaskSpec) -> set[str]:
 def _exists(view: View, node_id: str, source: str) -> bool | None:
     """Return whether the node's latest task that tried to bind a path found it; None if none has tried."""
     for task in sorted(view.tasks_on_node(node_id), key=age, reverse=True):
-        if task.status.error.rstrip("/").endswith(_MISSING + source):
+        missing = task.status.missing_path or earlier_messages.missing_bind_source(task.status.error)
+        if missing.rstrip("/") == source:
             return False
         ran = task.running_at or task.status.state in (TaskState.RUNNING, TaskState.COMPLETE)
         if ran and source in _sources(task.spec):

@@ -7,16 +7,17 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from cluster.errors import ShoalError
+from cluster.errors import MissingBindSource, ShoalError
 from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec, TaskSpec
-from cluster.states import TaskState
+from cluster.states import TaskReason, TaskState
 from cluster.volumes.local_data import local_names
 from cluster.volumes.replicated import volumes_of
-from worker.agent.executor import ContainerPresence, Ended, Executor, TaskFailed, TaskRejected
+from netplane.errors import PortUnavailable, PortUnusable
+from worker.agent.executor import ContainerPresence, Ended, Executor, NoImage, TaskFailed, TaskRejected
 from worker.agent.task_machine import Action, ended_state, next_action
 
 log = logging.getLogger("shoal.agent")
@@ -110,9 +111,9 @@ class TaskDriver:
                         await self._executor.remove(replace(self.task, status=self.status))
                         return
             except TaskRejected as error:
-                self._set(TaskState.REJECTED, "preparing", error=str(error))
+                self._set_failure(TaskState.REJECTED, "preparing", error)
             except TaskFailed as error:
-                self._set(TaskState.FAILED, "starting", error=str(error), container=error.container)
+                self._set_failure(TaskState.FAILED, "starting", error, error.container)
             except Exception as error:  # noqa: BLE001 - whatever it is, it is logged and becomes the task's
                 # One task that can't be driven must not take the node's others with it.
                 await self._fail(action, error)
@@ -127,7 +128,18 @@ class TaskDriver:
         if action in (Action.START, Action.AWAIT_EXIT):
             container = (await self._persistently("stopping", self._stop_container)).container
         state = TaskState.REJECTED if self.status.state < TaskState.STARTING else TaskState.FAILED
-        self._set(state, action.name.lower(), error=_words(error), container=container)
+        self._set_failure(state, action.name.lower(), error, container)
+
+    def _set_failure(
+        self, state: TaskState, message: str, error: Exception, container: ContainerStatus | None = None
+    ) -> None:
+        reason = TaskReason.NO_IMAGE if isinstance(error, NoImage) else TaskReason.NONE
+        match cause := error.__cause__ if isinstance(error, TaskRejected | TaskFailed) else error:
+            case MissingBindSource():
+                self.status = replace(self.status, missing_path=cause.source)
+            case PortUnavailable() if not isinstance(cause, PortUnusable):
+                reason = TaskReason.PORT_IN_USE
+        self._set(state, message, reason, error=_message(error), container=container)
 
     async def _persistently(self, what: str, work: Callable[[], Awaitable[T]]) -> T:
         while True:
@@ -141,7 +153,7 @@ class TaskDriver:
         expected = isinstance(error, ShoalError | OSError)
         log.error(
             "a task's step failed",
-            extra={"task": self.task.id, "step": what, "error": _words(error)},
+            extra={"task": self.task.id, "step": what, "error": _message(error)},
             exc_info=None if expected else error,
         )
 
@@ -152,17 +164,17 @@ class TaskDriver:
         """After a restart: compare what was last reported with what is there."""
         if self.status.state < TaskState.PREPARING or self.status.state.terminal:
             return
-        if self.status.message == MACHINE_STOPS:
+        if self.status.known_reason == TaskReason.MACHINE_STOPS:
             # Whatever its exit code, it has not done its work: a policy of on-failure must replace it.
             ended = await self._executor.stop(self.task)
             self._set(TaskState.FAILED, "stopped", error=HALTED, container=ended.container)
             return
-        found = await self._executor.find(self.task)
-        if found is ContainerPresence.ENDED and self.status.state >= TaskState.STARTING:
+        presence = await self._executor.find(self.task)
+        if presence is ContainerPresence.ENDED and self.status.state >= TaskState.STARTING:
             self._ended(await self._executor.wait(self.task))
-        elif found is ContainerPresence.NOTHING and self.status.state >= TaskState.STARTING:
+        elif presence is ContainerPresence.NOTHING and self.status.state >= TaskState.STARTING:
             self._set(TaskState.FAILED, "started", error="the container was lost while the node was down")
-        elif found is ContainerPresence.RUNNING and self.status.state < TaskState.STARTING:
+        elif presence is ContainerPresence.RUNNING and self.status.state < TaskState.STARTING:
             self._set(TaskState.STARTING, "starting")
         elif self.status.state < TaskState.STARTING:
             # Prepared again from the beginning: what is there may be half, or may lack its secrets.
@@ -187,13 +199,13 @@ class TaskDriver:
         if verdict is _STOPPED:
             return
         if verdict is None:  # a short job in an image with a health check, for one: its exit code decides
-            self._ended(await self._executor.wait(self.task), NEVER_HEALTHY)
+            self._ended(await self._executor.wait(self.task), never_healthy=True)
             return
         if not verdict:
             await self._end_unhealthy()
             return
         self.status = replace(self.status, ports=started.ports)
-        self._set(TaskState.RUNNING, started.message, container=started.container)
+        self._set(TaskState.RUNNING, started.message, started.reason, container=started.container)
 
     async def _take_over(self) -> None:
         for other in self._predecessors():
@@ -277,24 +289,23 @@ class TaskDriver:
 
     async def _halt(self) -> None:
         """The task's state stays: the managers would place its successor on this node, or away from its data.
-        The next daemon knows by the message why the container has ended."""
+        The next daemon knows by the reason why the container has ended."""
         if await self._executor.find(self.task) is ContainerPresence.RUNNING:
             self.status = replace(self.status, ready=False)
-            self._set(self.status.state, MACHINE_STOPS)
+            self._set(self.status.state, MACHINE_STOPS, TaskReason.MACHINE_STOPS)
             await self._clock.sleep(UNHEALTHY_GRACE)
             await self._executor.stop(self.task)
         self._halted.set()
         await self._changed.wait()
 
-    def _ended(self, ended: Ended, complete: str = "finished") -> None:
-        state = ended_state(ended.container.exit_code)
-        error = ended.error or ("" if state is TaskState.COMPLETE else _exit_text(ended.container))
-        self._set(
-            state,
-            complete if state is TaskState.COMPLETE else "started",
-            error=error,
-            container=ended.container,
-        )
+    def _ended(self, ended: Ended, *, never_healthy: bool = False) -> None:
+        state, error, reason = ended_state(ended.container.exit_code), ended.error, ended.reason
+        message = "finished" if state is TaskState.COMPLETE else "started"
+        if state is TaskState.COMPLETE and never_healthy:
+            message, reason = NEVER_HEALTHY, TaskReason.NEVER_HEALTHY
+        elif state is not TaskState.COMPLETE and not error:
+            error, reason = f"task: non-zero exit ({ended.container.exit_code})", TaskReason.EXIT_CODE
+        self._set(state, message, reason, error=error, container=ended.container)
 
     async def _unless_stopped(self, work: Coroutine[Any, Any, T]) -> "T | object":
         """The work's result, or `_STOPPED` when the task should stop before it is done."""
@@ -316,7 +327,13 @@ class TaskDriver:
             await _cancel(working)
 
     def _set(
-        self, state: TaskState, message: str, *, error: str = "", container: ContainerStatus | None = None
+        self,
+        state: TaskState,
+        message: str,
+        reason: TaskReason = TaskReason.NONE,
+        *,
+        error: str = "",
+        container: ContainerStatus | None = None,
     ) -> None:
         self.status = replace(
             self.status,
@@ -324,6 +341,7 @@ class TaskDriver:
             timestamp=self._clock.now(),
             message=message,
             error=error,
+            reason=reason.value,
             container=container or self.status.container,
         )
         if self.status.state.terminal:
@@ -351,14 +369,10 @@ def _written_volumes(task: Task) -> set[str]:
     return {*local_names(writing), *volumes_of(writing)}
 
 
-def _words(error: Exception) -> str:
+def _message(error: Exception) -> str:
     if isinstance(error, ShoalError | OSError):
         return str(error)
     return f"internal error: {type(error).__name__}: {error}"
-
-
-def _exit_text(container: ContainerStatus) -> str:
-    return f"task: non-zero exit ({container.exit_code})"
 
 
 async def _cancel(*futures: "asyncio.Future[Any]") -> None:

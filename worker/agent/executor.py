@@ -8,10 +8,15 @@ from typing import Protocol
 from cluster.errors import ShoalError
 from cluster.objects import ContainerStatus, Task
 from cluster.spec import PortConfig
+from cluster.states import TaskReason
 
 
 class TaskRejected(ShoalError):
     """The task can't run on this node as it is: it becomes REJECTED and is replaced."""
+
+
+class NoImage(TaskRejected):
+    """The task's image could not be pulled."""
 
 
 class TaskFailed(ShoalError):
@@ -29,6 +34,7 @@ class Started:
     container: ContainerStatus
     ports: tuple[PortConfig, ...] = ()
     message: str = "started"
+    reason: TaskReason = TaskReason.NONE
 
 
 @dataclass(frozen=True)
@@ -37,6 +43,7 @@ class Ended:
 
     container: ContainerStatus
     error: str = ""
+    reason: TaskReason = TaskReason.NONE
 
 
 class ContainerPresence(Enum):

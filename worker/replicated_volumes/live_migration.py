@@ -127,6 +127,10 @@ class LiveMigrations:
         closed = self._going_on.get(id)
         return f"started with its memory, without its connections: {closed}" if closed else "started"
 
+    def lost_connections(self, id: str) -> bool:
+        """Return whether a task's container started with its memory, but without its connections."""
+        return bool(self._going_on.get(id))
+
     @contextmanager
     def taken(self, id: str) -> Iterator[Path | None]:
         """Yield the checkpoint from which a container is to be restored, or None; discard it afterwards."""

@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster import log_drivers
-from cluster.errors import InvalidArgument, ShoalError, Unavailable
+from cluster.errors import InvalidArgument, MissingBindSource, ShoalError, Unavailable
 from cluster.system.programs import Ability, require
 from worker import syscalls
 from worker.logs.attributes import tag_or_id
@@ -391,9 +391,7 @@ def check_mounts(config: ContainerConfig) -> None:
         if point.source is None or not point.source.is_absolute():
             raise InvalidArgument(f"invalid mount config for {point.target}: its source must be absolute")
         if point.kind is MountKind.BIND and not point.source.exists():
-            raise InvalidArgument(
-                f'invalid mount config for type "bind": bind source path does not exist: {point.source}'
-            )
+            raise MissingBindSource(str(point.source))
 
 
 def _start_error(message: str) -> ContainerStartFailed:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
-from cluster.errors import InvalidArgument, NotFound
+from cluster.errors import InvalidArgument, MissingBindSource, NotFound
 from cluster.spec import BindOptions, Mount
 from worker.images.model import Image
 from worker.model.container import MountKind, MountPoint
@@ -86,9 +86,7 @@ def _bind(mount: Mount, owner: tuple[int, int]) -> MountPoint:
         )
     if not source.exists():
         if options is None or not options.create_mountpoint:
-            raise InvalidArgument(
-                f'invalid mount config for type "bind": bind source path does not exist: {mount.source}'
-            )
+            raise MissingBindSource(mount.source)
         made = [source, *(each for each in source.parents if not each.exists())]
         source.mkdir(parents=True)
         for each in made:

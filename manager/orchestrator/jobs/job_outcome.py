@@ -14,7 +14,6 @@ from cluster.objects import JobProblem, JobStatus, Node, Service, Task
 from cluster.states import NodeState, TaskState
 from manager.orchestrator.jobs.job import completed, never_ran, of_iteration
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, total_completions
-from manager.orchestrator.restart import NOT_REPLACED
 from manager.orchestrator.snapshot import Slot, group
 from manager.store import View
 
@@ -138,7 +137,7 @@ def _failure(slot: Slot) -> tuple[Task, str] | None:
         status = task.status
         if status.state in FAILED:
             return task, status.error or status.message or status.state.word
-        if task.stopped_because.startswith(NOT_REPLACED):
+        if task.has_no_successor:
             return task, f"its task lost its node, and was {task.stopped_because}"
     # An older leader's reaper may have deleted the task that failed.
     return (slot.newest, slot.newest.created_because) if slot.newest.restarts.count else None

@@ -16,6 +16,7 @@ from cluster.protocol.dataplane import NetworkRecord
 from cluster.rbac import STACK
 from cluster.seams import Clock
 from cluster.spec import ContainerSpec, PortConfig
+from cluster.states import TaskReason
 from cluster.telemetry.tracing import Tracer, of_task
 from cluster.values.ports import Protocol
 from cluster.volumes.replicated import volumes_of
@@ -204,6 +205,7 @@ class TaskExecutor:
             self._container_status(identifier),
             self._ports.get(task.id, ()),
             self._moves.how_it_began(identifier),
+            TaskReason.CONNECTIONS_LOST if self._moves.lost_connections(identifier) else TaskReason.NONE,
         )
 
     async def healthy(self, task: Task) -> bool | None:
@@ -233,7 +235,8 @@ class TaskExecutor:
         state = await self._runtime.wait(identifier)
         fenced = self._following.fenced(task) if state.exit_code == _KILLED else ""
         await self._network.remove_sandbox(identifier)
-        return Ended(self._container_status(identifier), fenced or _error(state))
+        reason = TaskReason.OUT_OF_MEMORY if state.oom_killed and not fenced else TaskReason.NONE
+        return Ended(self._container_status(identifier), fenced or _error(state), reason)
 
     async def stop(self, task: Task) -> Ended:
         """Remove the task from the load balancer, run its pre-stop hooks, and stop its container."""

@@ -10,7 +10,7 @@ from cluster.values.cluster_images import pinned, short
 from cluster.values.logins import bound, login_for
 from cluster.values.reference import Reference
 from worker.agent.execution.pull_errors import told
-from worker.agent.executor import TaskRejected
+from worker.agent.executor import NoImage, TaskRejected
 from worker.images.background import SharedWork
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.errors import RegistryError
@@ -69,7 +69,7 @@ class TaskImages:
                     return await pull()
                 return await self._pulls.do((name, digest, auth, stack), lambda _: pull())
         except (ShoalError, OSError) as error:
-            raise TaskRejected(told(error, reference.familiar, auth, task.service_name)) from error
+            raise NoImage(told(error, reference.familiar, auth, task.service_name)) from error
 
     async def _of_cluster(self, task: Task, reference: str, stack: str) -> Image:
         """Return a cluster image, fetched from its holders unless it is here. Raises TaskRejected."""
