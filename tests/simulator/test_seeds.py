@@ -33,14 +33,20 @@ def run() -> Iterator[Run]:
         yield succeed
 
 
-@pytest.mark.parametrize("seed", range(1, 81))
+@pytest.mark.parametrize("seed", range(1, 41))
 def test_a_seed_keeps_every_promise(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}")
 
 
-@pytest.mark.parametrize("seed", range(81, 101))
+@pytest.mark.parametrize("seed", range(81, 91))
 def test_a_seed_keeps_every_promise_while_roles_change(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--role-changes")
+
+
+@pytest.mark.parametrize("seed", [*range(41, 81), *range(91, 101)])
+def test_a_further_seed_keeps_every_promise(run: Run, seed: int) -> None:
+    """These are in the second tier."""
+    assert "1 seeds, 0 failed" in run(f"--list={seed}", *["--role-changes"] * (seed > 80))
 
 
 @pytest.mark.parametrize("seed", range(1, 4))

@@ -79,7 +79,8 @@ def group_of(test: str, markers: Collection[str], listed: Mapping[str, int]) -> 
     unmarked = Kind.SIMULATOR if module.startswith("tests/simulator/") else Kind.PURE
     kind = next((kind for marker, kind in _KINDS.items() if marker in markers), unmarked)
     usual = 2 if "playground" in markers or "long" in markers else 1
-    return Group(listed.get(test.partition("[")[0], listed.get(module, usual)), kind)
+    names = (test, test.partition("[")[0], module)
+    return Group(next((listed[name] for name in names if name in listed), usual), kind)
 
 
 def markers_in(source: str) -> set[str]:

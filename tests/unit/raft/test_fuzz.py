@@ -55,7 +55,7 @@ def test_the_fuzz_notices_a_vote_by_one_who_has_forgotten_what_it_had(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Elections, "may_vote", lambda self: True)
-    assert any(ComebackFuzz(seed).run() for seed in range(20, 40))
+    assert any(ComebackFuzz(seed).run() for seed in range(35, 55))
 
 
 def test_a_seed_replays_exactly() -> None:

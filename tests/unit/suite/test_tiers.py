@@ -2,6 +2,8 @@
 
 import ast
 import re
+import subprocess
+import sys
 from collections import Counter
 from pathlib import Path
 
@@ -29,6 +31,8 @@ def named(name: str) -> dict[str, set[str]]:
             own[f"{module}::{node.name}"] = markers_in(" ".join(map(ast.unparse, node.decorator_list)))
         elif isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) == "pytestmark":
             shared = markers_in(ast.unparse(node))
+    if "[" in name and (function := name.partition("[")[0]) in own:
+        return {name: own[function] | shared}
     return {test: markers | shared for test, markers in own.items() if name in (module, test)}
 
 
@@ -46,6 +50,8 @@ def is_story(name: str) -> bool:
 def test_every_name_is_a_test() -> None:
     gone = [name for name in LISTED if not (ROOT / name.partition("::")[0]).is_file() or not named(name)]
     assert gone == [], "rename them in tests/tiers.toml"
+    if with_parameters := [name for name in LISTED if "[" in name]:
+        subprocess.run([sys.executable, "-m", "pytest", "-m", "", "--co", *with_parameters], check=True)
 
 
 def test_each_stable_feature_has_real_stories() -> None:
@@ -61,7 +67,7 @@ def test_each_guarantee_has_a_real_story_among_its_proofs() -> None:
     assert set(TIERS.guarantees) == set(re.findall(r"^## (\d+)\. ", page, re.M))
     for number, stories in TIERS.guarantees.items():
         proving = set(re.findall(r"`([^`]+)`", proofs[number]))
-        told = [test for name in stories for test in named(name) if set(test.split("::")) <= proving]
+        told = [test for name in stories for test in named(name) if set(test.partition("[")[0].split("::")) <= proving]
         assert told, number
         assert number in SIMULATED or any(map(is_story, told)), number
 
@@ -105,6 +111,8 @@ def test_every_module_has_a_stage_and_no_group_has_two() -> None:
         ("tests/host/test_a.py::test_a", "host", "1-kernel"),
         ("tests/host/test_slow.py::test_a", "host", "2-kernel"),
         ("tests/host/test_slow.py::test_story[a::b]", "host", "1-kernel"),
+        ("tests/playground/test_a.py::test_a[1]", "playground", "1-playground"),
+        ("tests/playground/test_a.py::test_a[2]", "playground", "2-playground"),
         ("tests/playground/test_a.py::test_a", "playground long", "2-playground"),
         ("tests/playground/test_a.py::test_a", "playground alone", "2-alone"),
         ("tests/playground/test_a.py::test_new", "playground long", "3-playground"),
@@ -114,7 +122,7 @@ def test_a_group_follows_from_markers_and_the_list(test: str, markers: str, grou
     listed = Tiers(
         later=["tests/host/test_slow.py"],
         outside_ci={"new": ["tests/playground/test_a.py::test_new"]},
-        features={"old": ["tests/host/test_slow.py::test_story"]},
+        features={"old": ["tests/host/test_slow.py::test_story", "tests/playground/test_a.py::test_a[1]"]},
     ).listed()
     assert group_of(test, markers.split(), listed) == Group.parse(group)
     assert Group.parse(group) in tiers.possible_groups(test.partition("::")[0], markers.split(), listed)
