@@ -20,7 +20,7 @@ from cluster.states import Role
 from manager.api.reads import label
 from manager.api.routes import FORWARDED, NOT_DONE
 from manager.rpc.join import Answered
-from manager.rpc.leader import LeaderClient, NotDone, Refused, _message, _unknown
+from manager.rpc.leader import LeaderClient, NotDone, Refused, _unknown, error_message
 from tests.simulator.loop import Process
 from tests.simulator.network import Certificate, End, SimNetwork
 
@@ -90,7 +90,7 @@ class Response:
     @property
     def message(self) -> str:
         """The error's text."""
-        return _message(self.body)
+        return error_message(self.body)
 
     def json(self) -> Any:
         return msgspec.json.decode(self.body)
