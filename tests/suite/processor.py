@@ -15,7 +15,7 @@ class Meter:
 
     def watch_playgrounds(self, patch: pytest.MonkeyPatch) -> None:
         """Count hosts by their cgroup, as they are nobody's children. It is read before it is removed."""
-        from shoal.playground.playground import Playground  # most runs have no playground
+        from shoal.tools.playground.playground import Playground  # most runs have no playground
 
         up, down = Playground.up, Playground.down
 

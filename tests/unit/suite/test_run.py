@@ -31,8 +31,9 @@ def test_skips():
     pytest.skip("no tool")
 """
 WORKS = """
-import time
+import time, pytest
 
+@pytest.mark.playground
 def test_works():
     end = time.process_time() + 0.6
     while time.process_time() < end: pass
@@ -103,9 +104,10 @@ def test_a_stage_runs_its_groups_only_and_records_their_processor_time() -> None
     )
     Path("tests/unit/test_a.py").write_text(WORKS + "def test_later(): assert False")
     Path("tests/unit/test_b.py").write_text("raise ImportError")
-    assert run([Stage("tried", (Group(1, Kind.PURE),), ("-p", "xdist.plugin", "-n", "1"))], (), [], []) == [0]
-    ((key, duration),) = durations.read(Path("build/durations/1-pure.txt")).items()
-    assert key == (1, "tests/unit/test_a.py")
+    stage = Stage("tried", (Group(2, Kind.PLAYGROUND),), ("-p", "xdist.plugin", "-n", "1"))
+    assert run([stage], (), [], []) == [0]
+    ((key, duration),) = durations.read(Path("build/durations/2-playground.txt")).items()
+    assert key == (2, "tests/unit/test_a.py")
     assert duration.processor_seconds >= 1
 
 

@@ -67,7 +67,12 @@ def test_each_guarantee_has_a_real_story_among_its_proofs() -> None:
     assert set(TIERS.guarantees) == set(re.findall(r"^## (\d+)\. ", page, re.M))
     for number, stories in TIERS.guarantees.items():
         proving = set(re.findall(r"`([^`]+)`", proofs[number]))
-        told = [test for name in stories for test in named(name) if set(test.partition("[")[0].split("::")) <= proving]
+        told = [
+            test
+            for name in stories
+            for test in named(name)
+            if set(test.partition("[")[0].split("::")) <= proving
+        ]
         assert told, number
         assert number in SIMULATED or any(map(is_story, told)), number
 
