@@ -1,21 +1,20 @@
 """One cluster for all promises that need hosts: a manager on host1, and two workers, logging all they can."""
 
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.playground.conftest import archive, docker_command, pytest_runtest_makereport
-from tests.support.cluster import Cluster, playground
+from tests.support.cluster import Cluster
+from tests.support.shared_clusters import SharedClusters, shared_clusters
 
-__all__ = ["archive", "docker_command", "pytest_runtest_makereport"]
+__all__ = ["archive", "docker_command", "pytest_runtest_makereport", "shared_clusters"]
 
 
-@pytest.fixture(scope="session")
-def promising(docker_command: None, archive: Path) -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def promising(shared_clusters: SharedClusters) -> Iterator[Cluster]:
     """The cluster, as it was left."""
-    with playground(hosts=3, managers=1, log_level="debug") as cluster:
-        cluster.load(archive)
+    with shared_clusters.borrow(managers=1, log_level="debug") as cluster:
         yield cluster
 
 

@@ -1,4 +1,4 @@
-"""One cluster for the tests that leave it as they found it, and one that may be broken and mended."""
+"""The usual clusters: one that tests leave in peace, one that they break and mend, and one to break."""
 
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -7,10 +7,12 @@ import pytest
 
 from tests.support.cluster import Cluster, docker_cli, playground
 from tests.support.images import build_image
+from tests.support.quick_timers import QUICK_DAEMON
 from tests.support.registries import LOCKED, OPEN, push_web, start
+from tests.support.shared_clusters import SharedClusters, shared_clusters
 from tests.support.story import earlier_steps
 
-__all__ = ["earlier_steps"]
+__all__ = ["earlier_steps", "shared_clusters"]
 
 METRICS = "--metrics-addr=0.0.0.0:9323"
 INSTALL = (
@@ -46,13 +48,13 @@ def archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="session")
-def session_cluster(docker_command: None, archive: Path) -> Iterator[Cluster]:
+def session_cluster(shared_clusters: SharedClusters) -> Iterator[Cluster]:
     """Three hosts, all managers, with the image loaded."""
     registries = (OPEN, LOCKED)
     devices = [f"--node-generic-resource={each}" for each in ("gpu=one", "gpu=two", "ssd=3")]
     labels = ("--label", "tier=gold", "--web-page", "--image-port=7946")
-    with playground(daemon_args=(*labels, *devices, METRICS), insecure_registries=registries) as cluster:
-        cluster.load(archive)
+    arguments = (*labels, *devices, METRICS)
+    with shared_clusters.borrow(daemon_args=arguments, insecure_registries=registries) as cluster:
         yield cluster
 
 
@@ -74,8 +76,27 @@ def web_image(session_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
 
 
 @pytest.fixture(scope="module")
+def mended(shared_clusters: SharedClusters) -> Iterator[Cluster]:
+    """Three managers with quick timers, for modules that take `healthy`."""
+    with shared_clusters.borrow(daemon=QUICK_DAEMON) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def healthy(mended: Cluster) -> Iterator[Cluster]:
+    """For power loss and partitions: whole before and after each test, and nothing left in it."""
+    mended.wait_ready(3)
+    mended.mark()
+    yield mended
+    if off := [each.host.name for each in mended.playground.states() if each.state == "off"]:
+        mended.playground.start(*off)
+    mended.wait_ready(3)
+    mended.clear()
+
+
+@pytest.fixture(scope="module")
 def fragile(docker_command: None, archive: Path) -> Iterator[Cluster]:
-    """A cluster of its own for a module that takes power and cables away; each test mends what it broke."""
+    """A cluster of its own for a module that does not leave it as it was."""
     with playground() as cluster:
         cluster.load(archive)
         yield cluster

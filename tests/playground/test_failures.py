@@ -4,7 +4,6 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -21,22 +20,10 @@ pytestmark = pytest.mark.playground
 
 
 @pytest.fixture(scope="module")
-def image(fragile: Cluster, tmp_path_factory: pytest.TempPathFactory) -> str:
+def image(mended: Cluster, tmp_path_factory: pytest.TempPathFactory) -> str:
     """nginx's image, from a registry in the client namespace."""
-    start(fragile.playground)
-    return push_web(fragile.playground, tmp_path_factory.mktemp("web"))
-
-
-@pytest.fixture
-def healthy(fragile: Cluster) -> Iterator[Cluster]:
-    """The module's cluster: three reachable managers before and after each test, and nothing left in it."""
-    fragile.wait_ready(3)
-    fragile.mark()
-    yield fragile
-    if off := [each.host.name for each in fragile.playground.states() if each.state == "off"]:
-        fragile.playground.start(*off)  # after a test that failed
-    fragile.wait_ready(3)
-    fragile.clear()
+    start(mended.playground)
+    return push_web(mended.playground, tmp_path_factory.mktemp("web"))
 
 
 def write(cluster: Cluster, host: str, name: str) -> bool:

@@ -1,7 +1,6 @@
 """A service that has tasks only while somebody wants something of it."""
 
 import subprocess
-from collections.abc import Iterator
 
 import pytest
 
@@ -17,13 +16,11 @@ SERVE = "mkdir /tmp/www; echo hello > /tmp/www/index.html; exec httpd -f -p 80 -
 
 
 @pytest.fixture
-def asleep(fragile: Cluster) -> Iterator[Cluster]:
+def asleep(healthy: Cluster) -> Cluster:
     """A cluster with such a service, which has no task."""
-    fragile.wait_ready(3)
-    fragile.mark()
-    fragile.docker("network", "create", "--driver", "overlay", "shop")
+    healthy.docker("network", "create", "--driver", "overlay", "shop")
     labels = [word for label, value in LABELS.items() for word in ("--label", f"{label}={value}")]
-    fragile.create(
+    healthy.create(
         "web",
         "--replicas",
         "0",
@@ -37,9 +34,7 @@ def asleep(fragile: Cluster) -> Iterator[Cluster]:
         "-c",
         SERVE,
     )
-    yield fragile
-    fragile.wait_ready(3)
-    fragile.clear()
+    return healthy
 
 
 def fetching(cluster: Cluster, host: str) -> "subprocess.Popen[str]":

@@ -360,6 +360,11 @@ def _done(call: Callable[..., object], *arguments: object) -> bool:
     return True
 
 
+def settings_with(**settings: Any) -> Settings:
+    """Three managers, unless `settings` say otherwise."""
+    return Settings(**({"hosts": 3, "managers": 3, "daemon": default_daemon()} | settings))
+
+
 @contextmanager
 def playground(**settings: Any) -> Iterator[Cluster]:
     """A new playground in a short path (API sockets must fit a unix socket address), gone afterwards."""
@@ -367,7 +372,7 @@ def playground(**settings: Any) -> Iterator[Cluster]:
     place = Playground(parent / "p")
     cluster = Cluster(place)
     try:
-        place.up(Settings(**({"hosts": 3, "managers": 3, "daemon": default_daemon()} | settings)))
+        place.up(settings_with(**settings))
         yield cluster
     finally:
         cluster.close()

@@ -1,11 +1,11 @@
 """The hosts that single containers run on: a plain engine, and a node of the shared cluster."""
 
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import Cluster, playground
+from tests.support.cluster import Cluster
+from tests.support.shared_clusters import SharedClusters
 
 _REMOVABLE = (
     ("container", ("rm", "--force"), ("--all", "--filter", "is-task=false")),
@@ -21,10 +21,9 @@ def _remove_local_objects(cluster: Cluster, host: str) -> None:
 
 
 @pytest.fixture(scope="session")
-def session_engine(docker_command: None, archive: Path) -> Iterator[Cluster]:
+def session_engine(shared_clusters: SharedClusters) -> Iterator[Cluster]:
     """One host that is in no cluster, with the image loaded."""
-    with playground(hosts=1, managers=0) as cluster:
-        cluster.load(archive)
+    with shared_clusters.borrow(hosts=1, managers=0) as cluster:
         yield cluster
 
 
