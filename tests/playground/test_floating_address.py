@@ -97,6 +97,11 @@ def settled(cluster: Cluster) -> str:
     )
 
 
+def is_well(cluster: Cluster, holder: str) -> bool:
+    row = shown(cluster)
+    return row["Holder"] == holder and not any(each.startswith(f"{holder}:") for each in row["Problems"])
+
+
 def served(cluster: Cluster, port: int = 80) -> bool:
     words = ("curl", "-fsS", "-m", "1", "-H", "Host: shop.example.org", f"http://{ADDRESS}:{port}/")
     return cluster.from_client(*words).stdout.strip() == "shop"
@@ -262,6 +267,8 @@ def test_it_outlasts_the_only_manager_s_shoald(archive: Path) -> None:
             assert served(cluster)
             place.restart_daemon("host1")
             cluster.wait_ready(1)
+            # A holder that does not know its HTTP routes yet would rightly lose it to a standby.
+            eventually("its holder is well", lambda holder=holder: is_well(cluster, holder))
             assert add(cluster) == holder
 
 
