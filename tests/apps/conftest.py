@@ -28,8 +28,8 @@ class Shared:
         return self.shop
 
     def after(self, *, passed: bool) -> None:
-        """Keep the shop for the next test, if that can use it."""
-        if not (passed and self.site.reusable):
+        """Keep the shop for the next test, unless this one failed."""
+        if not passed:
             self.close()
 
     def close(self) -> None:

@@ -7,6 +7,9 @@ from contextlib import contextmanager
 from tests.apps.stack import Shop, soon
 from tests.apps.stores import DB, STORES
 
+ACTING_SECONDS = 3
+"""A fault lasts this long after it is noticed: time for the cluster to do the wrong thing."""
+
 
 def exposed(shop: Shop) -> str:
     """Return the stores' host, once each has a copy to fall back to, and writes that the copy lacks."""
@@ -34,8 +37,7 @@ def await_down(shop: Shop, host: str) -> None:
 
 
 def _avoid(shop: Shop, host: str) -> None:
-    managers = [name for name, node in shop.cluster.nodes(shop.manager).items() if "ManagerStatus" in node]
-    shop.manager = min(set(managers) - {host}, default=host)
+    shop.manager = min(set(shop.managers()) - {host}, default=host)
 
 
 @contextmanager
@@ -68,12 +70,20 @@ def daemon_stopped(shop: Shop, host: str) -> Iterator[None]:
     await_nodes(shop)
 
 
-def power_cut(shop: Shop, *groups: list[str], apart_seconds: float = 20.0) -> None:
-    """All hosts lose their power; they boot group by group."""
+def power_cut(shop: Shop, *groups: list[str]) -> None:
+    """All hosts lose their power; they boot group by group. Managers that are a majority miss the others."""
+    managers = shop.managers()
     shop.playground.kill(*shop.cluster.hosts)
-    for number, group in enumerate(groups):
-        time.sleep(apart_seconds if number else 0)  # hosts boot at different times
+    booted: list[str] = []
+    for group in groups:
         shop.playground.start(*group)
+        booted += group
+        running, late = [host for host in managers if host in booted], shop.others(*booted)
+        if late and 2 * len(running) > len(managers):
+            shop.manager = running[0]
+            for host in late:
+                await_down(shop, host)
+        time.sleep(ACTING_SECONDS if late else 0)
     await_nodes(shop)
 
 

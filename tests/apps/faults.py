@@ -3,10 +3,12 @@
 import errno
 import os
 import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from bench.cluster import host_processes
 from shoal.tools.playground import processes
 from shoal.tools.playground.boxes import Boxes
 from tests.apps.events import await_nodes
@@ -66,10 +68,21 @@ def daemon_killed(shop: Shop, host: str) -> Iterator[None]:
     """The host's shoald gets SIGKILL, and is started again afterwards."""
     status = Boxes(shop.playground.layout, print).daemon_status(shop.playground.host(host))
     assert status.pid, f"shoald on {host} has ended by itself: {status.exit}"
-    _run(shop, host, "sh", "-c", f"kill -9 {status.pid}")
+    # From outside: entering the host takes so long that the work which is to be hit might end.
+    (pid,) = (pid for pid in host_processes(shop.playground, host) if _inner_pid(pid) == status.pid)
+    os.kill(pid, signal.SIGKILL)
     yield
     shop.playground.restart_daemon(host)
     await_nodes(shop)
+
+
+def _inner_pid(pid: int) -> int:
+    """Return a process's id in its own namespace; 0 if it has ended."""
+    try:
+        lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    except OSError:
+        return 0
+    return next(int(line.split()[-1]) for line in lines if line.startswith("NSpid:"))
 
 
 def await_receiving(shop: Shop, host: str, count: int = 4 * MIB) -> None:

@@ -27,8 +27,6 @@ class Site:
     """To the Compose file."""
     disk: str = ""
     """If set, each host's data is on an ext4 disk of this size. Such hosts can't lose their power."""
-    reusable: bool = True
-    """Whether the next test can go on with the same shop."""
 
     @contextmanager
     def open(self) -> Iterator[Shop]:

@@ -141,6 +141,11 @@ class Shop:
 
     # --- what the cluster says ----------------------------------------------------------------------------
 
+    def managers(self) -> list[str]:
+        """Return the managers' hosts."""
+        nodes = soon("the nodes are listed", lambda: self.cluster.nodes(self.manager))
+        return [name for name, node in nodes.items() if "ManagerStatus" in node]
+
     def task(self, store: Store) -> Json:
         """Wait until the store has a running task, and return it."""
         return soon(

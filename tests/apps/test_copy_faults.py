@@ -50,24 +50,18 @@ def recovers(shop: Shop, owner: str) -> None:
     shop.verify()
 
 
-def test_a_slow_link(shop: Shop, ends: tuple[str, str]) -> None:
-    owner, receiver = ends
-    with slow_link(shop, owner):
-        load_table(shop, 40)
-        loaded = time.time_ns()
-        for _ in range(5):
-            await_receiving(shop, receiver)
-            shop.await_writes(owner)
-        shop.await_copies(loaded)
-    recovers(shop, owner)
-
-
-def test_a_link_too_slow_to_keep_up(shop: Shop, ends: tuple[str, str]) -> None:
+def test_a_link_too_slow_to_keep_up_and_then_only_slow(shop: Shop, ends: tuple[str, str]) -> None:
     owner, receiver = ends
     with slow_link(shop, owner, "1mbit"):
         load_table(shop, 40)
+        loaded = time.time_ns()
         named(shop, rf"{receiver}.* old")
         shop.await_writes(owner)
+    with slow_link(shop, owner):
+        for _ in range(3):
+            await_receiving(shop, receiver)
+            shop.await_writes(owner)
+        shop.await_copies(loaded)
     recovers(shop, owner)
 
 

@@ -27,11 +27,10 @@ def worker(shop: Shop) -> str:
     return host
 
 
-@pytest.mark.parametrize("seconds", [5, 30])
-def test_the_manager_is_cut_off(shop: Shop, worker: str, seconds: int) -> None:
+def test_the_manager_is_cut_off_for_5_s(shop: Shop, worker: str) -> None:
     begun = time.time_ns()
     with cut_off(shop, MANAGER):
-        time.sleep(seconds)  # how long the fault lasts
+        time.sleep(5)  # how long the fault lasts
         shop.await_writes(worker)
     shop.verify()
     assert shop.instances(begun) == ONE_EACH

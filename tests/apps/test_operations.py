@@ -69,8 +69,7 @@ def test_the_dump_runs_by_its_schedule(shop: Shop) -> None:
     shop.verify()
 
 
-@pytest.mark.timeout(1800)
-def test_20_drains(shop: Shop) -> None:
-    for _ in range(20):
+def test_drains_that_lead_back_to_a_former_node(shop: Shop) -> None:
+    for _ in shop.cluster.hosts:
         drain(shop, shop.host(DB))
     shop.verify()

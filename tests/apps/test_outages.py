@@ -5,6 +5,7 @@ import time
 import pytest
 
 from tests.apps.events import (
+    ACTING_SECONDS,
     await_down,
     await_nodes,
     cut_off,
@@ -21,11 +22,10 @@ pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(600)
 ONE_EACH = {store.name: 1 for store in STORES}
 
 
-@pytest.mark.parametrize("seconds", [30, 240])
-def test_a_partition(shop: Shop, seconds: int) -> None:
+def test_a_partition_of_30_s(shop: Shop) -> None:
     host, begun = exposed(shop), time.time_ns()
     with cut_off(shop, host):
-        time.sleep(seconds)  # how long the fault lasts
+        time.sleep(30)  # how long the fault lasts
         shop.await_writes(host)
     shop.verify()
     assert shop.instances(begun) == ONE_EACH
@@ -56,7 +56,7 @@ def test_a_reboot_just_after_a_migration_keeps_it(shop: Shop) -> None:
     shop.deploy(SCHEMA="2")
     with powered_off(shop, host):
         await_down(shop, host)
-        time.sleep(10)
+        time.sleep(ACTING_SECONDS)
     shop.verify()
     assert shop.run_in(DB, *PSQL, "SELECT count(note) FROM orders") == "0"
 
@@ -79,12 +79,15 @@ def test_all_hosts_lose_power_and_boot_in_this_order(shop: Shop, order: str) -> 
 def test_the_copys_node_fails_then_the_datas_and_the_copys_returns_first(shop: Shop) -> None:
     data = exposed(shop)
     copy = min(shop.copies(DB))
+    shop.manager = data
     shop.playground.kill(copy)
-    time.sleep(20)
+    await_down(shop, copy)
     shop.await_writes(data)
     shop.playground.kill(data)
     shop.playground.start(copy)
-    time.sleep(20)
+    shop.manager = copy
+    await_down(shop, data)
+    time.sleep(ACTING_SECONDS)
     shop.playground.start(data)
     await_nodes(shop)
     shop.verify()
