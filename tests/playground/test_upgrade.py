@@ -1,11 +1,11 @@
-"""A cluster that an earlier release made and filled is upgraded host by host, under traffic."""
+"""The story of an upgrade.
 
-import json
+A cluster that an earlier release made and filled is upgraded host by host, under traffic, from each release.
+The test with `operator` goes on where that needs workers: a replicated volume, and `shoal upgrade` itself.
+"""
+
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from unittest import mock
 
@@ -13,34 +13,24 @@ import pytest
 
 from shoal.cli.main import main
 from shoal.tools.upgrade.machine import Checked
-from tests.guarantees.hosts import daemon_pid, manager_pid
-from tests.support import released_state
+from tests.support import released_state, ssh
+from tests.support.autolock import locked_on_disk
 from tests.support.cluster import Cluster, Json, eventually
 from tests.support.haproxy import path_with_haproxy
-from tests.support.released_state import PAGE, PORT, SITE
+from tests.support.leader import leader
 from tests.support.releases import FIRST, RELEASES, SECOND, THIRD, VERSIONS, MixedCluster, released_playground
-from tests.support.shoal_command import shoal
+from tests.support.shoal_command import attempt, shoal
+from tests.support.upgrade_checks import MANAGERS, containers, images, processes, state, tasks, traffic, write
+from tests.support.upgrade_command import Operator
+from worker.replicated_volumes import disk
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(900)]
 
-MANAGERS = ("host1", "host2", "host3")
-_TRAFFIC = """
-import json, select, sys, time, urllib.request
-page, site, *urls = sys.argv[1:]
-opener, answered, failed = urllib.request.build_opener(urllib.request.ProxyHandler({})), 0, []
-while not select.select([sys.stdin], [], [], 0.1)[0]:
-    for url in urls:
-        try:
-            request = urllib.request.Request(url, headers={"Host": site})
-            said = opener.open(request, timeout=60).read().decode()
-        except Exception as error:
-            said = repr(error)
-        if said == page:
-            answered += 1
-        else:
-            failed.append(f"{time.strftime('%X')} {url}: {said}")
-print(json.dumps([answered, failed]))
-"""
+COUNT = (
+    "trap exit TERM; touch /data/log; n=$(wc -l </data/log); "
+    "while :; do n=$((n+1)); echo $n >>/data/log; sleep 0.1; done"
+)
+MOUNT = "type=volume,source=numbers,target=/data,volume-driver=shoal,volume-opt=every=5s"
 
 
 @pytest.fixture(params=RELEASES)
@@ -52,93 +42,6 @@ def old(request: pytest.FixtureRequest, archive: Path) -> Iterator[MixedCluster]
     ):
         cluster.load(archive)
         yield cluster
-
-
-@contextmanager
-def traffic(cluster: MixedCluster) -> Iterator[None]:
-    """Ask every host's published port and HTTP ingress all the while; no request may fail."""
-    ports = (PORT,) if cluster.release == FIRST else (PORT, 80)
-    urls = [f"http://{cluster.address(host)}:{port}/" for host in cluster.hosts for port in ports]
-    for url in urls:
-        ask = ("curl", "-fsS", "-m", "3", "-H", f"Host: {SITE}", url)
-        eventually(f"{url} answers", lambda ask=ask: cluster.from_client(*ask).stdout == PAGE)
-    command = [sys.executable, "-c", _TRAFFIC, PAGE, SITE, *urls]
-    with cluster.playground.popen("client", command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
-        yield
-        answered, failed = json.loads(client.communicate("")[0])
-    assert failed == []
-    assert answered >= len(urls)
-
-
-def processes(cluster: Cluster) -> dict[str, tuple[int, int]]:
-    """Return the processes of shoald and of the manager, by host."""
-    return {host: (daemon_pid(cluster, host), manager_pid(cluster, host)) for host in cluster.hosts}
-
-
-def containers(cluster: Cluster) -> dict[str, tuple[str, int]]:
-    """Return the start and the process of each running container, by its name."""
-    found = {}
-    for host in cluster.hosts:
-        api = cluster.client(host).api
-        for each in api.containers():
-            state = api.inspect_container(each["Id"])["State"]
-            found[each["Names"][0]] = state["StartedAt"], state["Pid"]
-    return found
-
-
-def state(cluster: Cluster, host: str = "host1") -> Json:
-    """Return what users have stored, in a version of the API that all releases speak."""
-
-    def get(path: str) -> Json:
-        return eventually(
-            path, lambda: (said := cluster.curl(host, "GET", f"/v1.50{path}"))[0] == 200 and said
-        )[1]
-
-    swarm, services = get("/swarm"), {each["ID"]: each["Spec"] for each in get("/services")}
-    for spec in services.values():
-        spec["TaskTemplate"].setdefault("Placement", {})  # the first release did not show an empty one
-    return {
-        "cluster": [swarm["ID"], swarm["JoinTokens"], swarm["TLSInfo"]],
-        "services": services,
-        **{kind: {each["ID"]: each["Spec"] for each in get(f"/{kind}")} for kind in ("secrets", "configs")},
-        "networks": {
-            each["Id"]: [each["Name"], each["Labels"]]
-            for each in get("/networks")
-            if each["Scope"] == "swarm"
-        },
-    }
-
-
-def images(cluster: Cluster) -> dict[str, set[str]]:
-    return {host: {each["Id"] for each in cluster.client(host).api.images()} for host in cluster.hosts}
-
-
-def tasks(cluster: Cluster) -> dict[str, str]:
-    return {task["ID"]: task["DesiredState"] for task in cluster.client().api.tasks()}
-
-
-def write(cluster: Cluster, host: str, text: str) -> None:
-    """Change a service by way of a host, and see that every manager has applied the change."""
-    words = ("service", "update", "--detach", "--no-resolve-image", "--label-add", f"step={text}", "idle")
-    eventually("a write is taken", lambda: cluster.attempt(*words, host=host).returncode == 0, 120)
-    for manager in MANAGERS:
-        assert cluster.inspect("service", "idle", manager)["Spec"]["Labels"]["step"] == text
-
-    def applied() -> list[int]:
-        return [
-            each["AppliedIndex"] for each in cluster.curl(host, "GET", "/shoal/cluster/health")[1]["Managers"]
-        ]
-
-    newest = max(applied())
-    eventually("all managers have applied it", lambda: min(applied()) >= newest)
-
-
-def leader(cluster: Cluster) -> str:
-    def leading() -> str:
-        nodes = cluster.nodes()
-        return next((name for name in MANAGERS if nodes[name]["ManagerStatus"].get("Leader")), "")
-
-    return eventually("there is a leader", leading)
 
 
 def typed(cluster: Cluster, capfd: pytest.CaptureFixture[str], *words: str) -> tuple[object, str]:
@@ -206,7 +109,7 @@ def test_an_upgrade_from_a_release(
         assert processes(old) | {host: others[host]} == others
 
     with traffic(old):
-        last = leader(old)
+        last = leader(old, "host1")
         for host in (*(each for each in MANAGERS if each != last), last):
             restart(old.upgrade, host)
         for service in ("nonsense", "examples"):  # labels that an update leaves alone are not judged
@@ -214,7 +117,7 @@ def test_an_upgrade_from_a_release(
             old.update(service, "--label-rm", "note")
         if old.release != FIRST:
             check_way_back(old, capfd, tmp_path)
-        follower = next(each for each in MANAGERS if each != leader(old))
+        follower = next(each for each in MANAGERS if each != leader(old, "host1"))
         restart(old.downgrade, follower)
         restart(old.upgrade, follower)
         assert typed(old, capfd, "cluster", "finalize", "--allow-privileges")[0] == 0
@@ -243,3 +146,183 @@ def test_an_upgrade_from_a_release(
     passphrase = ("--passphrase-file", str(backup.with_suffix(".pass")))
     shoal(old, *restore, *passphrase, str(backup))
     assert state(old) == stored
+
+
+@pytest.fixture
+def operator(archive: Path, tmp_path: Path) -> Iterator[Operator]:
+    """At a manager with two workers, of the first release that has replicated volumes."""
+    if disk.lacking():
+        pytest.skip("no disk images here")
+    if ssh.server() is None:
+        pytest.skip("there is no sshd to log in by: setup/tests unpacks one")
+    with released_playground(SECOND, managers=1) as cluster:
+        cluster.load(archive)
+        shell = ssh.SecureShell(cluster.playground, tmp_path)
+        try:
+            yield Operator(cluster, tmp_path, shell)
+        finally:
+            shell.stop()
+
+
+def status_of_numbers(cluster: Cluster) -> Json:
+    return cluster.inspect("volume", "numbers").get("Status") or {}
+
+
+def await_copy(cluster: Cluster, host: str) -> None:
+    eventually(
+        "it has a copy", lambda: status_of_numbers(cluster).get(f"copy on {host}", "").endswith(" old")
+    )
+
+
+def counter(cluster: Cluster) -> Json:
+    return cluster.running("counter", 1)[0]
+
+
+def move(cluster: Cluster) -> Json:
+    """Drain the counter's node; the next task has every number, and that node a copy again."""
+    task = counter(cluster)
+    count, host = len(cluster.enter(task, "cat /data/log").split()), cluster.host_of(task)
+    cluster.docker("node", "update", "--availability", "drain", host)
+    task = cluster.replaced("counter", task)
+    numbers = [int(each) for each in cluster.enter(task, "cat /data/log").split()]
+    assert numbers == list(range(1, len(numbers) + 1))
+    assert len(numbers) > count
+    cluster.docker("node", "update", "--availability", "active", host)
+    await_copy(cluster, host)
+    return task
+
+
+def fenced(cluster: Cluster, host: str) -> bool:
+    return bool(cluster.playground.run(host, ["sh", "-c", "ls /run/shoal/watchdog/kill-*"]).stdout)
+
+
+def move_between_old_and_new_nodes_and_go_back(operator: Operator) -> None:
+    cluster = operator.cluster
+    here = ("--constraint", "node.hostname!=host1")
+    (task,) = cluster.run("counter", *here, "--mount", MOUNT, "--", "sh", "-c", COUNT)
+    first = cluster.host_of(task)
+    second = "host2" if first == "host3" else "host3"
+    await_copy(cluster, second)
+    assert cluster.curl("host1", "GET", "/shoal/volumes")[0] == 404, "it is the older release"
+    cluster.upgrade(second)
+    move(cluster)  # from old to new, under an old leader
+    cluster.upgrade("host1")
+    task = move(cluster)  # from new to old, under a new one
+    cluster.upgrade(first)
+    assert counter(cluster)["ID"] == task["ID"]
+
+    task = move(cluster)  # both folders get a record, which the older release will not keep
+    eventually("the task is fenced", lambda: fenced(cluster, second))
+    for host in (first, second, "host1"):
+        cluster.downgrade(host)
+    eventually("the watchdog's orders are withdrawn", lambda: not fenced(cluster, second))
+    assert counter(cluster)["ID"] == task["ID"]
+    move(cluster)
+    move(cluster)
+
+
+def upgrade_every_machine_in_turn_while_containers_run(operator: Operator) -> None:
+    cluster = operator.cluster
+    cluster.docker("node", "promote", "host2")
+    cluster.wait_ready(2)
+    before = {task["ID"] for task in (*cluster.run("web", replicas=3), counter(cluster))}
+    eventually("all are well", lambda: operator.upgrade("new", "--dry-run")[1].count(" well\n") == 3, 90)
+    status, said = operator.upgrade("new", "--dry-run")
+    assert (status, operator.installed()) == (0, [])
+    order = [line.split()[0] for line in said.splitlines()[1:4]]
+    assert "In the way" not in said
+    assert order[0] == "host3", "the worker comes first"
+    status, said = operator.upgrade("new")
+    assert status == 0, said
+    assert operator.installed() == [f"{name} new" for name in order]
+    assert said.splitlines()[-2] == f"upgraded: {', '.join(order)}"
+    assert "shoal cluster finalize" in said.splitlines()[-1]
+    assert {task["ID"] for task in (*cluster.running("web", 3), counter(cluster))} == before
+    eventually("the task is fenced again", lambda: fenced(cluster, cluster.host_of(counter(cluster))))
+
+
+def finalize_and_move_into_an_image(operator: Operator) -> None:
+    cluster = operator.cluster
+    eventually("it is final", lambda: cluster.curl("host1", "POST", "/shoal/cluster/finalize")[0] == 200)
+    move(cluster)
+
+    def volume() -> Json:
+        return cluster.curl("host1", "GET", "/shoal/volumes/numbers")[1]
+
+    eventually("it is in an image", lambda: volume()["Storage"] == "image")
+    assert not volume()["Failovers"]
+    assert not volume()["SetAside"]
+
+
+def check_that_it_stops_at_a_machine_that_is_not_well(operator: Operator) -> None:
+    status, said = operator.upgrade("broken", "host2 host3")
+    assert status == 1
+    assert "the upgrade has stopped at host2: shoald does not start\n  not upgraded: host2" in said
+    assert operator.installed() == ["host3 broken", "host2 broken"]
+    operator.cluster.playground.stop_daemon("host3")
+    status, said = operator.upgrade("new", "host3")
+    operator.cluster.playground.restart_daemon("host3")
+    assert status == 1
+    assert "nothing was upgraded: node host3 is" in said
+    assert operator.installed() == []
+
+
+def check_that_refused_settings_stop_it_before_any_change(operator: Operator) -> None:
+    settings = '{"hosts": ["tcp://0.0.0.0:2376"], "tls": true}'
+    run = operator.cluster.playground.run
+    assert (
+        run(
+            "host2", ["sh", "-c", f"mkdir -p /etc/shoal; echo '{settings}' >/etc/shoal/daemon.json"]
+        ).returncode
+        == 0
+    )
+    status, said = operator.upgrade("new", "host2 host3")
+    run("host2", ["rm", "/etc/shoal/daemon.json"])
+    assert (status, operator.installed()) == (1, [])
+    assert "nothing was upgraded: host2: shoald: /etc/shoal/daemon.json" in said
+    assert "--tlsverify" in said
+
+
+def check_that_a_locked_manager_gets_the_key(operator: Operator) -> None:
+    cluster = operator.cluster
+    cluster.docker("swarm", "update", "--autolock=true")
+    eventually("host2 is locked on disk", lambda: locked_on_disk(cluster, "host2"))
+    status, said = operator.upgrade("new", "host2")
+    cluster.docker("swarm", "update", "--autolock=false")
+    assert (status, operator.installed()) == (0, ["host2 new"]), said
+
+
+def test_the_command_upgrades_a_release_whose_replicated_volume_stays_whole(operator: Operator) -> None:
+    move_between_old_and_new_nodes_and_go_back(operator)
+    upgrade_every_machine_in_turn_while_containers_run(operator)
+    finalize_and_move_into_an_image(operator)
+    check_that_it_stops_at_a_machine_that_is_not_well(operator)
+    check_that_refused_settings_stop_it_before_any_change(operator)
+    check_that_a_locked_manager_gets_the_key(operator)
+
+
+@pytest.mark.long
+@pytest.mark.skipif(bool(disk.lacking()), reason="no disk images here")
+def test_a_copy_outlives_the_restore_of_a_release_s_backup_on_its_node(archive: Path, tmp_path: Path) -> None:
+    (secret := tmp_path / "pass").write_text("a long passphrase")
+    backup = ("--passphrase-file", str(secret), str(tmp_path / "backup"))
+    with released_playground(SECOND, hosts=2, managers=1) as cluster:
+        cluster.load(archive)
+        here = ("--constraint", "node.hostname==host2")
+        cluster.run("counter", *here, "--mount", MOUNT, "--", "sh", "-c", COUNT)
+        folder = cluster.playground.host("host1").data / "volumes" / "numbers"
+        await_copy(cluster, "host1")
+        cluster.old_shoal("cluster", "backup", *backup)
+        cluster.upgrade("host1")
+        eventually("the copy is renewed", (folder / "state.json").exists)
+        cluster.playground.kill("host2")
+        shoal(cluster, "cluster", "restore", "--force", "--advertise-addr", cluster.address("host1"), *backup)
+
+        def failed_over() -> bool:
+            done = attempt(cluster, "volume", "failover", "--force", "numbers")
+            assert (folder / "_data" / "log").exists(), "the copy is deleted"
+            return done.returncode == 0
+
+        eventually("the copy takes over", failed_over)
+        assert status_of_numbers(cluster)["content"] == "on host1"
+        assert (folder / "_data" / "log").read_text().startswith("1\n")

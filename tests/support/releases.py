@@ -60,14 +60,18 @@ class MixedCluster(Cluster):
         super().__init__(cluster.playground)
         self.release, self._folder = release, folder
 
+    def upgraded_mark(self, host: str) -> Path:
+        """Return the file whose presence makes a host's daemon start with today's code."""
+        return self._folder / f"upgraded-{host}"
+
     def upgrade(self, host: str) -> None:
         """Restart a host's daemon with today's code."""
-        (self._folder / f"upgraded-{host}").touch()
+        self.upgraded_mark(host).touch()
         self._restart(host)
 
     def downgrade(self, host: str) -> None:
         """Restart a host's daemon with the release's code."""
-        (self._folder / f"upgraded-{host}").unlink()
+        self.upgraded_mark(host).unlink()
         self._restart(host)
 
     def _restart(self, host: str) -> None:

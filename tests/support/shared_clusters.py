@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from shoal.playground.layout import Settings
+from shoal.tools.playground.layout import Settings
 from tests.support.cluster import Cluster, playground, settings_with
 
 
