@@ -21,8 +21,8 @@ def python(module: str, *arguments: str) -> tuple[str, ...]:
 def _find_ours() -> None:
     """Make sure that imports find the packages beside this one, after the standard library's."""
     home = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-    found = importlib.util.find_spec("cluster")
-    if found is None or found.origin != os.path.join(home, "cluster", "__init__.py"):
+    spec = importlib.util.find_spec("cluster")
+    if spec is None or spec.origin != os.path.join(home, "cluster", "__init__.py"):
         others = (at for at, path in enumerate(sys.path) if path.endswith("-packages"))
         sys.path.insert(next(others, len(sys.path)), home)
 

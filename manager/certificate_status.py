@@ -67,10 +67,10 @@ class CertificateStatus(NamedTuple):
 def public_part(secret: Secret | None) -> bytes:
     """Return the first certificate in a secret (PEM); empty if there is none."""
     try:
-        found = _FIRST.search(payload_bytes(secret.spec.data)) if secret is not None else None
+        match = _FIRST.search(payload_bytes(secret.spec.data)) if secret is not None else None
     except (InvalidArgument, ValueError):
         return b""
-    return found[0] if found else b""
+    return match[0] if match else b""
 
 
 @lru_cache(maxsize=4096)
@@ -106,7 +106,7 @@ def statuses(
                 users.setdefault((host, route.tls), set()).add(service.spec.name)
     cluster = view.cluster()
     records = {each.host: each for each in cluster.acme_state.names} if cluster is not None else {}
-    found = []
+    listed = []
     for (host, tls), names in sorted(users.items()):
         secret = acme_secret(host) if tls == ACME else tls
         pem = public_part(view.by_name(Secret, secret))
@@ -122,5 +122,5 @@ def statuses(
                 record = replace(record, reason=reason)
         if misnamed and not record.reason:
             record = replace(record, reason=f"the certificate in secret {secret} is for another name")
-        found.append(CertificateStatus(host, secret, tls == ACME, tuple(sorted(names)), validity, record))
-    return found
+        listed.append(CertificateStatus(host, secret, tls == ACME, tuple(sorted(names)), validity, record))
+    return listed

@@ -132,8 +132,8 @@ def _clear_ambient() -> None:
 
 def _prefixes() -> set[Path]:
     """Where Python and Shoal lie."""
-    found = (sys.prefix, sys.exec_prefix, sys.base_prefix, sys.base_exec_prefix)
-    return {*map(Path, found), Path(__file__).parents[1]}
+    prefixes = (sys.prefix, sys.exec_prefix, sys.base_prefix, sys.base_exec_prefix)
+    return {*map(Path, prefixes), Path(__file__).parents[1]}
 
 
 def _forget_working_directory() -> None:

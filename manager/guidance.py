@@ -29,8 +29,8 @@ def no_leader(
     lost = sorted(set(members) - set(reachable), key=lambda id: names.get(id, id))
     up = len(members) - len(lost)
     if not lost or up >= needed:
-        found = f"{up} of {len(members)} managers can be reached from here"
-        return f"{NO_LEADER} {found}, so an election is under way."
+        reach = f"{up} of {len(members)} managers can be reached from here"
+        return f"{NO_LEADER} {reach}, so an election is under way."
     listed = ", ".join(f"{names.get(id) or id} ({members[id]})" for id in lost)
     hosts = _hosts(needed - up, len(lost))
     return (

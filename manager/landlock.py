@@ -48,8 +48,8 @@ class _PathBeneathAttr(ctypes.Structure):
 
 def version() -> int:
     """Return the version of the kernel's Landlock; 0 without."""
-    found = libc.syscall(_SYS_CREATE_RULESET, None, ctypes.c_size_t(0), _CREATE_RULESET_VERSION)
-    return max(0, int(found))
+    abi = libc.syscall(_SYS_CREATE_RULESET, None, ctypes.c_size_t(0), _CREATE_RULESET_VERSION)
+    return max(0, int(abi))
 
 
 def ruleset(writable: Iterable[Path], readable: Iterable[Path]) -> int | None:
@@ -59,11 +59,11 @@ def ruleset(writable: Iterable[Path], readable: Iterable[Path]) -> int | None:
     Raises:
         OSError: a directory can't be opened, or the kernel refuses the rules.
     """
-    found = version()
-    if found == 0:
+    abi = version()
+    if abi == 0:
         return None
-    handled = _ALL_RIGHTS[max(since for since in _ALL_RIGHTS if since <= found)] - 1
-    scoped = _SCOPE_ABSTRACT_SOCKETS | _SCOPE_SIGNALS if found >= _SCOPES_SINCE else 0
+    handled = _ALL_RIGHTS[max(since for since in _ALL_RIGHTS if since <= abi)] - 1
+    scoped = _SCOPE_ABSTRACT_SOCKETS | _SCOPE_SIGNALS if abi >= _SCOPES_SINCE else 0
     attributes = _RulesetAttr(handled, 0, scoped)
     # An older kernel takes a longer struct if what it does not know is zero.
     rules = check(

@@ -299,8 +299,8 @@ class Manager(Core):
         view = self.store.view()
         names = {node.id: node.description.hostname for node in view.all(Node)}
         asked = await ask_all(others, names, self._identity)
-        found = [self.health(), *(replace(each, too_old=unreadable_by(view, each.id)) for each in asked)]
-        return judge(self.node_id, status.members, found, self.clock.now())
+        managers = [self.health(), *(replace(each, too_old=unreadable_by(view, each.id)) for each in asked)]
+        return judge(self.node_id, status.members, managers, self.clock.now())
 
     # --- asking the leader ------------------------------------------------------------------------------
 

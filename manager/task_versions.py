@@ -34,10 +34,10 @@ def dirty(service: Service, task: Task, node: Node | None) -> bool:
     if _at_a_glance(task.spec) != _at_a_glance(wanted):
         return True
     if task.spec != wanted:
-        made_of, asked = task_with_defaults(task.spec), task_with_defaults(wanted)
-        if made_of != msgspec.structs.replace(asked, placement=made_of.placement):
+        has, asked = task_with_defaults(task.spec), task_with_defaults(wanted)
+        if has != msgspec.structs.replace(asked, placement=has.placement):
             return True
-        if made_of.placement != asked.placement and (node is None or unfit(wanted, node)):
+        if has.placement != asked.placement and (node is None or unfit(wanted, node)):
             return True
     if container_settings(task.service_labels) != container_settings(service.spec.labels):
         return True

@@ -53,8 +53,8 @@ def _speller(type_: inspect.Type) -> _Speller | None:
         case inspect.Metadata() if type_ == inspect.type_info(AnyCase):
             return _lower
         case inspect.UnionType():
-            found = [speller for each in type_.types if (speller := _speller(each)) is not None]
-            return _in_turn(found) if len(found) > 1 else found[0] if found else None
+            spellers = [speller for each in type_.types if (speller := _speller(each)) is not None]
+            return _in_turn(spellers) if len(spellers) > 1 else spellers[0] if spellers else None
     return None
 
 
@@ -62,11 +62,11 @@ def _lower(value: Any) -> Any:
     return value.lower() if isinstance(value, str) else value
 
 
-def _one_of(words: type[StrEnum]) -> _Speller:
+def _one_of(choices: type[StrEnum]) -> _Speller:
     def spell(value: Any) -> Any:
         word = _lower(value)
-        if isinstance(word, str) and word not in words.__members__.values():
-            raise InvalidArgument(f'invalid {words.__name__}: "{value}" (there are {", ".join(words)})')
+        if isinstance(word, str) and word not in choices.__members__.values():
+            raise InvalidArgument(f'invalid {choices.__name__}: "{value}" (there are {", ".join(choices)})')
         return word
 
     return spell
@@ -102,16 +102,16 @@ def _object(cls: type[msgspec.Struct]) -> _Speller:
         right, folded = _names(cls)  # not before there is a value: types may contain themselves
         result: dict[str, Any] = {}
         for key, item in value.items():
-            if (found := right.get(key)) is None:
+            if (entry := right.get(key)) is None:
                 if key == UNKNOWN_FIELDS:
                     continue  # ours, not a user's to set
-                found = folded.get(key.lower())
-                if found is None:
+                entry = folded.get(key.lower())
+                if entry is None:
                     result[key] = item
                     continue
-                if found[0] in value:
+                if entry[0] in value:
                     continue
-            name, speller = found
+            name, speller = entry
             result[name] = item if speller is None else speller(item)
         return result
 
@@ -127,6 +127,6 @@ def _names(cls: type[msgspec.Struct]) -> tuple[_Names, _Names]:
     info = inspect.type_info(cls)
     assert isinstance(info, inspect.StructType)
     right = {field.encode_name: (field.encode_name, _speller(field.type)) for field in info.fields}
-    folded = {name.lower(): found for name, found in right.items()}
+    folded = {name.lower(): entry for name, entry in right.items()}
     right.pop(UNKNOWN_FIELDS, None)
     return right, folded

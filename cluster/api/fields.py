@@ -68,12 +68,12 @@ class Fields:
 
     def check(self, value: Any, version: Version | None, path: str = "") -> list[str]:
         """Return the warnings for an object or a list of objects. Raises InvalidArgument."""
-        found: list[str] = []
+        warnings: list[str] = []
         for each in value if isinstance(value, list) else (value,):
             for given, item in each.items() if isinstance(each, dict) else ():
                 if item and given not in self._plain:
-                    found += self._check_field(given, item, version, path)
-        return found
+                    warnings += self._check_field(given, item, version, path)
+        return warnings
 
     def _check_field(self, given: str, value: Any, version: Version | None, path: str) -> list[str]:
         name = self.name_of(given)
@@ -129,7 +129,7 @@ class Operation(NamedTuple):
         """
         fields = body if isinstance(body, dict) else {}
         known = self.query.entries
-        found = self.query.check(
+        warnings = self.query.check(
             name
             for name, text in query.items()
             if text not in _ZERO_TEXTS
@@ -142,5 +142,5 @@ class Operation(NamedTuple):
                 for name, value in fields.items()
                 if value and not (name in known and name in query and not self.body.name_of(name))
             }
-            found += self.body.check(own, version)
-        return list(dict.fromkeys(found))
+            warnings += self.body.check(own, version)
+        return list(dict.fromkeys(warnings))

@@ -28,13 +28,13 @@ class Filters(Mapping[str, tuple[str, ...]]):
         if not text:
             return cls({})
         try:
-            found = msgspec.json.decode(text.encode(), type=_Given | None)
+            decoded = msgspec.json.decode(text.encode(), type=_Given | None)
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
             raise InvalidArgument(f"invalid filters: {error}") from error
-        for name in found or ():
+        for name in decoded or ():
             if name not in known:
                 raise InvalidArgument(f"invalid filter '{name}'")
-        return cls({name: _values(given) for name, given in (found or {}).items()})
+        return cls({name: _values(given) for name, given in (decoded or {}).items()})
 
     def __getitem__(self, name: str) -> tuple[str, ...]:
         return self._values[name]

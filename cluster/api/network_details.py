@@ -27,7 +27,7 @@ def services_json(
     for endpoint in endpoints:
         tasks.setdefault(endpoint.service_id, []).append(endpoint)
 
-    def shown(service: ServiceRecord | None, found: Iterable[EndpointRecord]) -> dict[str, Any]:
+    def shown(service: ServiceRecord | None, endpoints: Iterable[EndpointRecord]) -> dict[str, Any]:
         ports = service.ports if service is not None else ()
         return {
             "VIP": _bare(service.vip) if service is not None and service.vip else "<nil>",
@@ -41,7 +41,7 @@ def services_json(
                     "EndpointIP": _bare(task.address),
                     "Info": {"Host IP": host_of(task.node_id)},
                 }
-                for task in sorted(found, key=lambda task: task.task_name)
+                for task in sorted(endpoints, key=lambda task: task.task_name)
             ],
         }
 

@@ -71,8 +71,8 @@ class Table:
 
     def support(self, name: str) -> Support:
         """Return a name's own entry, else that of its longest listed prefix, else `unknown`."""
-        if (found := self.entries.get(name)) is not None:
-            return found
+        if (entry := self.entries.get(name)) is not None:
+            return entry
         prefixes = [key for key in self.entries if key.endswith("*") and name.startswith(key[:-1])]
         return self.entries[max(prefixes, key=len)] if prefixes else self.unknown
 

@@ -54,9 +54,9 @@ def node_json(node: Node, *, leader: bool = False, reachability: str = "unknown"
 
 
 def _driver_json(driver: CSIDriver) -> Json:
-    found: Json = {"PluginName": driver.name, "NodeID": driver.node_id}
+    shown: Json = {"PluginName": driver.name, "NodeID": driver.node_id}
     if driver.most:
-        found["MaxVolumesPerNode"] = driver.most
+        shown["MaxVolumesPerNode"] = driver.most
     if driver.topology:
-        found["AccessibleTopology"] = {"Segments": dict(driver.topology)}
-    return found
+        shown["AccessibleTopology"] = {"Segments": dict(driver.topology)}
+    return shown

@@ -26,8 +26,8 @@ def tasks_json(tasks: Iterable[Task], network: NetworkOf, service: ServiceOf = _
 
     def described(id: str) -> tuple[Network | None, Json]:
         if id not in networks:
-            found = network(id)
-            networks[id] = found, _attached_network_json(id, found)
+            attached = network(id)
+            networks[id] = attached, _attached_network_json(id, attached)
         return networks[id]
 
     result = []

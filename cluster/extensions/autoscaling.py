@@ -68,15 +68,15 @@ def with_scaled_replicas(spec: ServiceSpec, before: ServiceSpec | None = None) -
 
     0 switches the service off, unless its load may bring it there, too; any other number switches it on.
     """
-    found = scaling(spec)
-    if found is None:
+    settings = scaling(spec)
+    if settings is None:
         return spec
     named = replicas(spec)
     scaled = before is not None and scaling(before) is not None
     present = replicas(before) if before is not None and scaled else named
-    if found.least and 0 in (named, present):
+    if settings.least and 0 in (named, present):
         present = named
-    return with_replicas(spec, found.bounded(present) if present or not found.least else 0)
+    return with_replicas(spec, settings.bounded(present) if present or not settings.least else 0)
 
 
 def replicas(spec: ServiceSpec) -> int:
@@ -95,29 +95,29 @@ def with_replicas(spec: ServiceSpec, tasks: int) -> ServiceSpec:
 
 def _build(spec: ServiceSpec) -> Scaling:
     given = AUTOSCALING.parse(spec.labels, strict=True)
-    found = Scaling(**given)
-    if found.least > found.most:
-        raise InvalidArgument(f"label {MIN}: {found.least} is more than {MAX}, which is {found.most}")
+    settings = Scaling(**given)
+    if settings.least > settings.most:
+        raise InvalidArgument(f"label {MIN}: {settings.least} is more than {MAX}, which is {settings.most}")
     if ("query" in given) != ("target" in given):
         raise InvalidArgument(
             f"labels {PROMETHEUS} and {TARGET} go together: a query, and each task's share of its value"
         )
-    if not (found.cpu or found.memory or found.connections or found.requests or found.query):
+    if not (settings.cpu or settings.memory or settings.connections or settings.requests or settings.query):
         measures = ", ".join((CPU, MEMORY, CONNECTIONS, REQUESTS))
         raise InvalidArgument(f"label {MAX} needs a measure of the load: {measures} or {PROMETHEUS}")
-    if not found.least and not found.query and not _can_be_asked(spec):
+    if not settings.least and not settings.query and not _can_be_asked(spec):
         raise InvalidArgument(
             f"label {MIN}: 0 needs clients that can ask for the first task: publish a port, give the "
             f"service a host name or a network with a virtual address, or use {PROMETHEUS}"
         )
-    if found.requests and not is_routed(spec.labels):
+    if settings.requests and not is_routed(spec.labels):
         raise InvalidArgument(f"label {REQUESTS} goes with {HOST} only, by which requests are counted")
-    if found.memory and not memory_of_task(spec):
+    if settings.memory and not memory_of_task(spec):
         raise InvalidArgument(
             f"label {MEMORY} is a share of the memory that tasks reserve or may use, and they have no such "
             "limit: set one"
         )
-    return found
+    return settings
 
 
 def _can_be_asked(spec: ServiceSpec) -> bool:
@@ -148,15 +148,15 @@ def memory_of_task(spec: ServiceSpec) -> int:
 
 
 def _percent(text: str) -> float:
-    if not (found := whole(text.strip().removesuffix("%").rstrip(), 10_000)):
+    if not (percent := whole(text.strip().removesuffix("%").rstrip(), 10_000)):
         raise InvalidArgument(f"write a share such as 70%, not {text!r}")
-    return found / 100
+    return percent / 100
 
 
 def _positive(text: str) -> float:
     with suppress(ValueError):
-        if 0 < (found := float(text.strip())) < float("inf"):
-            return found
+        if 0 < (number := float(text.strip())) < float("inf"):
+            return number
     raise InvalidArgument(f"write a number above 0, not {text!r}")
 
 

@@ -20,14 +20,14 @@ def _paths(text: str) -> tuple[str, ...]:
 
 def _command(text: str) -> tuple[str, ...]:
     try:
-        words = tuple(shlex.split(text))
+        arguments = tuple(shlex.split(text))
     except ValueError as error:
         raise InvalidArgument(f"the command can't be read: {error}") from error
-    if not words or not words[0] or words[0].startswith(("[", "{")) or "\0" in text:
+    if not arguments or not arguments[0] or arguments[0].startswith(("[", "{")) or "\0" in text:
         raise InvalidArgument("write one command as text, such as: pg_dumpall -U postgres")
-    if operator := next((each for each in words if each in ("|", "||", "&&", ">", "<")), ""):
+    if operator := next((each for each in arguments if each in ("|", "||", "&&", ">", "<")), ""):
         raise InvalidArgument(f"no shell reads the {operator} in this command: write sh -c 'COMMAND'")
-    return words
+    return arguments
 
 
 def excludes(spec: ServiceSpec, mount: Mount) -> bool:

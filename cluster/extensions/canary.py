@@ -52,8 +52,8 @@ def _canary(text: str) -> str:
 
 def _errors(text: str) -> float:
     with suppress(InvalidArgument):
-        if (found := share(text)).percent and found.number < 100:
-            return found.number / 100
+        if (limit := share(text)).percent and limit.number < 100:
+            return limit.number / 100
     raise InvalidArgument(f"write a share of requests, as 5%, not {text!r}")
 
 

@@ -139,10 +139,10 @@ def _gpus(text: str) -> tuple[str, ...]:
     if (count := whole(text, _MAX_GPUS)) is not None:
         return tuple(map(str, range(count)))
     key, _, names = text.partition("=")
-    found = tuple(name.strip() for name in names.split(","))
-    if key.strip().lower() != "device" or not all(map(_GPU.fullmatch, found)):
+    gpus = tuple(name.strip() for name in names.split(","))
+    if key.strip().lower() != "device" or not all(map(_GPU.fullmatch, gpus)):
         raise InvalidArgument(f"{text!r} names no GPUs: write all, a number, or device=0,1")
-    return found
+    return gpus
 
 
 def _option(

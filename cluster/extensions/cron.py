@@ -53,10 +53,10 @@ class Schedule(NamedTuple):
 
     def latest(self, now: int) -> int:
         """Return the last time up to `now`, in ns of the Unix clock."""
-        found = next(time for time in self._from(now + SECOND, back=True) if time <= now)
-        while (later := self.following(found)) <= now:
-            found = later
-        return found
+        last = next(time for time in self._from(now + SECOND, back=True) if time <= now)
+        while (later := self.following(last)) <= now:
+            last = later
+        return last
 
     def _from(self, now: int, *, back: bool) -> Iterator[int]:
         moment = datetime.fromtimestamp(now // SECOND, self.zone)
@@ -80,12 +80,12 @@ def _build(labels: Mapping[str, str]) -> Schedule:
 @lru_cache(1000)
 def in_zone(times: str, zone: str) -> Schedule:
     """Return the schedule of a cron expression in a time zone. Raises InvalidArgument."""
-    found = Schedule(_TIMES.parse(times), _ZONE.parse(zone))
+    schedule = Schedule(_TIMES.parse(times), _ZONE.parse(zone))
     try:
-        found.following(_RECENTLY)
+        schedule.following(_RECENTLY)
     except StopIteration as error:
         raise InvalidArgument(f"label {LABEL}: the clocks of {zone} always skip {times!r}") from error
-    return found
+    return schedule
 
 
 def _zone(text: str) -> tzinfo:

@@ -29,10 +29,10 @@ class Dependency(NamedTuple):
     """Else a service that is missing, or will not get there, holds nothing up."""
 
     def __str__(self) -> str:
-        words = [self.name, self.condition]
-        words += ["restart=true"] if self.restart else []
-        words += [] if self.required else ["required=false"]
-        return ":".join(words)
+        parts = [self.name, self.condition]
+        parts += ["restart=true"] if self.restart else []
+        parts += [] if self.required else ["required=false"]
+        return ":".join(parts)
 
 
 def depends_on(labels: Labels) -> tuple[Dependency, ...]:
@@ -42,10 +42,10 @@ def depends_on(labels: Labels) -> tuple[Dependency, ...]:
 
 def read(text: str) -> tuple[Dependency, ...]:
     """Parse dependencies with commas between them. Raises InvalidArgument."""
-    found = tuple(_read(part.strip()) for part in text.split(",") if part.strip())
-    if twice := [name for name, count in Counter(each.name for each in found).items() if count > 1]:
+    dependencies = tuple(_read(part.strip()) for part in text.split(",") if part.strip())
+    if twice := [name for name, count in Counter(each.name for each in dependencies).items() if count > 1]:
         raise InvalidArgument(f"it names {min(twice)} twice")
-    return found
+    return dependencies
 
 
 def label(dependencies: Iterable[Dependency]) -> dict[str, str]:
@@ -62,23 +62,23 @@ def whole_name(spec: ServiceSpec, name: str) -> str:
 
 def dependency(text: str) -> Dependency:
     """Parse one dependency, `NAME` or `NAME:CONDITION`. Raises InvalidArgument."""
-    if len(found := read(text)) != 1:
+    if len(dependencies := read(text)) != 1:
         raise InvalidArgument(f"{text!r} is not one service: write NAME or NAME:{HEALTHY}")
-    return found[0]
+    return dependencies[0]
 
 
 def _read(part: str) -> Dependency:
-    name, *words = (word.strip() for word in part.split(":"))
-    found = Dependency(name)
-    for word in words:
+    name, *settings = (word.strip() for word in part.split(":"))
+    parsed = Dependency(name)
+    for word in settings:
         key, _, value = word.partition("=")
         truth = yes_or_no(value)
         if word in CONDITIONS:
-            found = found._replace(condition=word)
+            parsed = parsed._replace(condition=word)
         elif key == "restart" and truth is not None:
-            found = found._replace(restart=truth)
+            parsed = parsed._replace(restart=truth)
         elif key == "required" and truth is not None:
-            found = found._replace(required=truth)
+            parsed = parsed._replace(required=truth)
         else:
             raise InvalidArgument(
                 f"{word!r} in {part!r} is no condition: write {', '.join(CONDITIONS)}, "
@@ -86,11 +86,11 @@ def _read(part: str) -> Dependency:
             )
     if not name:
         raise InvalidArgument(f"{part!r} names no service: write NAME:{HEALTHY}")
-    return found
+    return parsed
 
 
-def _doubt(found: tuple[Dependency, ...]) -> str:
-    odd = next((each.name for each in found if len(each.name.split()) > 1), "")
+def _doubt(dependencies: tuple[Dependency, ...]) -> str:
+    odd = next((each.name for each in dependencies if len(each.name.split()) > 1), "")
     return odd and f"no service can be named {odd!r}: did you mean {','.join(odd.split())}?"
 
 

@@ -247,17 +247,17 @@ def with_hosts(spec: ServiceSpec, hosts: Mapping[str, Sequence[str]]) -> dict[st
     """Return a service's labels with these host names for each route, by its name. A route without any goes,
     and if that is the first, the next takes its place. Each keeps the options that it had."""
     labels = spec.labels or {}
-    found = {label: text for label, text in labels.items() if not label.startswith(PREFIX)}
+    changed = {label: text for label, text in labels.items() if not label.startswith(PREFIX)}
     kept = [route for route in http_routes(spec) if hosts[route.name]]
     for route in kept:
         name = "" if route is kept[0] else route.name
         for option in HTTP.options:
             if (label := _source(labels, route.name, option.label)) in labels:
-                found[_label(name, option.label)] = labels[label]
-            elif option.label in found and option.label not in _NOT_INHERITED:
-                found[_label(name, option.label)] = HTTP1 if option.label == PROTOCOL else OFF
-        found |= {_label(name, HOST): ",".join(hosts[route.name]), _label(name, PORT): str(route.port)}
-    return found
+                changed[_label(name, option.label)] = labels[label]
+            elif option.label in changed and option.label not in _NOT_INHERITED:
+                changed[_label(name, option.label)] = HTTP1 if option.label == PROTOCOL else OFF
+        changed |= {_label(name, HOST): ",".join(hosts[route.name]), _label(name, PORT): str(route.port)}
+    return changed
 
 
 def overlap(one: HttpRoute, other: HttpRoute) -> str:
@@ -268,13 +268,13 @@ def overlap(one: HttpRoute, other: HttpRoute) -> str:
 
 
 def _host(text: str) -> str:
-    found = text.strip().lower().removesuffix(".")
-    if len(found) > _MAX_CHARACTERS or _HOST.fullmatch(found) is None:
+    host = text.strip().lower().removesuffix(".")
+    if len(host) > _MAX_CHARACTERS or _HOST.fullmatch(host) is None:
         raise InvalidArgument(
             f"{text.strip()!r} is no host name: write shop.example.org or *.example.org, "
             "with letters beyond a to z as xn--…"
         )
-    return found
+    return host
 
 
 def _hosts(text: str) -> tuple[str, ...]:
@@ -284,10 +284,10 @@ def _hosts(text: str) -> tuple[str, ...]:
 
 
 def _path(text: str) -> str:
-    found = text.strip().rstrip("/") + "/"
-    if not text.strip() or len(found) > _MAX_REQUEST or _PATH.fullmatch(text.strip()) is None:
+    path = text.strip().rstrip("/") + "/"
+    if not text.strip() or len(path) > _MAX_REQUEST or _PATH.fullmatch(text.strip()) is None:
         raise InvalidArgument(f"write the beginning of a path, such as /api, not {text[:80]!r}")
-    return found
+    return path
 
 
 def never_matches(path: str) -> str:
@@ -308,8 +308,8 @@ def _redirect(text: str) -> Redirect | None:
         return None
     if "?" in text or "#" in text:
         raise InvalidArgument(f"leave ? and # out of {text[:80]!r}: a redirect keeps the request's own query")
-    found = _TARGET.fullmatch(text.strip()) if len(text) <= _MAX_TARGET else None
-    scheme, host, port, path = found.groups("") if found else ("", "", "", "")
+    match = _TARGET.fullmatch(text.strip()) if len(text) <= _MAX_TARGET else None
+    scheme, host, port, path = match.groups("") if match else ("", "", "", "")
     if not (host or (path and not scheme and not port)) or "*" in host or int(port or 0) > 65535:
         raise InvalidArgument(f"write example.org, https://example.org/new or /new, not {text[:80]!r}")
     if path and not path.endswith("/"):
@@ -333,29 +333,29 @@ def _subnet(text: str) -> str:
 
 
 def _allow(text: str) -> tuple[str, ...]:
-    found = () if _is_off(text) else tuple(dict.fromkeys(map(_subnet, text.split(","))))
-    if len(found) > _MAX_ALLOWED:
-        raise InvalidArgument(f"{len(found)} addresses are too many: there may be {_MAX_ALLOWED}")
-    return found
+    subnets = () if _is_off(text) else tuple(dict.fromkeys(map(_subnet, text.split(","))))
+    if len(subnets) > _MAX_ALLOWED:
+        raise InvalidArgument(f"{len(subnets)} addresses are too many: there may be {_MAX_ALLOWED}")
+    return subnets
 
 
 def _max_body(text: str) -> int:
     if _is_off(text):
         return 0
-    if not 0 < (found := size(text.strip())) < 1 << 62:
+    if not 0 < (limit := size(text.strip())) < 1 << 62:
         raise InvalidArgument(f"write a size such as 10m, or {OFF}, not {text[:80]!r}")
-    return found
+    return limit
 
 
 def _rate(text: str) -> tuple[int, int] | None:
     if _is_off(text):
         return None
-    found = _RATE.fullmatch(text.strip().lower())
-    if found is None or not 0 < int(found[1]) <= _MAX_RATE:
+    match = _RATE.fullmatch(text.strip().lower())
+    if match is None or not 0 < int(match[1]) <= _MAX_RATE:
         raise InvalidArgument(
             f"write 1 to {_MAX_RATE} requests as 20/s, 600/m or 1000/h, or {OFF}, not {text[:80]!r}"
         )
-    return int(found[1]), _SECONDS[found[2][0]]
+    return int(match[1]), _SECONDS[match[2][0]]
 
 
 def _doubts(spec: ServiceSpec) -> Iterator[str]:
@@ -377,9 +377,9 @@ def _doubts(spec: ServiceSpec) -> Iterator[str]:
 
 
 def _tls(text: str) -> str:
-    if (found := text.strip()) and _SECRET.fullmatch(found) is None:
+    if (secret := text.strip()) and _SECRET.fullmatch(secret) is None:
         raise InvalidArgument(f"write {ACME}, {OFF} or a secret's name, not {text!r}")
-    return "" if found == OFF else found
+    return "" if secret == OFF else secret
 
 
 HTTP = Extension(

@@ -17,5 +17,5 @@ DISRUPTION_BUDGET = Extension(
 
 def min_running(labels: Labels, replicas: int) -> int:
     """Return how many of so many replicas must keep running; 0 without a budget."""
-    found = _MINIMUM.get(labels)
-    return found.of(replicas) if found is not None else 0
+    minimum = _MINIMUM.get(labels)
+    return minimum.of(replicas) if minimum is not None else 0

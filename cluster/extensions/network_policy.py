@@ -74,23 +74,23 @@ def rules_text(given: Iterable[Rule]) -> str:
 def called(name: str, stack: str, asked_in: str) -> tuple[str, ...]:
     """Return the callers that mean a service, by its whole name and stack, in a rule of the stack
     `asked_in`."""
-    found = [EVERYBODY, *([OF_STACK + stack] if stack else [])]
+    names = [EVERYBODY, *([OF_STACK + stack] if stack else [])]
     if not asked_in:
-        found.append(name)
+        names.append(name)
     elif stack == asked_in and name.startswith(f"{stack}_"):
-        found.append(name.removeprefix(f"{stack}_"))
-    return tuple(found)
+        names.append(name.removeprefix(f"{stack}_"))
+    return tuple(names)
 
 
 def _rule(part: str) -> Rule:
     ports, equals, who = part.partition("=")
-    found = _PORTS.fullmatch(ports.strip())
-    if found is None or not equals:
+    match = _PORTS.fullmatch(ports.strip())
+    if match is None or not equals:
         raise InvalidArgument(
             f"{part[:80]!r} is no rule: write PORT=WHO, such as 5432=api+stack:monitoring, "
             "8000-8099=web or 53/udp=*"
         )
-    first, last = int(found[1]), int(found[2] or found[1])
+    first, last = int(match[1]), int(match[2] or match[1])
     if not 1 <= first <= last <= _LAST_PORT:
         raise InvalidArgument(f"in {part[:80]!r}, ports go upwards from 1 to {_LAST_PORT}")
     callers = tuple(dict.fromkeys(each.strip() for each in who.split("+")))
@@ -100,7 +100,7 @@ def _rule(part: str) -> Rule:
                 f"{caller[:80]!r} in {part[:80]!r} names nobody: write a service's name, "
                 f"{OF_STACK}NAME or {EVERYBODY}, with + between them"
             )
-    return Rule(first, last, Protocol(found[3] or "tcp"), callers)
+    return Rule(first, last, Protocol(match[3] or "tcp"), callers)
 
 
 _ALLOW = Option(

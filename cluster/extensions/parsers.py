@@ -24,26 +24,26 @@ class Share(NamedTuple):
 
 def share(text: str) -> Share:
     """Parse `2` or `80%`."""
-    found = _SHARE.fullmatch(text.strip())
-    if found is None or (found[2] and int(found[1]) > 100):
+    match = _SHARE.fullmatch(text.strip())
+    if match is None or (match[2] and int(match[1]) > 100):
         raise InvalidArgument(f"write a number of tasks, or a share as 80%, not {text!r}")
-    return Share(int(found[1]), bool(found[2]))
+    return Share(int(match[1]), bool(match[2]))
 
 
 def boolean(text: str) -> bool:
     """Parse true or false, in any of their usual spellings."""
-    if (found := yes_or_no(text.strip())) is None:
+    if (answer := yes_or_no(text.strip())) is None:
         raise InvalidArgument(f"write true or false, not {text!r}")
-    return found
+    return answer
 
 
 def number(low: int, high: int) -> Callable[[str], int]:
     """Return a parser of whole numbers from `low` to `high`."""
 
     def parse(text: str) -> int:
-        if (found := whole(text.strip(), high)) is None or found < low:
+        if (number := whole(text.strip(), high)) is None or number < low:
             raise InvalidArgument(f"write a whole number from {low} to {high}, not {text!r}")
-        return found
+        return number
 
     return parse
 
@@ -52,21 +52,21 @@ def time(*, zero: bool = True, limit: int = 0) -> Callable[[str], int]:
     """Return a parser of durations, which it gives in ns. `limit` is the maximum, if there is one."""
 
     def parse(text: str) -> int:
-        if not (found := duration(text.strip())) and not zero:
+        if not (length := duration(text.strip())) and not zero:
             raise InvalidArgument(f"write a time longer than 0, such as 5s, not {text!r}")
-        if limit and found > limit:
+        if limit and length > limit:
             raise InvalidArgument(f"{text!r} is too long: the longest is {duration_text(limit)}")
-        return found
+        return length
 
     return parse
 
 
-def choice(*words: str, any_case: bool = False) -> Callable[[str], str]:
+def choice(*choices: str, any_case: bool = False) -> Callable[[str], str]:
     """Return a parser of one of these words."""
 
     def parse(text: str) -> str:
-        if (word := text.strip().lower() if any_case else text.strip()) not in words:
-            raise InvalidArgument(f"write {' or '.join(filter(None, words))}, not {text!r}")
+        if (word := text.strip().lower() if any_case else text.strip()) not in choices:
+            raise InvalidArgument(f"write {' or '.join(filter(None, choices))}, not {text!r}")
         return word
 
     return parse

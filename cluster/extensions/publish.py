@@ -107,12 +107,12 @@ def _without_effect(spec: ServiceSpec) -> Iterator[str]:
 
 
 def _places(text: str) -> list[str]:
-    found = [place.strip() for place in text.split(",")]
-    if len(found) > _MAX_PLACES or not all(is_interface(place) or _is_subnet(place) for place in found):
+    places = [place.strip() for place in text.split(",")]
+    if len(places) > _MAX_PLACES or not all(is_interface(place) or _is_subnet(place) for place in places):
         raise InvalidArgument(
             f"list at most {_MAX_PLACES} IP addresses, subnets or names of interfaces, not {text!r}"
         )
-    return found
+    return places
 
 
 def _is_subnet(place: str) -> bool:

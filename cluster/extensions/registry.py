@@ -57,8 +57,8 @@ _MAX_WARNINGS, _MAX_SHOWN = 20, 80
 
 def extension_of(label: str) -> Extension | None:
     """Return the extension that owns a label, even if the label is none of its options."""
-    found = _BY_PREFIX.get(".".join(label.split(".", 2)[:2]) + ".")
-    return found if found is not None and found.owns(label) else None
+    extension = _BY_PREFIX.get(".".join(label.split(".", 2)[:2]) + ".")
+    return extension if extension is not None and extension.owns(label) else None
 
 
 def option_of(label: str) -> Option[Any] | None:
@@ -75,8 +75,8 @@ def changed_options(old: Labels, new: Labels) -> list[str]:
 
 def is_carried(label: str) -> bool:
     """Return whether managers or nodes read a label from tasks, so that tasks must carry it."""
-    found = extension_of(label)
-    return found is not None and (found.carried or found.replaces_tasks or label in _ON_NODES)
+    extension = extension_of(label)
+    return extension is not None and (extension.carried or extension.replaces_tasks or label in _ON_NODES)
 
 
 def container_settings(labels: Labels) -> dict[str, str]:
@@ -101,7 +101,7 @@ def faults(spec: ServiceSpec) -> Iterator[Fault]:
 def closest_label(key: str) -> str:
     """Return the label that a mistyped key, without its namespace, probably means; "" if none is close."""
     word = key.strip().lower().replace("_", "-")
-    port = found[0] if (found := PORT_SUFFIX.search(word)) else ""
+    port = match[0] if (match := PORT_SUFFIX.search(word)) else ""
     if (group := _BY_PREFIX.get(f"{NAMESPACE}{word}.")) is not None:
         return group.switch or group.labels[0]
     close = difflib.get_close_matches(word.removesuffix(port), _SPELLINGS, 1, 0.7)

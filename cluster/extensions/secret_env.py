@@ -19,14 +19,14 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*", re.ASCII)
 
 
 def _variables(text: str) -> dict[str, str]:
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for item in text.split(","):
         name, _, secret = (part.strip() for part in item.partition("="))
         if not _NAME.fullmatch(name) or not secret:
             raise InvalidArgument(f"write VARIABLE=SECRET, such as DB_PASSWORD=db, not {item.strip()!r}")
-        if found.setdefault(name, secret) != secret:
+        if variables.setdefault(name, secret) != secret:
             raise InvalidArgument(f"the variable {name} is given twice")
-    return found
+    return variables
 
 
 def secret_variables(labels: Labels, container: ContainerSpec | None) -> dict[str, SecretReference]:

@@ -19,10 +19,10 @@ def acknowledged(options: Options) -> bool:
 
 
 def _count(text: str) -> int:
-    found = whole(text)
-    if found is None:
+    count = whole(text)
+    if count is None:
         raise InvalidArgument(f"{text!r} is no whole number")
-    return found
+    return count
 
 
 _KINDS: dict[str, Callable[[str], object]] = {

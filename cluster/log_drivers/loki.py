@@ -86,7 +86,7 @@ def delivery(options: Options) -> Delivery:
 
 def external_labels(options: Options) -> dict[str, str]:
     """Return the templates of `loki-external-labels` by the label's name. Raises InvalidArgument."""
-    found = {}
+    labels = {}
     for pair in filter(None, options.get("loki-external-labels", "container_name={{.Name}}").split(",")):
         name, separator, template = pair.partition("=")
         if not separator or not _LABEL.fullmatch(name.strip()):
@@ -94,20 +94,20 @@ def external_labels(options: Options) -> dict[str, str]:
                 f"invalid value for loki-external-labels: {pair!r}: write NAME=VALUE, "
                 "with letters, digits and underscores in the name"
             )
-        found[name.strip()] = template
-    return found
+        labels[name.strip()] = template
+    return labels
 
 
 def _number(options: Options, name: str, read: Callable[[str], int | None], default: int) -> int:
     if not (text := options.get(name, "")):
         return default
     try:
-        found = read(text)
+        number = read(text)
     except InvalidArgument as error:
         raise InvalidArgument(f"invalid value for {name}: {error}") from error
-    if found is None or found < 0:
+    if number is None or number < 0:
         raise InvalidArgument(f"invalid value for {name}: {text!r}: it must be a number of at least 0")
-    return found
+    return number
 
 
 def _check(options: Options) -> None:

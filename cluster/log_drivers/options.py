@@ -39,13 +39,15 @@ def log_warnings(name: str, options: Mapping[str, str]) -> list[str]:
     if (driver := log_drivers.DRIVERS.get(name)) is None or driver.files is None:
         return []
     table = option_table(driver)
-    found = table.check(each for each in _asked(options) if table.support(each).verdict is Verdict.WARNED)
+    warnings = table.check(each for each in _asked(options) if table.support(each).verdict is Verdict.WARNED)
     most = options.get("max-size", "")
     if options.get("max-file", "1") not in ("", "1") and (most == "-1" or not (most or driver.files.size)):
-        found.append("log option 'max-file' has no effect unless max-size sets a limit, here or on the node")
+        warnings.append(
+            "log option 'max-file' has no effect unless max-size sets a limit, here or on the node"
+        )
     if (whole(options.get("loki-batch-size", "")) or 0) > MAX_BATCH_SIZE:
-        found.append(f"log option 'loki-batch-size' is lowered to its maximum, {MAX_BATCH_SIZE}")
-    return found + [
+        warnings.append(f"log option 'loki-batch-size' is lowered to its maximum, {MAX_BATCH_SIZE}")
+    return warnings + [
         f"log option {each!r} has no effect: its value is invalid"
         for each in _CACHE
         if options.get(each) and table.support(each) == HONOURED and not _valid_cache(each, options[each])
@@ -55,12 +57,12 @@ def log_warnings(name: str, options: Mapping[str, str]) -> list[str]:
 def file_options(driver: Driver, options: Mapping[str, str]) -> dict[str, str]:
     """Return `max-size`, `max-file` and `compress` of a log's files; `cache-…` stand in for them where the
     files are a copy. An invalid one of those is left out, since stored containers may have it."""
-    found = {
+    local = {
         name.removeprefix("cache-"): options[name]
         for name in _CACHE
         if name not in driver.not_honoured and _valid_cache(name, options.get(name, ""))
     }
-    return found | {name: options[name] for name in ("max-size", "max-file", "compress") if options.get(name)}
+    return local | {name: options[name] for name in ("max-size", "max-file", "compress") if options.get(name)}
 
 
 def _valid_cache(name: str, text: str) -> bool:

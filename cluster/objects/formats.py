@@ -68,5 +68,5 @@ def format_of(description: NodeDescription) -> Format | None:
 
 def release_of(description: NodeDescription) -> str:
     """Return a node's version, with the commit where the number is ambiguous; "" if it is not known yet."""
-    found = format_of(description)
-    return found.release if found is not None and found < Format.THIRD else description.engine.version
+    known = format_of(description)
+    return known.release if known is not None and known < Format.THIRD else description.engine.version

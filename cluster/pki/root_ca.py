@@ -71,10 +71,10 @@ def checked_root(text: str, key: str, now: int) -> tuple[bytes, bytes]:
 
     Raises InvalidArgument for anything that could not be a cluster's root.
     """
-    found = load_all(text.encode())
-    if len(found) != 1:
-        raise InvalidArgument(f"the CA certificate must be exactly one certificate, not {len(found)}")
-    root = found[0]
+    certificates = load_all(text.encode())
+    if len(certificates) != 1:
+        raise InvalidArgument(f"the CA certificate must be exactly one certificate, not {len(certificates)}")
+    root = certificates[0]
     try:
         _check_authority(root, now)
     except _UNREADABLE as error:  # many things are looked at only when they are asked for
@@ -249,9 +249,9 @@ def certificate_usage(*, authority: bool) -> x509.KeyUsage:
 
 
 def _subject_key_identifier(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
-    found = _extension(certificate, x509.SubjectKeyIdentifier)
-    if found is not None:
-        return found
+    identifier = _extension(certificate, x509.SubjectKeyIdentifier)
+    if identifier is not None:
+        return identifier
     public = certificate.public_key()
     return x509.SubjectKeyIdentifier.from_public_key(public)
 

@@ -51,27 +51,27 @@ def identify(
 ) -> None:
     """Load the certificate and key to present to the peer. Raises InvalidArgument, which names the file."""
     chain = certificates(_read(certificate), str(certificate))
-    found = next(_blocks(_KEY, _read(key)), None)
-    if found is None:
+    block = next(_blocks(_KEY, _read(key)), None)
+    if block is None:
         raise InvalidArgument(f"{key}: found no key, expected one in PEM (-----BEGIN PRIVATE KEY-----)")
-    if "ENCRYPTED" in found:
+    if "ENCRYPTED" in block:
         raise InvalidArgument(
             f"{key}: the key has a passphrase: take it off with openssl pkey -in {key} -out NEW-FILE"
         )
     try:
-        load_chain(context, chain.encode(), found.encode())
+        load_chain(context, chain.encode(), block.encode())
     except (ssl.SSLError, ValueError) as error:
         raise InvalidArgument(f"{certificate} and {key} can't be used together: {_why(error)}") from error
 
 
 def certificates(text: str, name: str) -> str:
     """Return only the PEM certificates in the text of a file called `name`. Raises InvalidArgument."""
-    found = list(_blocks(_CERTIFICATE, text))
-    if not found:
+    blocks = list(_blocks(_CERTIFICATE, text))
+    if not blocks:
         raise InvalidArgument(
             f"{name}: found no certificate, expected one in PEM (-----BEGIN CERTIFICATE-----)"
         )
-    return "\n".join(found) + "\n"
+    return "\n".join(blocks) + "\n"
 
 
 def load_chain(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:

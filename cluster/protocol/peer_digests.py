@@ -64,9 +64,9 @@ class PeerDigests:
     def changed(self, node_id: str, before: PeerRecord | None, now: PeerRecord | None) -> None:
         """Update the digests after a peer record was changed, added or removed."""
         difference = _sum(now) - _sum(before) if self._sums else 0
-        for groups, found in self._sums.items():
+        for groups, sums in self._sums.items():
             group = _group(node_id, groups)
-            found[group] = (found[group] + difference) % _ALL
+            sums[group] = (sums[group] + difference) % _ALL
             if now is None:
                 self._groups[groups][group].pop(node_id, None)
             else:
@@ -113,15 +113,15 @@ def _ordered(value: Any) -> Any:
 
 
 def _sums(peers: Iterable[PeerRecord], groups: int) -> list[int]:
-    found = [0] * groups
+    sums = [0] * groups
     for record in peers:
         group = _group(record.node_id, groups)
-        found[group] = (found[group] + _sum(record)) % _ALL
-    return found
+        sums[group] = (sums[group] + _sum(record)) % _ALL
+    return sums
 
 
-def _joined(found: list[int]) -> bytes:
-    return struct.pack(f">{len(found)}Q", *found)
+def _joined(sums: list[int]) -> bytes:
+    return struct.pack(f">{len(sums)}Q", *sums)
 
 
 def _parted(said: bytes) -> list[int]:

@@ -69,7 +69,7 @@ def sentences(
 
     Args: name, public_address: of a node, by its id; the latter is "" without NAT. port: VXLAN's.
     """
-    return (f"{text} {cure}" for _, text, cure in keyed_sentences(lost, name, public_address, port))
+    return (f"{text} {advice}" for _, text, advice in keyed_sentences(lost, name, public_address, port))
 
 
 def keyed_sentences(

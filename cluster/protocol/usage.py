@@ -91,14 +91,14 @@ class Rate(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def rates(before: NodeUsage | None, now: NodeUsage) -> dict[str, Rate]:
     """Return each task's rates between two samples; without an earlier one, only its memory and pids."""
-    found = {}
+    by_id = {}
     passed = now.at - before.at if before is not None else 0
     for id, task in now.tasks.items():
         old = before.tasks.get(id) if before is not None else None
         if old is None or passed <= 0 or task.cpu < old.cpu:
-            found[id] = Rate(memory=task.memory, pids=task.pids)
+            by_id[id] = Rate(memory=task.memory, pids=task.pids)
             continue
-        found[id] = Rate(
+        by_id[id] = Rate(
             (task.cpu - old.cpu) / passed,
             task.memory,
             max(0, task.received - old.received) * 1e9 / passed,
@@ -107,7 +107,7 @@ def rates(before: NodeUsage | None, now: NodeUsage) -> dict[str, Rate]:
             max(0, task.written - old.written) * 1e9 / passed,
             task.pids,
         )
-    return found
+    return by_id
 
 
 def request_rates(before: NodeUsage | None, now: NodeUsage) -> dict[str, float]:

@@ -28,8 +28,8 @@ class Measure(NamedTuple):
 
     def bound(self, quota: Quota) -> int | None:
         """Return how much the quota allows, or None if it sets no bound."""
-        found: int | None = getattr(quota, self.field)
-        return found
+        limit: int | None = getattr(quota, self.field)
+        return limit
 
 
 TASKS = Measure("tasks", "Tasks", "tasks")
@@ -60,6 +60,6 @@ def quota_text(quota: Quota | None) -> str:
         ("default memory", limits.memory_bytes, size_text),
         ("default pids", limits.pids, str),
     )
-    words = [f"{measure.noun} {measure.text(bound)}" for measure, bound in bounds(quota)]
-    words += [f"{noun} {text(value)}" for noun, value, text in others if value]
-    return ", ".join(words) or "no bounds"
+    parts = [f"{measure.noun} {measure.text(bound)}" for measure, bound in bounds(quota)]
+    parts += [f"{noun} {text(value)}" for noun, value, text in others if value]
+    return ", ".join(parts) or "no bounds"

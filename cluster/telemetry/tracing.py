@@ -38,8 +38,8 @@ class Context(NamedTuple):
 
 def parse(text: str) -> Context | None:
     """Return the context that a `traceparent` names, or None: what is malformed counts as missing."""
-    found = _FORM.fullmatch(text)
-    return Context(found[1], found[2], bool(int(found[3], 16) & _SAMPLED)) if found else None
+    match = _FORM.fullmatch(text)
+    return Context(match[1], match[2], bool(int(match[3], 16) & _SAMPLED)) if match else None
 
 
 def of_task(trace: str, task_id: str) -> Context | None:

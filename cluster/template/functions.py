@@ -80,9 +80,9 @@ def _printf(layout: object = None, *values: object) -> str:
     rest = list(values)
     padding = 0
 
-    def fill(found: "re.Match[str]") -> str:
+    def fill(match: "re.Match[str]") -> str:
         nonlocal padding
-        flags, width, precision, verb = found[1], found[2], found[3], found[4]
+        flags, width, precision, verb = match[1], match[2], match[3], match[4]
         if verb is None:
             return "%!(NOVERB)"
         if verb == "%":

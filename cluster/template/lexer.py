@@ -104,20 +104,20 @@ def _action(text: str, begin: int, start: int) -> tuple[Action | None, int, bool
             return Action(tuple(tokens), text[start : position + 2]), position + 2, False
         if tokens and tokens[-1].kind is Kind.SPACE and text.startswith("-}}", position):
             return Action(tuple(tokens), text[start : position + 3]), position + 3, True
-        found = _TOKEN.match(text, position)
-        if found is None:
+        match = _TOKEN.match(text, position)
+        if match is None:
             if text.find("}}", position) < 0:
                 why = "an action is not closed with }}"
             else:
                 why = f"unexpected {text[position]!r} in an action"
             raise TemplateError(f"invalid template {_short(text[start : start + 200])}: {why}")
-        tokens.append(_token(found, text[start : start + 200]))
-        position = found.end()
+        tokens.append(_token(match, text[start : start + 200]))
+        position = match.end()
 
 
-def _token(found: "re.Match[str]", source: str) -> Token:
-    text = found[0]
-    match found.lastgroup:
+def _token(match: "re.Match[str]", source: str) -> Token:
+    text = match[0]
+    match match.lastgroup:
         case "space":
             return Token(Kind.SPACE, " ")
         case "number":
@@ -162,21 +162,21 @@ def _number(text: str, source: str) -> int | float:
 
 
 def _unquoted(text: str, quote: str, source: str) -> str:
-    def plain(found: "re.Match[str]") -> str:
-        digits = found[1] or found[2] or found[3]
+    def plain(match: "re.Match[str]") -> str:
+        digits = match[1] or match[2] or match[3]
         if digits:
             code = int(digits, 16)
-        elif found[4]:
-            code = int(found[4], 8)
-        elif found[5] == quote:
+        elif match[4]:
+            code = int(match[4], 8)
+        elif match[5] == quote:
             return quote
-        elif found[5] in _SINGLE:
-            return _SINGLE[found[5]]
+        elif match[5] in _SINGLE:
+            return _SINGLE[match[5]]
         else:
-            raise TemplateError(f"invalid template {_short(source)}: unknown escape sequence \\{found[5]}")
-        if code > 0x10FFFF or 0xD800 <= code < 0xE000 or (found[4] and code > 0xFF):
+            raise TemplateError(f"invalid template {_short(source)}: unknown escape sequence \\{match[5]}")
+        if code > 0x10FFFF or 0xD800 <= code < 0xE000 or (match[4] and code > 0xFF):
             raise TemplateError(
-                f"invalid template {_short(source)}: escape sequence {found[0]} is no character"
+                f"invalid template {_short(source)}: escape sequence {match[0]} is no character"
             )
         return chr(code)
 

@@ -23,23 +23,23 @@ _ADDRESS = re.compile(r"[0-9a-f:.]+")
 
 def dns_domains(texts: Iterable[str]) -> tuple[str, ...]:
     """Parse domains; a text may list several, by commas or blanks. Raises InvalidArgument."""
-    words = (word for text in texts for word in text.replace(",", " ").split())
-    found = tuple(dict.fromkeys(word.lower().removeprefix("*.").removesuffix(".") for word in words))
-    for each in found:
+    names = (word for text in texts for word in text.replace(",", " ").split())
+    domains = tuple(dict.fromkeys(word.lower().removeprefix("*.").removesuffix(".") for word in names))
+    for each in domains:
         if _DOMAIN.fullmatch(each) is None:
             raise InvalidArgument(f"{each[:80]!r} is no domain, as example.org")
-    if len(found) > MAX_DNS_DOMAINS:
+    if len(domains) > MAX_DNS_DOMAINS:
         raise InvalidArgument(f"there may be {MAX_DNS_DOMAINS} domains for DNS-01 at most")
-    return found
+    return domains
 
 
 def ca_certificates(text: str) -> str:
     """Return the certificates in a text as PEM, without anything else. Raises InvalidArgument."""
     try:
-        found = x509.load_pem_x509_certificates(text.encode())
+        certificates = x509.load_pem_x509_certificates(text.encode())
     except (ValueError, x509.InvalidVersion):
         raise InvalidArgument("the CA of the ACME server is no certificate in PEM") from None
-    if len(pem := b"".join(each.public_bytes(Encoding.PEM) for each in found)) > _MAX_CA:
+    if len(pem := b"".join(each.public_bytes(Encoding.PEM) for each in certificates)) > _MAX_CA:
         raise InvalidArgument(f"the CA certificates of the ACME server may have {_MAX_CA >> 10} KiB at most")
     return pem.decode()
 

@@ -30,10 +30,10 @@ class SftpServer(NamedTuple):
 
 def sftp_server(repository: str) -> SftpServer | None:
     """Return the server of an SFTP repository, or None for any other text."""
-    found = _SFTP_URL.fullmatch(repository) or _SFTP.fullmatch(repository)
-    if found is None:
+    match = _SFTP_URL.fullmatch(repository) or _SFTP.fullmatch(repository)
+    if match is None:
         return None
-    return SftpServer(found["user"] or "", found["host"], found.groupdict().get("port") or "")
+    return SftpServer(match["user"] or "", match["host"], match.groupdict().get("port") or "")
 
 
 def check_store(store: BackupStore) -> None:

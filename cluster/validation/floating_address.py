@@ -16,16 +16,16 @@ _INTERFACE = re.compile(r"[A-Za-z0-9_.@-]{1,15}")
 def floating_ip(text: str) -> str:
     """Return an address in its usual form. Raises InvalidArgument unless clients could reach a node at it."""
     bare, slash, _ = text.partition("/")
-    found = address(bare)
+    parsed = address(bare)
     if slash:
-        raise InvalidArgument(f"a floating address has no prefix length: write {found}")
-    mapped = isinstance(found, IPv6Address) and found.ipv4_mapped is not None
-    local = found.is_loopback or found.is_link_local or found.is_unspecified
-    if mapped or local or found.is_multicast or found.is_reserved:
+        raise InvalidArgument(f"a floating address has no prefix length: write {parsed}")
+    mapped = isinstance(parsed, IPv6Address) and parsed.ipv4_mapped is not None
+    local = parsed.is_loopback or parsed.is_link_local or parsed.is_unspecified
+    if mapped or local or parsed.is_multicast or parsed.is_reserved:
         raise InvalidArgument(
-            f"{found} can't be a floating address: give a unicast address that clients reach"
+            f"{parsed} can't be a floating address: give a unicast address that clients reach"
         )
-    return str(found)
+    return str(parsed)
 
 
 def check_floating_address(wanted: FloatingAddress) -> None:

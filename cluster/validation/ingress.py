@@ -16,8 +16,8 @@ _EMAIL = re.compile(r"[^@\s,:<>]+@[^@\s,:<>]+")
 
 def trusted_proxies(texts: Iterable[str]) -> tuple[str, ...]:
     """Parse addresses and subnets; a text may list several, by commas or blanks. Raises InvalidArgument."""
-    words = (word for text in texts for word in text.replace(",", " ").split())
-    return tuple(dict.fromkeys(map(_subnet, words)))
+    items = (word for text in texts for word in text.replace(",", " ").split())
+    return tuple(dict.fromkeys(map(_subnet, items)))
 
 
 def check_ingress(ingress: Ingress) -> None:
@@ -52,12 +52,12 @@ def _subnet(word: str) -> str:
     try:
         if "%" in word:
             raise ValueError(word)
-        found = ip_network(word, strict=False)
+        subnet = ip_network(word, strict=False)
     except ValueError:
         raise InvalidArgument(
             f"the trusted proxy {word[:80]!r} is no IP address or subnet, as 192.0.2.7 or 10.0.0.0/24"
         ) from None
-    return str(found.network_address if found.num_addresses == 1 else found)
+    return str(subnet.network_address if subnet.num_addresses == 1 else subnet)
 
 
 def _is_url(text: str) -> bool:

@@ -33,14 +33,14 @@ def check_ipam(ipam: IPAM | None, *, ipv6: bool, local: bool = False) -> None:
         return
     if ipam.driver not in ("", "default"):
         raise NotImplementedHere(f"IPAM driver {ipam.driver!r} is not supported: use default")
-    found: list[str] = []
+    complaints: list[str] = []
     seen: list[IPNetwork] = []
     for config in ipam.config or ():
         if config == IPAMConfig():
             continue
-        found += _complaints(config, seen, ipv6=ipv6, local=local)
-    if found:
-        raise InvalidArgument("invalid network config:\n" + "\n".join(found))
+        complaints += _complaints(config, seen, ipv6=ipv6, local=local)
+    if complaints:
+        raise InvalidArgument("invalid network config:\n" + "\n".join(complaints))
 
 
 def is_size_only(config: IPAMConfig) -> bool:
@@ -282,15 +282,17 @@ def check_floating_apart(spec: NetworkSpec, floating: Iterable[str]) -> None:
 
 def taken_on(wanted: Collection[IPNetwork], nodes: Iterable[Node]) -> tuple[str, int]:
     """Return the nodes that have a part of these subnets on a link, in words, and their number."""
-    found = []
+    overlaps = []
     for node in nodes:
         for own in node.subnets:
             taken = ipaddress.ip_network(own.subnet)
             if own.link and any(taken.version == one.version and taken.overlaps(one) for one in wanted):
-                found.append(f"node {node.description.hostname or node.id} ({taken} on its link {own.link})")
+                overlaps.append(
+                    f"node {node.description.hostname or node.id} ({taken} on its link {own.link})"
+                )
                 break
-    more = [f"and {len(found) - _MAX_NODES} more"] if len(found) > _MAX_NODES else []
-    return ", ".join([*found[:_MAX_NODES], *more]), len(found)
+    more = [f"and {len(overlaps) - _MAX_NODES} more"] if len(overlaps) > _MAX_NODES else []
+    return ", ".join([*overlaps[:_MAX_NODES], *more]), len(overlaps)
 
 
 def nodes_without(spec: NetworkSpec, nodes: Iterable[Node]) -> str:

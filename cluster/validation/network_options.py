@@ -158,8 +158,8 @@ def _asks_nothing(name: str, value: str, spec: NetworkSpec) -> bool:
 def _misspelt(name: str, known: Iterable[str]) -> str:
     """Return the known option whose last part an unknown one's resembles, or ""."""
     by_last_part = {_last_part(each): each for each in known}
-    found = get_close_matches(_last_part(name[-200:]), by_last_part, 1, 0.8)
-    return by_last_part[found[0]] if found else ""
+    closest = get_close_matches(_last_part(name[-200:]), by_last_part, 1, 0.8)
+    return by_last_part[closest[0]] if closest else ""
 
 
 def _last_part(name: str) -> str:

@@ -48,8 +48,8 @@ def check_size(old: StoreObject | None, new: StoreObject | None) -> None:
 
 def _unscaled(spec: ServiceSpec) -> ServiceSpec:
     """Return what counts of a service: scaling or restarting it changes nothing of that."""
-    found = with_defaults(spec)
-    return replace(found, mode=ServiceMode(), task_template=replace(found.task_template, force_update=0))
+    filled = with_defaults(spec)
+    return replace(filled, mode=ServiceMode(), task_template=replace(filled.task_template, force_update=0))
 
 
 def _without_data(spec: msgspec.Struct) -> msgspec.Struct:

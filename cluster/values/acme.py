@@ -35,9 +35,9 @@ def key_bytes(text: str) -> bytes:
     """Decode a key from base64 of either alphabet, with or without padding. Raises InvalidArgument."""
     bare = text.strip().rstrip("=").replace("-", "+").replace("_", "/")
     try:
-        found = base64.b64decode(bare + "=" * (-len(bare) % 4), validate=True)
+        key = base64.b64decode(bare + "=" * (-len(bare) % 4), validate=True)
     except ValueError:
-        found = b""
-    if not found:
+        key = b""
+    if not key:
         raise InvalidArgument("the key is not in base64: copy it as it was given to you")
-    return found
+    return key

@@ -30,9 +30,9 @@ def is_ip(text: str) -> bool:
 def is_node_local(text: str) -> bool:
     """Return whether the text is an address that leads to the machine's own loopback, or is link-local."""
     try:
-        found = ip_address(text)
+        address = ip_address(text)
     except ValueError:
         return False
-    if isinstance(found, IPv6Address) and found.ipv4_mapped is not None:
-        found = found.ipv4_mapped
-    return found.is_loopback or found.is_link_local or found.is_unspecified
+    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
+        address = address.ipv4_mapped
+    return address.is_loopback or address.is_link_local or address.is_unspecified

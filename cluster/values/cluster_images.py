@@ -48,5 +48,5 @@ def _component(name: str) -> str:
     """Return the name as a part of a repository's path. A hash keeps apart the names that must be changed."""
     if len(name) <= _MAX_COMPONENT and _COMPONENT.fullmatch(name):
         return name
-    words = re.findall("[a-z0-9]+", name.lower()[:_MAX_COMPONENT])
-    return "-".join([*words, hashlib.sha256(name.encode(errors="replace")).hexdigest()[:12]])
+    parts = re.findall("[a-z0-9]+", name.lower()[:_MAX_COMPONENT])
+    return "-".join([*parts, hashlib.sha256(name.encode(errors="replace")).hexdigest()[:12]])

@@ -21,7 +21,7 @@ def parse(text: str, file: str, environment: Mapping[str, str]) -> dict[str, str
     Blank lines and those that begin with # don't count, nor does `export` before a name.
     Raises InvalidArgument with file and line.
     """
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for number, line in enumerate(text.split("\n"), 1):
         line = line.lstrip()
         if not line or line.startswith("#"):
@@ -32,7 +32,7 @@ def parse(text: str, file: str, environment: Mapping[str, str]) -> dict[str, str
                 f"{file}:{number}: {name!r} is no variable's name: write NAME=VALUE, without blanks before ="
             )
         if equals:
-            found[name] = value
+            variables[name] = value
         elif name in environment:
-            found[name] = environment[name]
-    return found
+            variables[name] = environment[name]
+    return variables

@@ -43,16 +43,16 @@ def users_of(data: bytes) -> dict[str, str]:
 
 def _work(hashed: str) -> int:
     """Return a valid hash's work in rounds of bcrypt, each of which takes as long as 100 of SHA-2."""
-    if found := _SHA_CRYPT.fullmatch(hashed):
-        return int(found[2] or 5000) // 100
+    if match := _SHA_CRYPT.fullmatch(hashed):
+        return int(match[2] or 5000) // 100
     return 1 << int(hashed.split("$")[2])
 
 
 def _fault(user: str, hashed: str) -> str:
     if not hashed or _USER.fullmatch(user) is None:
         return "write USER:HASH as `htpasswd -nB USER` does, with a USER of letters, digits and ._@+-"
-    if found := _BCRYPT.fullmatch(hashed):
-        return "" if 4 <= int(found[1]) <= _MAX_COST else f"bcrypt's cost must be 4 to {_MAX_COST}"
-    if (found := _SHA_CRYPT.fullmatch(hashed)) and len(found[3]) == _DIGEST_LENGTH[found[1]]:
-        return "" if int(found[2] or 0) <= _MAX_ROUNDS else f"the hash may have {_MAX_ROUNDS} rounds at most"
+    if match := _BCRYPT.fullmatch(hashed):
+        return "" if 4 <= int(match[1]) <= _MAX_COST else f"bcrypt's cost must be 4 to {_MAX_COST}"
+    if (match := _SHA_CRYPT.fullmatch(hashed)) and len(match[3]) == _DIGEST_LENGTH[match[1]]:
+        return "" if int(match[2] or 0) <= _MAX_ROUNDS else f"the hash may have {_MAX_ROUNDS} rounds at most"
     return "this is no hash by bcrypt or SHA-2: make it with `htpasswd -nB USER` or `openssl passwd -6`"

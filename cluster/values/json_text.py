@@ -30,7 +30,7 @@ def _explained(error: json.JSONDecodeError) -> str:
         return "found a comma after the last entry: take it out"
     if error.msg.startswith("Illegal trailing comma"):  # Python 3.13 and newer stand before it
         return "found a comma after the last entry: take it out"
-    found = rest.lstrip()[:1]
-    what = f"found {found!r}" if found else "the file ends too early"
-    words = f"this is no JSON: {what}, {error.msg[0].lower()}{error.msg[1:]} (column {error.colno})"
-    return words + text_file.hint(error.doc, error.lineno)
+    character = rest.lstrip()[:1]
+    what = f"found {character!r}" if character else "the file ends too early"
+    message = f"this is no JSON: {what}, {error.msg[0].lower()}{error.msg[1:]} (column {error.colno})"
+    return message + text_file.hint(error.doc, error.lineno)

@@ -28,8 +28,8 @@ def new_name(rng: Random, taken: Collection[str]) -> str:
     """Return a random name that is not taken."""
     name = f"{_MOODS[rng.randrange(len(_MOODS))]}_{_CREATURES[rng.randrange(len(_CREATURES))]}"
     number = 0
-    found = name
-    while found in taken:
+    candidate = name
+    while candidate in taken:
         number += 1
-        found = f"{name}{number}"
-    return found
+        candidate = f"{name}{number}"
+    return candidate

@@ -30,13 +30,13 @@ def pairs(items: Iterable[str], what: str) -> dict[str, str]:
 
 def labels(items: Iterable[str], what: str) -> dict[str, str]:
     """Parse labels as `pairs` does, and refuse blanks in a key."""
-    found = pairs(items, what)
-    for key in found:
+    parsed = pairs(items, what)
+    for key in parsed:
         if not key.strip(" \t"):
-            raise InvalidArgument(f"{what} {key + '=' + found[key]!r} has no name: write {what} NAME=VALUE")
+            raise InvalidArgument(f"{what} {key + '=' + parsed[key]!r} has no name: write {what} NAME=VALUE")
         if " " in key.lstrip(" \t") or "\t" in key.lstrip(" \t"):
             raise InvalidArgument(f"{what}: the name {key!r} can't hold blanks")
-    return found
+    return parsed
 
 
 def fields(text: str, what: str) -> list[tuple[str, str | None]]:
@@ -45,9 +45,9 @@ def fields(text: str, what: str) -> list[tuple[str, str | None]]:
     Raises:
         InvalidArgument: there are none, quotes are not around a whole field, or a key is empty.
     """
-    found, end = [], 0
+    values, end = [], 0
     while field := _FIELD.match(text, end):
-        found.append(field[2] if field[1] is None else field[1].replace('""', '"'))
+        values.append(field[2] if field[1] is None else field[1].replace('""', '"'))
         end = field.end()
         if not field[3]:
             break
@@ -55,5 +55,5 @@ def fields(text: str, what: str) -> list[tuple[str, str | None]]:
         raise InvalidArgument(
             f'{what} {text}: write KEY=VALUE,KEY=VALUE, and a field that holds a comma as "KEY=A,B"'
         )
-    given = (pair(item, what) for item in found)
+    given = (pair(item, what) for item in values)
     return [(key.strip().lower(), value) for key, value in given]

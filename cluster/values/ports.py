@@ -31,10 +31,10 @@ class Protocol(StrEnum):
 
 def port(text: str, *, least: int = 1) -> int:
     """Parse a port number. Raises InvalidArgument."""
-    found = whole(text, _LAST)
-    if found is None or found < least:
+    number = whole(text, _LAST)
+    if number is None or number < least:
         raise InvalidArgument(f"invalid port {text!r}: choose from {least} to {_LAST}")
-    return found
+    return number
 
 
 def host_and_port(text: str) -> tuple[str, int]:
@@ -55,10 +55,10 @@ def host_and_port(text: str) -> tuple[str, int]:
 def port_range(text: str) -> range:
     """Parse `8080` or `8000-8010`; 0 stands for a port that is chosen later. Raises InvalidArgument."""
     first, dash, last = text.partition("-")
-    found = range(port(first, least=0), port(last if dash else first, least=0) + 1)
-    if not found:
+    ports = range(port(first, least=0), port(last if dash else first, least=0) + 1)
+    if not ports:
         raise InvalidArgument(f"invalid ports {text}: the range runs backwards")
-    return found
+    return ports
 
 
 def protocol(text: str) -> Protocol:
@@ -103,10 +103,10 @@ def published(text: str) -> Published:
     outside, _, inside = text.rpartition(":")
     address, _, outer = outside.rpartition(":")
     target, kind = container_port(inside)
-    found = port_range(outer) if outer else range(0)
-    if found and len(target) not in (1, len(found)):
-        raise InvalidArgument(f"{len(found)} published ports for {len(target)} ports of the container")
+    host_ports = port_range(outer) if outer else range(0)
+    if host_ports and len(target) not in (1, len(host_ports)):
+        raise InvalidArgument(f"{len(host_ports)} published ports for {len(target)} ports of the container")
     address = address.removeprefix("[").removesuffix("]")
     if address and not is_ip(address):
         raise InvalidArgument(f"{address!r} is no IP address")
-    return Published(target, found, kind, address)
+    return Published(target, host_ports, kind, address)

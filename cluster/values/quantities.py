@@ -49,20 +49,20 @@ def duration(text: str) -> int:
     """
     if text in ("0", "+0", "-0"):
         return 0
-    found = 0
+    total = 0
     if _DURATION.fullmatch(text):
         for whole, decimals, unit in _DURATION_PART.findall(text):
             try:
-                found += int(f"{whole}{decimals}") * _DURATION_UNITS[unit] // 10 ** len(decimals)
+                total += int(f"{whole}{decimals}") * _DURATION_UNITS[unit] // 10 ** len(decimals)
             except ValueError as error:  # Python bounds the digits of a number
                 raise InvalidArgument(f"{text!r} is no duration: it has too many digits") from error
     elif text[:1] == "-" and _DURATION.fullmatch(text[1:]):
         raise InvalidArgument(f"{text!r} is no duration here: it can't be negative")
     else:
         raise InvalidArgument(f"{text!r} is no duration: write for example 500ms, 10s or 1m30s")
-    if found > _MAX_INT64:
+    if total > _MAX_INT64:
         raise InvalidArgument(f"{text!r} is no duration: the longest is 2562047h")
-    return found
+    return total
 
 
 def duration_text(nanoseconds: int) -> str:
@@ -94,10 +94,10 @@ def size(text: str, *, kilo: int = 1024) -> int:
     match = _SIZE.fullmatch(text)
     if match is None:
         raise InvalidArgument(f"{text!r} is no size: write for example 64m, 1.5g or 512k")
-    found = float(match[1]) * kilo ** " kmgtp".index((match[2] or " ").lower())
-    if found > _MAX_INT64:
+    amount = float(match[1]) * kilo ** " kmgtp".index((match[2] or " ").lower())
+    if amount > _MAX_INT64:
         raise InvalidArgument(f"{text!r} is no size: the largest is 8191p")
-    return int(found)
+    return int(amount)
 
 
 @lru_cache(1000)
@@ -107,11 +107,11 @@ def nano_cpus(text: str) -> int:
     Raises:
         InvalidArgument: it is no such number, or has more than nine decimals.
     """
-    found = Fraction(-1)
+    nanos = Fraction(-1)
     if _CPUS.fullmatch(text) and not re.search(r"/[0_]+$", text):
-        found = Fraction(text) * 10**9
-    if not 0 <= found <= _MAX_INT64:
+        nanos = Fraction(text) * 10**9
+    if not 0 <= nanos <= _MAX_INT64:
         raise InvalidArgument(f"{text!r} is no number of CPUs: write for example 0.5 or 2")
-    if found.denominator != 1:
+    if nanos.denominator != 1:
         raise InvalidArgument(f"{text!r} is no number of CPUs: it is too precise, nine decimals count")
-    return int(found)
+    return int(nanos)

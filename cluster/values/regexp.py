@@ -46,7 +46,7 @@ class Pattern:
     def _reach(self, starts: list[int], text: str, position: int) -> list[int] | None:
         """The character tests that can be come to without reading; None when the end can be."""
         seen = set()
-        found = []
+        steps = []
         todo = starts
         while todo:
             at = todo.pop()
@@ -57,7 +57,7 @@ class Pattern:
             if what == _END:
                 return None
             if what == _CHAR:
-                found.append(at)
+                steps.append(at)
             elif what == _ASSERT:
                 if _holds(first, text, position):
                     todo.append(at + 1)
@@ -65,7 +65,7 @@ class Pattern:
                 todo.append(first)
                 if what == _SPLIT:
                     todo.append(second)
-        return found
+        return steps
 
 
 @lru_cache(maxsize=256)
@@ -142,10 +142,10 @@ class _Parser:
         self._depth = 0
 
     def program(self) -> _Program:
-        found = self._alternatives()
+        compiled = self._alternatives()
         if self._at < len(self._text):
             raise self._wrong("unexpected )")
-        return [*found, (_END, _never, 0, 0)]
+        return [*compiled, (_END, _never, 0, 0)]
 
     def _wrong(self, why: str) -> InvalidArgument:
         return InvalidArgument(f"invalid pattern {self._text!r}: {why} at {self._at}")

@@ -45,8 +45,8 @@ def parse_timestamp(text: str) -> int:
     if not text:
         return 0
     if unix := _UNIX.fullmatch(text):
-        found = int(unix[2]) * SECOND + _nanoseconds(unix[3] or "")
-        return -found if unix[1] else found
+        moment = int(unix[2]) * SECOND + _nanoseconds(unix[3] or "")
+        return -moment if unix[1] else moment
     fraction = _FRACTION.search(text)
     whole = _DAY.sub(r"\1T00:00\2", _FRACTION.sub("", text, count=1))
     try:

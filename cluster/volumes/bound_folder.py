@@ -22,5 +22,5 @@ class Access(NamedTuple):
 
 def access(text: str) -> Access | None:
     """Return what a label's value asks for: `MODE` or `MODE:UID:GID`; None for any other."""
-    found = _ACCESS.fullmatch(text)
-    return Access(int(found[1], 8), int(found[2] or -1), int(found[3] or -1)) if found else None
+    match = _ACCESS.fullmatch(text)
+    return Access(int(match[1], 8), int(match[2] or -1), int(match[3] or -1)) if match else None

@@ -42,12 +42,12 @@ def is_file_server(options: Mapping[str, str]) -> bool:
         return False
     form, known = _KINDS[options["type"]]
     device = form.fullmatch(options.get("device", ""))
-    words = [word.partition("=")[::2] for word in options.get("o", "").split(",") if word]
-    if device is None or any(name not in known for name, _ in words):
+    pairs = [word.partition("=")[::2] for word in options.get("o", "").split(",") if word]
+    if device is None or any(name not in known for name, _ in pairs):
         return False
-    if known is _CIFS and any(name == "sec" and value.startswith("krb") for name, value in words):
+    if known is _CIFS and any(name == "sec" and value.startswith("krb") for name, value in pairs):
         return False  # with the node's own tickets
-    servers = (device[1].strip("[]"), *(value for name, value in words if name in _ADDRESSES))
+    servers = (device[1].strip("[]"), *(value for name, value in pairs if name in _ADDRESSES))
     return all(map(_is_remote, filter(None, servers)))
 
 

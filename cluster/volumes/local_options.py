@@ -36,5 +36,5 @@ def check_local_options(options: Mapping[str, str]) -> None:
 
 
 def _bind(options: Mapping[str, str]) -> bool:
-    words = options.get("o", "").split(",")
-    return bool(options.get("device")) and ("bind" in words or "rbind" in words)
+    flags = options.get("o", "").split(",")
+    return bool(options.get("device")) and ("bind" in flags or "rbind" in flags)

@@ -78,10 +78,10 @@ def _sync_options(given: Mapping[str, str]) -> Wanted:
 
 def volume_size(text: str) -> int:
     """Read the size of a sync volume, in bytes, rounded up to whole MiB. Raises InvalidArgument."""
-    found = size(text)
-    if not MIN_SIZE <= found <= MAX_SIZE:
+    amount = size(text)
+    if not MIN_SIZE <= amount <= MAX_SIZE:
         raise InvalidArgument(f"option {SIZE}: write a size from 64m to 15t")
-    return -(-found // MIB) * MIB
+    return -(-amount // MIB) * MIB
 
 
 def size_option(count: int) -> str:

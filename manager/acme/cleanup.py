@@ -60,8 +60,8 @@ class Cleanups:
         now = self._clock.monotonic()
         self._next = {each: self._next.get(each, (now + FIRST_DELAY, FIRST_DELAY)) for each in records}
         ready = (each for each, (at, _) in self._next.items() if at <= now and each.host not in busy)
-        found = {each.host: each for each in sorted(ready, key=self._next.__getitem__)}
-        return list(found.values())[: MAX_CLEANUPS - self._running]
+        by_host = {each.host: each for each in sorted(ready, key=self._next.__getitem__)}
+        return list(by_host.values())[: MAX_CLEANUPS - self._running]
 
     async def delete(self, record: TxtRecord, dns: Dns | None) -> None:
         """Try to delete a record that is due."""

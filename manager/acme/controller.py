@@ -278,19 +278,19 @@ class CertificateController(PeriodicController):
     async def _get(
         self, authority: Authority, account: AcmeAccount, name: AcmeName, how: Candidate, old: Secret | None
     ) -> None:
-        host, found, dns = name.host, None, authority.dns if how.by_dns else None
+        host, chain, dns = name.host, None, authority.dns if how.by_dns else None
         noted = NotedDns(dns, host, self.clock, self._write_any) if dns is not None else None
         try:
             if name.order is not None:
                 with contextlib.suppress(OrderLost):
-                    found = await authority.complete(account, host, name.order, dns=noted)
-            if found is None:
+                    chain = await authority.complete(account, host, name.order, dns=noted)
+            if chain is None:
                 new = await authority.order(account, host, public_part(old))
                 await self._write(authority, lambda state: records.placed(state, host, new, self.clock.now()))
                 name = replace(name, order=new)
-                found = await authority.complete(account, host, new, dns=noted)
+                chain = await authority.complete(account, host, new, dns=noted)
             async with self._writing:
-                keep = partial(self._keep, host=host, certificate=found, directory=authority.directory)
+                keep = partial(self._keep, host=host, certificate=chain, directory=authority.directory)
                 await self.store.update_retrying(keep)
         except Exception as error:  # noqa: BLE001 - a bug pauses the name, too: authorities limit attempts
             await self._failed(authority, name, error)

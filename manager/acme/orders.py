@@ -102,23 +102,23 @@ async def complete(session: Session, host: str, order: AcmeOrder, dns: Dns | Non
     `wait`: ns between setting a DNS record and asking for its check. Raises Refused.
     """
     try:
-        found = await _fetch(session, order.url, messages.Order)
+        current = await _fetch(session, order.url, messages.Order)
     except Refused as error:
         if error.retry_after or isinstance(error, Unanswered):
             raise
         raise OrderLost(f"it does not know its order: {error}") from error
-    if found.status == messages.STATUS_PENDING:
-        for url in found.authorizations:
+    if current.status == messages.STATUS_PENDING:
+        for url in current.authorizations:
             await _authorize(session, url, host, dns, wait)
-        found = await _settled(session, order.url, messages.Order)
-    if found.status == messages.STATUS_READY:
-        await session.post(found.finalize, _request(order.key, host), lambda _: None)
-    found = await _settled(session, order.url, messages.Order)
-    if found.status != messages.STATUS_VALID:
-        checks = [await _fetch(session, url, messages.Authorization) for url in found.authorizations]
-        causes = [*(each.error for check in checks for each in check.challenges), found.error]
+        current = await _settled(session, order.url, messages.Order)
+    if current.status == messages.STATUS_READY:
+        await session.post(current.finalize, _request(order.key, host), lambda _: None)
+    current = await _settled(session, order.url, messages.Order)
+    if current.status != messages.STATUS_VALID:
+        checks = [await _fetch(session, url, messages.Authorization) for url in current.authorizations]
+        causes = [*(each.error for check in checks for each in check.challenges), current.error]
         raise Refused(next((problem(each) for each in causes if each), "it could not check the name"))
-    chain = await session.post(found.certificate, None, lambda answer: answer.text)
+    chain = await session.post(current.certificate, None, lambda answer: answer.text)
     bundle = f"{chain.strip()}\n{order.key.decode()}"
     try:
         if not covers(certificate_of(bundle.encode()), host):
@@ -135,10 +135,10 @@ async def renewal_info(session: Session, certificate: bytes) -> RenewalInfo | No
 
     def window() -> tuple[int, int]:
         answer = session.network.get(f"{base.rstrip('/')}/{id}")
-        found: Any = messages.RenewalInfo.from_json(answer.json()).suggested_window
-        if found.start is None or found.end is None or found.end < found.start:
+        suggested: Any = messages.RenewalInfo.from_json(answer.json()).suggested_window
+        if suggested.start is None or suggested.end is None or suggested.end < suggested.start:
             raise ValueError("its window has no beginning before its end")
-        return int(found.start.timestamp()) * SECOND, int(found.end.timestamp()) * SECOND
+        return int(suggested.start.timestamp()) * SECOND, int(suggested.end.timestamp()) * SECOND
 
     return RenewalInfo(*await session.call(window), session.retry_after)
 
@@ -156,11 +156,11 @@ def certificate_id(pem: bytes) -> str:
 
 
 async def _authorize(session: Session, url: str, host: str, dns: Dns | None, wait: int) -> None:
-    found = await _fetch(session, url, messages.Authorization)
-    if found.status != messages.STATUS_PENDING:
+    authorization = await _fetch(session, url, messages.Authorization)
+    if authorization.status != messages.STATUS_PENDING:
         return
     kind = challenges.HTTP01 if dns is None else challenges.DNS01
-    challenge = next((each for each in found.challenges if isinstance(each.chall, kind)), None)
+    challenge = next((each for each in authorization.challenges if isinstance(each.chall, kind)), None)
     if challenge is None:
         raise Refused(f"it offers no {kind.typ} challenge for this name")
     response, value = challenge.chall.response_and_validation(session.network.key)
@@ -201,9 +201,9 @@ async def _settled(session: Session, url: str, kind: Any) -> Any:
     """Poll an order or authorization until the authority has decided on it."""
     waited = 0.0
     while waited < _TIMEOUT_SECONDS:
-        found = await _fetch(session, url, kind)
-        if found.status not in (messages.STATUS_PENDING, messages.STATUS_PROCESSING):
-            return found
+        resource = await _fetch(session, url, kind)
+        if resource.status not in (messages.STATUS_PENDING, messages.STATUS_PROCESSING):
+            return resource
         pause = min(session.retry_after / SECOND or 1, _MAX_POLL_SECONDS)
         await asyncio.sleep(pause)
         waited += pause

@@ -78,8 +78,8 @@ class Session:
             if self._ca:
                 trusted: Any = stack.enter_context(_file(self._ca))  # requests takes a file's name, too
                 self.network.verify_ssl = trusted
-            found = await self.call(lambda: ClientV2.get_directory(self._directory, self.network))
-            self.client = ClientV2(found, self.network)
+            directory = await self.call(lambda: ClientV2.get_directory(self._directory, self.network))
+            self.client = ClientV2(directory, self.network)
             self._closing = stack.pop_all()
         return self
 
@@ -120,15 +120,15 @@ class Session:
     def _refusal(self, error: Exception) -> Refused:
         status = self._last.status_code if self._last is not None else 0
         if isinstance(error, messages.Error):
-            words = problem(error)
+            reason = problem(error)
         elif status >= 400:
-            words = f"its server {self._directory} answers with status {status}"
+            reason = f"its server {self._directory} answers with status {status}"
         else:
-            words = f"its answer can't be read: {error or type(error).__name__}"
-        refusal = Unanswered(words) if status >= 500 else Refused(words)
+            reason = f"its answer can't be read: {error or type(error).__name__}"
+        refusal = Unanswered(reason) if status >= 500 else Refused(reason)
         if status == 429 or (isinstance(error, messages.Error) and error.code == "rateLimited"):
             refusal.retry_after = self.retry_after or _LIMITED_FOR
-            refusal.of_account = "new orders" in words  # only these words of Let's Encrypt tell the scope
+            refusal.of_account = "new orders" in reason  # only these words of Let's Encrypt tell the scope
         elif status >= 500:
             refusal.retry_after, refusal.of_account = self.retry_after, True
         return refusal

@@ -67,7 +67,7 @@ def _with_files(view: View, container: ContainerSpec) -> ContainerSpec:
 
 
 def _secrets(view: View, references: Sequence[SecretReference]) -> list[SecretReference]:
-    found, missing = [], []
+    resolved, missing = [], []
     for reference in references:
         secret = view.get(Secret, reference.secret_id)
         if secret is None and not reference.secret_id:
@@ -76,13 +76,13 @@ def _secrets(view: View, references: Sequence[SecretReference]) -> list[SecretRe
             missing.append(reference.secret_name or reference.secret_id)
         else:
             name = reference.secret_name or secret.spec.name
-            found.append(replace(reference, secret_id=secret.id, secret_name=name))
+            resolved.append(replace(reference, secret_id=secret.id, secret_name=name))
     _refuse("secret", missing)
-    return found
+    return resolved
 
 
 def _configs(view: View, references: Sequence[ConfigReference]) -> list[ConfigReference]:
-    found, missing = [], []
+    resolved, missing = [], []
     for reference in references:
         config = view.get(Config, reference.config_id)
         if config is None and not reference.config_id:
@@ -91,9 +91,9 @@ def _configs(view: View, references: Sequence[ConfigReference]) -> list[ConfigRe
             missing.append(reference.config_name or reference.config_id)
         else:
             name = reference.config_name or config.spec.name
-            found.append(replace(reference, config_id=config.id, config_name=name))
+            resolved.append(replace(reference, config_id=config.id, config_name=name))
     _refuse("config", missing)
-    return found
+    return resolved
 
 
 def _refuse(kind: str, missing: Sequence[str]) -> None:

@@ -167,10 +167,10 @@ class Allocator(ControlLoop):
         later stays removed."""
         if any(network.predefined for network in view.all(Network)):
             return False
-        found = networks.first_networks(self._random, ipv6=self._ipv6)
+        first = networks.first_networks(self._random, ipv6=self._ipv6)
 
         def create(transaction: Transaction) -> None:
-            for network in found:
+            for network in first:
                 if transaction.by_name(Network, network.spec.name) is None:
                     transaction.create(network)
 

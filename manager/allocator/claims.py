@@ -165,8 +165,8 @@ class Allocations:
     def _inherited(self, pool: AddressPool, service_id: str) -> str | None:
         """An address of the pool that rests after a task of this service had it."""
         for number in self.cooldown.of_service(service_id):
-            if number not in self._numbers and (found := pool.with_prefix(number)) is not None:
-                return found
+            if number not in self._numbers and (address := pool.with_prefix(number)) is not None:
+                return address
         return None
 
     def wanted_address(self, network_id: str, text: str) -> str:

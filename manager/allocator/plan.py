@@ -77,8 +77,8 @@ class Plan:
             if cluster is None or network is None or network.subnets or not networks.has_addresses(network):
                 continue
             try:
-                found = networks.allocated(network, cluster, self.view.all(Node), self.state)
-                self._allocate(network, found, _write_network)
+                allocated = networks.allocated(network, cluster, self.view.all(Node), self.state)
+                self._allocate(network, allocated, _write_network)
             except ShoalError as error:
                 self.blocked[(Network, id)] = str(error)
 
@@ -208,7 +208,7 @@ class Plan:
         self, configs: Iterable[NetworkAttachmentConfig], spec: EndpointSpec, *, meshed: bool
     ) -> list[tuple[Network, NetworkAttachmentConfig]]:
         """The networks that are meant, each once; first the ingress network if the tasks are in the mesh."""
-        found: dict[str, tuple[Network, NetworkAttachmentConfig]] = {}
+        targets: dict[str, tuple[Network, NetworkAttachmentConfig]] = {}
         if meshed and spec.mode != DNSRR:
             ingress = self._current(self._ingress)
             if ingress is None:
@@ -216,13 +216,13 @@ class Plan:
                     "neither published ports nor host names can lead to it: the ingress network was removed; "
                     "create one with: docker network create --driver overlay --ingress NAME"
                 )
-            found[ingress.id] = ingress, NetworkAttachmentConfig(target=ingress.id)
+            targets[ingress.id] = ingress, NetworkAttachmentConfig(target=ingress.id)
         for config in configs:
             network = self._current(networks.resolve(self.view, config.target))
             if network is None:
                 raise InvalidArgument(f"network {config.target} not found")
-            found.setdefault(network.id, (network, config))
-        return list(found.values())
+            targets.setdefault(network.id, (network, config))
+        return list(targets.values())
 
     def _address(self, network: Network, held: str | None, service_id: str = "") -> str:
         """The address that is held already, or the next free one; for a task of a service, or something else.

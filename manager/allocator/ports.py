@@ -32,17 +32,17 @@ def shoal_ports(view: View) -> dict[Port, str]:
     """Return the ports that Shoal itself serves, each with a node that needs it."""
     cluster = view.cluster()
     data_path = cluster.data_path_port if cluster is not None else 0
-    found = {("udp", port): "" for port in data_path_ports(data_path)}
-    found |= {("tcp", port): "" for port in (cluster.ingress.ports if cluster is not None else ())}
+    ports = {("udp", port): "" for port in data_path_ports(data_path)}
+    ports |= {("tcp", port): "" for port in (cluster.ingress.ports if cluster is not None else ())}
     if _has_sync_volumes(view):  # any node may become a secondary
-        found |= {(protocol, tunnels.port(data_path)): "" for protocol in ("tcp", "udp")}
+        ports |= {(protocol, tunnels.port(data_path)): "" for protocol in ("tcp", "udp")}
     for node in view.all(Node):
         needed = {*node.description.shoal_ports}
         if node.manager_status is not None:
             needed.add(("tcp", int(node.manager_status.address.rpartition(":")[2] or 0)))
         for port in needed:
-            found.setdefault(port, node.description.hostname)
-    return found
+            ports.setdefault(port, node.description.hostname)
+    return ports
 
 
 def _has_sync_volumes(view: View) -> bool:

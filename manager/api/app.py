@@ -118,8 +118,8 @@ def local_when_following(handler: Handler) -> Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
         if FORWARDED in request.headers or not flag(request, "follow"):
             return await by_leader(request)
-        found = await reads.confirm(request)
-        return await (handler if found.managers.gives_logs else by_leader)(request)
+        confirmed = await reads.confirm(request)
+        return await (handler if confirmed.managers.gives_logs else by_leader)(request)
 
     return handle
 

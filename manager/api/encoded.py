@@ -46,17 +46,17 @@ class Pieces(Generic[T]):
         result: list[bytes] = []
         new: list[tuple[int, T, tuple[object, ...]]] = []
         for obj in objects:
-            made_of = others(obj)
+            inputs = others(obj)
             known = self._known.get(obj.id)
-            if known is not None and known[0] is obj and known[1] == made_of:
+            if known is not None and known[0] is obj and known[1] == inputs:
                 result.append(known[2])
             else:
-                new.append((len(result), obj, made_of))
+                new.append((len(result), obj, inputs))
                 result.append(b"")
         values = described([obj for _, obj, _ in new])
-        for (place, obj, made_of), value in zip(new, values, strict=True):
+        for (place, obj, inputs), value in zip(new, values, strict=True):
             result[place] = piece = _encoder.encode(value)
-            self._known[obj.id] = (obj, made_of, piece)
+            self._known[obj.id] = (obj, inputs, piece)
         if len(self._known) > 2 * view.count(self._kind) + _SLACK:
             self._known = {id: known for id, known in self._known.copy().items() if view.get(self._kind, id)}
         return result

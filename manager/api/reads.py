@@ -29,13 +29,13 @@ async def read(request: web.Request) -> Read:
     if wanted == CONFIRMED:
         return await confirm(request)
     access = request.app[ACCESS]
-    found = access.own_read()
-    if found.view.cluster() is None:
+    state = access.own_read()
+    if state.view.cluster() is None:
         raise Unavailable(
             "this manager has not learnt the cluster's state yet: try again, or ask another one"
         )
-    request[_LABELS] = {READ: describe(found, access)}
-    return found
+    request[_LABELS] = {READ: describe(state, access)}
+    return state
 
 
 def wants_confirmed(request: web.Request) -> bool:
@@ -46,9 +46,9 @@ def wants_confirmed(request: web.Request) -> bool:
 async def confirm(request: web.Request) -> Read:
     """Return the state as `read` does, but confirmed by the leader whatever the request wants."""
     access = request.app[ACCESS]
-    found = await access.confirmed_read()
-    request[_LABELS] = {READ: describe(found, access)}
-    return found
+    state = await access.confirmed_read()
+    request[_LABELS] = {READ: describe(state, access)}
+    return state
 
 
 async def state(request: web.Request) -> View:

@@ -209,10 +209,10 @@ def describe_change(old: StoreObject | None, new: StoreObject | None) -> Iterato
         container = new.spec.task_template.container_spec
         yield f"Image: {_cut(container.image if container else '', _MAX_NAMES)}"
     elif isinstance(new, Task) and old is None and new.one_off and (container := new.spec.container_spec):
-        words = (*(container.command or ()), *(container.args or ()))
-        program = program_in(words[0]) if words else ""
-        more = words[1:] and not program.endswith("…")
-        yield f"Command: {_cut(program)}{' …' if more else ''}" if words else "the image's command"
+        arguments = (*(container.command or ()), *(container.args or ()))
+        program = program_in(arguments[0]) if arguments else ""
+        more = arguments[1:] and not program.endswith("…")
+        yield f"Command: {_cut(program)}{' …' if more else ''}" if arguments else "the image's command"
     elif isinstance(old, Service) and isinstance(new, Service):
         yield from _sentences(with_defaults(old.spec), with_defaults(new.spec))
         if new.rollout and new.rollout.promoted not in ("", old.rollout and old.rollout.promoted):
@@ -296,21 +296,21 @@ def _rights(user: User) -> str:
 def _sentences(old: object, new: object) -> Iterator[str]:
     """Tell fields first, then Shoal's own labels, then the others: many labels hide nothing that acts."""
     labels: list[tuple[bool, str]] = []
-    for found in differences(old, new):
-        if found.path.rpartition(".")[2] == "Labels":
-            labels += _of_labels(found)
+    for difference in differences(old, new):
+        if difference.path.rpartition(".")[2] == "Labels":
+            labels += _of_labels(difference)
         else:
-            yield _sentence(found)
+            yield _sentence(difference)
     yield from (sentence for _, sentence in sorted(labels))
 
 
-def _of_labels(found: Difference) -> Iterator[tuple[bool, str]]:
+def _of_labels(difference: Difference) -> Iterator[tuple[bool, str]]:
     """Yield a sentence for each label that differs, after whether the label means nothing to Shoal."""
-    old, new = (each if isinstance(each, dict) else {} for each in (found.old, found.new))
+    old, new = (each if isinstance(each, dict) else {} for each in (difference.old, difference.new))
     for key in old.keys() | new.keys():
         before, after = old.get(key), new.get(key)
         if before != after:
-            name = f"{found.path}.{_cut(key)}"
+            name = f"{difference.path}.{_cut(key)}"
             sentence = f"{name} changed" if key in _CONFIDENTIAL else f"{name}: {_values(before, after)}"
             yield not (key.startswith("shoal.") or key == STACK), sentence
 
@@ -323,14 +323,14 @@ def _values(old: str | None, new: str | None) -> str:
     return f"{_text(old)} → {_text(new)}"
 
 
-def _sentence(found: Difference) -> str:
-    leaf = found.path.rpartition(".")[2]
-    if leaf not in _CONFIDENTIAL and (old := _text(found.old)) != (new := _text(found.new)):
-        return f"{found.path}: {old} → {new}"
+def _sentence(change: Difference) -> str:
+    leaf = change.path.rpartition(".")[2]
+    if leaf not in _CONFIDENTIAL and (old := _text(change.old)) != (new := _text(change.new)):
+        return f"{change.path}: {old} → {new}"
     if leaf != "Env":
-        return f"{found.path} changed"
-    names = {str(each).partition("=")[0] for each in set(_lines(found.old)) ^ set(_lines(found.new))}
-    return f"{found.path} changed: {_cut(', '.join(sorted(names)), _MAX_NAMES)}"
+        return f"{change.path} changed"
+    names = {str(each).partition("=")[0] for each in set(_lines(change.old)) ^ set(_lines(change.new))}
+    return f"{change.path} changed: {_cut(', '.join(sorted(names)), _MAX_NAMES)}"
 
 
 def _lines(value: object) -> list[object]:

@@ -161,18 +161,18 @@ def _scaling(controller: PeriodicController, service: Service, decision: Decisio
 
 def scale(tx: Transaction, service: Service, decision: Decision) -> None:
     """Write the decision, unless the service changed since: that makes a new one."""
-    found = tx.get(Service, service.id)
-    if found is None or found.version != service.version:
+    current = tx.get(Service, service.id)
+    if current is None or current.version != service.version:
         return
     try:
         scaled = admit(
-            tx, with_replicas(found.spec, decision.tasks), found, 0, origin=Origin.AUTOSCALER
+            tx, with_replicas(current.spec, decision.tasks), current, 0, origin=Origin.AUTOSCALER
         ).service
     except ShoalError as error:  # the other services of the batch are scaled; the next round tries again
-        log.warning("a service can't be scaled", extra={"service": found.spec.name, "reason": str(error)})
+        log.warning("a service can't be scaled", extra={"service": current.spec.name, "reason": str(error)})
         return
     tx.update(scaled)
-    record_own(tx, found, scaled, AUTOSCALER, decision.reason)
+    record_own(tx, current, scaled, AUTOSCALER, decision.reason)
 
 
 def _warms_up(task: Task, now: int) -> bool:
@@ -206,13 +206,13 @@ def _scaled(controller: PeriodicController) -> list[_Scaled]:
 
 def _nodes(services: Collection[_Scaled], view: View) -> dict[str, tuple[str, ...]]:
     """The nodes that are asked, and their tasks whose connections count."""
-    found: dict[str, tuple[str, ...]] = {}
+    nodes: dict[str, tuple[str, ...]] = {}
     for each in services:
         for task in each.serving:
             ids = (task.id,) if each.settings.connections else ()
-            found[task.node_id] = found.get(task.node_id, ()) + ids
+            nodes[task.node_id] = nodes.get(task.node_id, ()) + ids
     if any(each.settings.requests for each in services):
         for node in view.all(Node):
             if node.description.http_port or node.description.https_port:
-                found.setdefault(node.id, ())
-    return found
+                nodes.setdefault(node.id, ())
+    return nodes

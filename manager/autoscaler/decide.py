@@ -75,15 +75,15 @@ def decide(
     counts = [(_wanted(load, tasks), load) for load in loads]
     if not settings.least:
         counts = [(count if count > 1 or load.keeps_last else 0, load) for count, load in counts]
-    wanted, words = max(((count, load.words) for count, load in counts), key=lambda each: each[0])
+    wanted, cause = max(((count, load.words) for count, load in counts), key=lambda each: each[0])
     unknown = next((load.words for load in loads if not load.known and tasks), "")
     asked = settings.bounded(wanted)
     minimum = min([asked, *(each.tasks for each in past if now - each.at < settings.up_after)])
     maximum = max([asked, *(each.tasks for each in past if now - each.at < settings.down_after)])
     step = max(2 * tasks, tasks + MAX_STEP)
-    found = settings.bounded(min(max(tasks, minimum), maximum, step))
-    reason = _reason(settings, tasks, wanted, found, words if wanted > tasks else unknown or words)
-    return Decision(found, reason, _added(past, Recommendation(now, asked), settings))
+    replicas = settings.bounded(min(max(tasks, minimum), maximum, step))
+    reason = _reason(settings, tasks, wanted, replicas, cause if wanted > tasks else unknown or cause)
+    return Decision(replicas, reason, _added(past, Recommendation(now, asked), settings))
 
 
 def _wanted(load: Load, tasks: int) -> int:
@@ -108,14 +108,14 @@ def _added(
     return (*(each for each in past if latest.at - each.at < longest), latest)
 
 
-def _reason(settings: Scaling, tasks: int, wanted: int, found: int, words: str) -> str:
-    if found != tasks:
-        return f"{words}: {many(found, 'task')} instead of {tasks}"
+def _reason(settings: Scaling, tasks: int, wanted: int, replicas: int, cause: str) -> str:
+    if replicas != tasks:
+        return f"{cause}: {many(replicas, 'task')} instead of {tasks}"
     if wanted > settings.most and tasks == settings.most:
-        return f"{words}: {many(wanted, 'task')} would do, but {MAX} is {settings.most}"
+        return f"{cause}: {many(wanted, 'task')} would do, but {MAX} is {settings.most}"
     if wanted < settings.least and tasks == settings.least:
-        return f"{words}: that needs no more than the {settings.least} of {MIN}"
+        return f"{cause}: that needs no more than the {settings.least} of {MIN}"
     if wanted == tasks:
-        return words
+        return cause
     label, after = (UP_AFTER, settings.up_after) if wanted > tasks else (DOWN_AFTER, settings.down_after)
-    return f"{words}: {many(wanted, 'task')} would do, if that lasts for {span(after)} ({label})"
+    return f"{cause}: {many(wanted, 'task')} would do, if that lasts for {span(after)} ({label})"

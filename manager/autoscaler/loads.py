@@ -40,11 +40,11 @@ class Meter:
         }
         self._serving = dict(serving)
         wanted = frozenset[str]().union(*serving.values())
-        found = {id: (node.at, usage) for node in nodes for id, usage in node.tasks.items() if id in wanted}
-        self._latest = {id: usage for id, (_, usage) in found.items()}
+        latest = {id: (node.at, usage) for node in nodes for id, usage in node.tasks.items() if id in wanted}
+        self._latest = {id: usage for id, (_, usage) in latest.items()}
         self._counts = {
             id: _later(self._counts.get(id, ()), Count(at, usage.cpu))
-            for id, (at, usage) in found.items()
+            for id, (at, usage) in latest.items()
             if id not in warming
         }
 
@@ -98,28 +98,28 @@ def of_requests(target: float, tasks: int, rates: Sequence[float]) -> Load:
     if not rates:
         return Load("how many HTTP requests it gets is not known yet", target)
     total = sum(rates)
-    words = f"HTTP requests a second to each task: {total / tasks:.1f}, with an aim of {target:g}"
-    return Load(words, target, total, tasks)
+    text = f"HTTP requests a second to each task: {total / tasks:.1f}, with an aim of {target:g}"
+    return Load(text, target, total, tasks)
 
 
 def _memory(usage: TaskUsage) -> int:
     return usage.memory if usage.memory_without_cache is None else usage.memory_without_cache
 
 
-def _load(words: str, target: float, values: Sequence[float], form: str, *, keeps_last: bool = False) -> Load:
+def _load(text: str, target: float, values: Sequence[float], form: str, *, keeps_last: bool = False) -> Load:
     if not values:
         return Load("what its tasks use is not known yet", target)
     total = sum(values)
     there, aim = form.format(total / len(values)), form.format(target)
-    aimed = f"{words.format(there)}, with an aim of {aim}"
+    aimed = f"{text.format(there)}, with an aim of {aim}"
     return Load(aimed, target, total, len(values), keeps_last)
 
 
 def _of_query(answer: float | str, target: float, tasks: int) -> Load:
     if isinstance(answer, str):
         return Load(f"{PROMETHEUS}: {answer}", target)
-    words = f"Prometheus says {answer:g}, with an aim of {target:g} for each task"
-    return Load(words, target, max(0.0, answer), tasks)
+    text = f"Prometheus says {answer:g}, with an aim of {target:g} for each task"
+    return Load(text, target, max(0.0, answer), tasks)
 
 
 def _later(before: tuple[Count, ...], now: Count) -> tuple[Count, ...]:

@@ -68,15 +68,15 @@ def value(content: bytes, status: int) -> float | str:
         if answer.data is None:
             return f"Prometheus refuses it: {answer.error or status}"
         if answer.data.result_type == "scalar":
-            found = [float(msgspec.json.decode(answer.data.result, type=tuple[float, str])[1])]
+            values = [float(msgspec.json.decode(answer.data.result, type=tuple[float, str])[1])]
         elif answer.data.result_type == "vector":
             samples = msgspec.json.decode(answer.data.result, type=list[_Sample])
-            found = [float(sample.value[1]) for sample in samples]
+            values = [float(sample.value[1]) for sample in samples]
         else:
             return f"it gives a {answer.data.result_type}, not a number"
     except (msgspec.MsgspecError, ValueError):
         return f"Prometheus answers with status {status}, and with something else than a value"
-    if not found:
+    if not values:
         return "it finds nothing at present"
-    total = sum(found)
+    total = sum(values)
     return total if math.isfinite(total) else "its value is no number at present"

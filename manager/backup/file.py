@@ -84,9 +84,9 @@ class Contents(NamedTuple):
     @property
     def cluster(self) -> Cluster:
         """Return the backup's cluster object, whose presence was verified."""
-        found = self.view.cluster()
-        assert found is not None
-        return found
+        cluster = self.view.cluster()
+        assert cluster is not None
+        return cluster
 
     def summary(self) -> dict[str, int]:
         """Return the counts of nodes, services and secrets."""

@@ -67,9 +67,9 @@ def directed(view: View, name: str, restore: Restore) -> Iterator[Task]:
 
 def homes(view: View) -> dict[str, str]:
     """Return the hostname of the node with each slot's local volumes, by "SERVICE.SLOT"."""
-    found = {}
+    homes = {}
     for task in sorted(view.all(Task), key=lambda task: (not task.desired_state.stops, task.created_version)):
         node = view.get(Node, task.node_id or task.data_node)
         if task.slot and node is not None and local_names(task, node):
-            found[f"{task.service_name}.{task.slot}"] = node.description.hostname
-    return found
+            homes[f"{task.service_name}.{task.slot}"] = node.description.hostname
+    return homes

@@ -100,8 +100,8 @@ def parse(expressions: Iterable[str]) -> tuple[Constraint, ...]:
 @lru_cache(maxsize=1024)
 def _parse(expression: str) -> Constraint:
     for operator in _OPERATORS:
-        key, found, value = expression.partition(operator)
-        if not found:
+        key, separator, value = expression.partition(operator)
+        if not separator:
             continue
         key, value = key.strip(), value.strip()
         if not _KEY.fullmatch(key):

@@ -138,7 +138,7 @@ def askable(view: View, volume: Volume, what: Todo) -> list[str]:
     """
     if what.verb is Verb.RELEASE:
         return [what.node_id]
-    found: list[tuple[bool, int, str]] = []
+    ranked: list[tuple[bool, int, str]] = []
     having = {
         node.id: driver
         for node in view.all(Node)
@@ -148,8 +148,8 @@ def askable(view: View, volume: Volume, what: Todo) -> list[str]:
     controls = any(driver.controls for driver in having.values())
     for node_id, driver in having.items():
         if driver.controls or not controls:
-            found.append((node_id != volume.made_by, _distance(volume, driver), node_id))
-    return [node_id for _, _, node_id in sorted(found)]
+            ranked.append((node_id != volume.made_by, _distance(volume, driver), node_id))
+    return [node_id for _, _, node_id in sorted(ranked)]
 
 
 def _distance(volume: Volume, driver: CSIDriver) -> int:
@@ -164,15 +164,15 @@ def _distance(volume: Volume, driver: CSIDriver) -> int:
 
 def secrets_of(view: View, volume: Volume) -> dict[str, str]:
     """Return the secrets that are passed to the volume's driver. Raises FailedPrecondition."""
-    found = {}
+    secrets = {}
     for each in volume.spec.cluster.secrets or ():
         secret = view.get(Secret, each.secret) or view.by_name(Secret, each.secret)
         if secret is None:
             raise FailedPrecondition(f"secret {each.secret} of volume {volume.spec.name} is gone")
         try:
-            found[each.key] = b64decode(secret.spec.data).decode()
+            secrets[each.key] = b64decode(secret.spec.data).decode()
         except ValueError:
             raise FailedPrecondition(
                 f"secret {secret.spec.name} of volume {volume.spec.name} is no text: drivers take UTF-8"
             ) from None
-    return found
+    return secrets

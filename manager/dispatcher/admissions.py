@@ -37,11 +37,11 @@ class Admissions(Rounds):
 
     def take(self, task_ids: Iterable[str]) -> Iterable[tuple[Session, list[TaskStatusUpdate]]]:
         """Remove and return the reports of released tasks, grouped by the session that sent them."""
-        found: dict[str, tuple[Session, list[TaskStatusUpdate]]] = {}
+        released: dict[str, tuple[Session, list[TaskStatusUpdate]]] = {}
         for task_id in task_ids:
             session, update = self._reports.pop(task_id)
-            found.setdefault(session.id, (session, []))[1].append(update)
-        return found.values()
+            released.setdefault(session.id, (session, []))[1].append(update)
+        return released.values()
 
 
 def awaits(task: Task | None, update: TaskStatusUpdate) -> bool:

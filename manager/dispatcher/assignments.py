@@ -65,16 +65,16 @@ class Needs:
 
 def needs(tasks: Mapping[str, Task], ingress: frozenset[str]) -> Needs:
     """Return what these tasks use, plus the ingress networks, which every node joins."""
-    found = Needs(networks=set(ingress))
+    needed = Needs(networks=set(ingress))
     for task in tasks.values():
         if task.status.state.terminal:
             continue
-        found.networks.update(attachment.network_id for attachment in task.networks)
+        needed.networks.update(attachment.network_id for attachment in task.networks)
         container = task.spec.container_spec
         if container is not None:
-            found.secrets.update(reference.secret_id for reference in container.secrets or ())
-            found.configs.update(reference.config_id for reference in container.configs or ())
-    return found
+            needed.secrets.update(reference.secret_id for reference in container.secrets or ())
+            needed.configs.update(reference.config_id for reference in container.configs or ())
+    return needed
 
 
 class AssignmentTracker:

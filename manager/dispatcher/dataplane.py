@@ -91,8 +91,8 @@ class DataplaneIndex:
         self.admitted = set(admitted)
         self.silent: set[str] = set()
         self.networks: dict[str, NetworkRecords] = {}
-        found = ((node.id, self._records(node, peer_record, None)) for node in view.all(Node))
-        self.peers = {node_id: record for node_id, record in found if record is not None}
+        peers = ((node.id, self._records(node, peer_record, None)) for node in view.all(Node))
+        self.peers = {node_id: record for node_id, record in peers if record is not None}
         self.peer_sums = PeerDigests(self.peers)
         self.peer_log = PeerLog(self.peers)
         self.ingress = ingress_networks(view)

@@ -146,9 +146,9 @@ class Liveness:
 
     def silent(self, now: int) -> list[str]:
         """Return the nodes that became silent; each is returned once, until it is heard again."""
-        found = self._missed(self._silent_at, now, JUST_IN_LINE)
-        self._lately.extend(now + MISSED * self._periods[node_id] for node_id in found)
-        return [] if len(self._lately) > MAX_SILENT and self._lately[0] >= now else found
+        missed = self._missed(self._silent_at, now, JUST_IN_LINE)
+        self._lately.extend(now + MISSED * self._periods[node_id] for node_id in missed)
+        return [] if len(self._lately) > MAX_SILENT and self._lately[0] >= now else missed
 
     def expired(self, now: int) -> list[str]:
         """Return the nodes that missed their deadline, and stop tracking them."""

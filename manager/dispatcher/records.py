@@ -182,10 +182,10 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
     )
     settings = scaling(service.spec)
     awaited = settings is not None and not settings.least
-    found = {}
+    by_id = {}
     for network_id in {**vips, **aliases}:
         ingress = (network := view.get(Network, network_id)) is not None and network.spec.ingress
-        found[network_id] = ServiceRecord(
+        by_id[network_id] = ServiceRecord(
             network_id=network_id,
             service_id=service.id,
             name=service.spec.name,
@@ -199,7 +199,7 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             stack=(service.spec.labels or {}).get(STACK, ""),
             allow=network_policy(service.spec.labels),
         )
-    return found
+    return by_id
 
 
 def http_keys(view: View, routes: Iterable[HttpRoute]) -> HttpKeys:
@@ -224,22 +224,22 @@ def http_keys(view: View, routes: Iterable[HttpRoute]) -> HttpKeys:
 def records(view: View, network_id: str) -> NetworkRecords:
     """Compute all records of one network from scratch."""
     network = view.get(Network, network_id)
-    found = NetworkRecords(
+    network_records = NetworkRecords(
         network_record(network, epochs(view), teams(view)) if network is not None else None
     )
     for task in view.tasks_using(network_id):
         endpoint = endpoint_records(view, task).get(network_id)
         if endpoint is not None:
-            found.endpoints[task.id] = endpoint
+            network_records.endpoints[task.id] = endpoint
     for node in view.all(Node):
         for (where, container_id), place in container_records(node).items():
             if where == network_id:
-                found.endpoints[container_id] = place
+                network_records.endpoints[container_id] = place
     for service in view.all(Service):
         record = service_records(view, service).get(network_id)
         if record is not None:
-            found.services[service.id] = record
-    return found
+            network_records.services[service.id] = record
+    return network_records
 
 
 def epochs(view: View) -> tuple[int, ...]:

@@ -45,10 +45,10 @@ class Sessions(dict[str, Session]):
 
     def knowing(self, networks: Iterable[str]) -> Iterator[Session]:
         """Return the sessions that were told of one of these networks."""
-        found: dict[str, None] = {}
+        node_ids: dict[str, None] = {}
         for network_id in networks:
-            found.update(self._with.get(network_id, {}))
-        return (self[node_id] for node_id in found)
+            node_ids.update(self._with.get(network_id, {}))
+        return (self[node_id] for node_id in node_ids)
 
     def touch(self, delta: Delta) -> None:
         """Queue a delta for the sessions that it concerns. `delta` is kept, and must not be changed."""

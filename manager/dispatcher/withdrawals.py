@@ -50,7 +50,7 @@ class Withdrawals(Rounds):
         their first assignment in this term."""
         present = {node.id: None for node in view.all(Node) if node.status.state != NodeState.DOWN}
         # One that is starting may be in the balancers already (manager.dispatcher.admissions).
-        found = {
+        inherited = {
             task.id: replace(task, desired_state=TaskState.RUNNING)
             for task in view.all(Task)
             if task.desired_state.stops
@@ -58,8 +58,8 @@ class Withdrawals(Rounds):
             and task.node_id in present
             and any(index.networks_of(task.id))
         }
-        self.start_for(found, now, present)
-        self.held.update(found)
+        self.start_for(inherited, now, present)
+        self.held.update(inherited)
 
     def forget(self, task_id: str) -> None:
         """End a task's withdrawal, and stop holding its earlier state."""

@@ -71,14 +71,14 @@ def decide(view: View, now: int) -> Decision:
 
 def awaited(view: View, epochs: KeyEpochs) -> list[str]:
     """Return the nodes that may still need an epoch older than the newest, by id."""
-    found = []
+    waiting = []
     nodes = {node.id: node for node in view.all(Node) if node.description.encryption.keys}
     for node in nodes.values():
         status = node.description.encryption
         there = node.status.state != NodeState.DOWN
         if epochs.newest not in status.keys or (there and any(peer in nodes for peer in status.behind)):
-            found.append(node.id)
-    return sorted(found)
+            waiting.append(node.id)
+    return sorted(waiting)
 
 
 def cut_off(view: View, epochs: KeyEpochs) -> list[str]:

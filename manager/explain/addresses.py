@@ -38,8 +38,8 @@ def addresses(view: View, stack: str, board: Board | None = None) -> Addresses:
     """Return the addresses of a stack's services."""
     services = [each for each in view.all(Service) if stack_of(each) == stack]
     services.sort(key=lambda each: each.spec.name)
-    found = dict.fromkeys(at for each in services for at in (*_routes(view, each), *_ports(view, each)))
-    return Addresses(list(found), list(stack_warnings(view, services, board)))
+    unique = dict.fromkeys(at for each in services for at in (*_routes(view, each), *_ports(view, each)))
+    return Addresses(list(unique), list(stack_warnings(view, services, board)))
 
 
 def stack_warnings(view: View, services: Sequence[Service], board: Board | None = None) -> Iterator[str]:

@@ -30,8 +30,8 @@ def bad_certificates(
 ) -> list[tuple[str, str, str, bool]]:
     """Return each bad certificate's host name, problem, advice and whether it has expired, the most urgent
     first."""
-    found = statuses(view, services, board.reasons[CERTIFICATES])
-    ends = {each.secret: (each.validity.end, each) for each in reversed(found) if each.validity}
+    certificates = statuses(view, services, board.reasons[CERTIFICATES])
+    ends = {each.secret: (each.validity.end, each) for each in reversed(certificates) if each.validity}
     bad = sorted((pair for pair in ends.values() if pair[1].state(now) != "valid"), key=lambda pair: pair[0])
     return [(each.host, _problem(each, end, now), _advice(each), end <= now) for end, each in bad]
 

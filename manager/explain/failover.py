@@ -86,8 +86,8 @@ def left_data(view: View, service: Service) -> Iterator[LeftData]:
     tasks = view.tasks_of_service(service.id)
     data = LocalData(service.spec, tasks, view.by_id(Node))
     for task in tasks:
-        if (found := left_data_of(view, data, task)) is not None:
-            yield found
+        if (left := left_data_of(view, data, task)) is not None:
+            yield left
 
 
 def left_data_of(view: View, data: LocalData, task: Task) -> LeftData | None:

@@ -18,8 +18,8 @@ from manager.store import View
 def unreached(view: View, service: Service, board: Board | None = None) -> tuple[list[str], list[str]]:
     """Return why requests don't reach the service, and what to do; both are empty if all is well."""
     routes = http_routes(service.spec)
-    found = [_of_route(view, route, board) for route in routes]
-    why, advice = ([words for each in found for words in each[at]] for at in (0, 1))
+    routes_told = [_of_route(view, route, board) for route in routes]
+    why, advice = ([text for each in routes_told for text in each[at]] for at in (0, 1))
     for route in routes:
         if route.password and (fault := password_fault(view, route.password)):
             why.append(f"{route.names[0]} answers 503 to everybody: {fault}")

@@ -18,13 +18,13 @@ TakenPorts = Mapping[tuple[str, int], list[tuple[str, TakenPort]]]
 
 def taken_ports(view: View) -> TakenPorts:
     """Return the ports of the routing mesh that somebody else has on a node that is up: hostname and port."""
-    found: dict[tuple[str, int], list[tuple[str, TakenPort]]] = {}
+    by_port: dict[tuple[str, int], list[tuple[str, TakenPort]]] = {}
     for node in view.all(Node):
         if node.status.state == NodeState.READY:
             for port in node.description.taken_ports:
                 hostname = node.description.hostname or node.id
-                found.setdefault((port.protocol, port.port), []).append((hostname, port))
-    return found
+                by_port.setdefault((port.protocol, port.port), []).append((hostname, port))
+    return by_port
 
 
 def closed_ports(service: Service, taken: TakenPorts) -> list[str]:
@@ -62,9 +62,9 @@ class Notices:
             return ""
         if task.service_id not in self._known:
             service = self._view.get(Service, task.service_id)
-            found = closed_ports(service, self._taken) if service is not None else []
-            more = [f"and {len(found) - _MAX_SHOWN} more"] if len(found) > _MAX_SHOWN else []
-            self._known[task.service_id] = "; ".join([*found[:_MAX_SHOWN], *more])
+            closed = closed_ports(service, self._taken) if service is not None else []
+            more = [f"and {len(closed) - _MAX_SHOWN} more"] if len(closed) > _MAX_SHOWN else []
+            self._known[task.service_id] = "; ".join([*closed[:_MAX_SHOWN], *more])
         return self._known[task.service_id]
 
     def told(self, task: Task) -> Task:

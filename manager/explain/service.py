@@ -90,7 +90,7 @@ def explain_service(
     report.why += withheld_warnings(view, service.spec)
     report.mention(*label_warnings(service.spec))
     if failures:
-        report.next[:] = [words for words in report.next if words != _NOTHING]
+        report.next[:] = [step for step in report.next if step != _NOTHING]
     return report
 
 
@@ -132,18 +132,18 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
         report.mention(NO_NODE)
     nobody = f"task {new_id(NoChance())}"
     for subject, note in plan.notes.items():
-        words = note.replace(nobody, "a new task")
+        text = note.replace(nobody, "a new task")
         if subject == "update" and not update_paused(service):
-            report.why.append(f"the update: {words}")
+            report.why.append(f"the update: {text}")
         elif subject in ("release", "backlog"):
-            report.why.append(words)
+            report.why.append(text)
         elif subject.startswith("node ") and (is_global(service) or is_global_job(service)):
-            _about_node(report, view, subject.removeprefix("node "), words)
+            _about_node(report, view, subject.removeprefix("node "), text)
     nodes, tasks = nodes or Nodes(view), unhealthy_tasks(view, service, now)
     report.tasks += [explain_task(view, task, now, nodes) for task in tasks[:_MAX_SHOWN]]
     if (more := len(tasks) - _MAX_SHOWN) > 0:
         report.why.append(f"{many(more, 'more task')} besides those shown are not as they should be")
-    report.advice += dict.fromkeys(words for task in report.tasks for words in task.advice)
+    report.advice += dict.fromkeys(text for task in report.tasks for text in task.advice)
     of_volumes = service_volume_problems(view, service, now)
     add_problems(of_volumes[:_MAX_SHOWN], report.why, report.advice)
     of_images = list(shortages(view, [service]))
@@ -177,12 +177,12 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
 def _earlier_runs(report: ServiceExplanation, view: View, now: int) -> None:
     """Tell of the failed and missed runs that the present tasks don't explain."""
     run = present_run(view, report.service)
-    found = problems(report.service, run, now)
+    trouble = problems(report.service, run, now)
     if run.failure is not None:
-        found = found._replace(failure=None)
-    report.mention(*job_reasons(view, report.service, found))
+        trouble = trouble._replace(failure=None)
+    report.mention(*job_reasons(view, report.service, trouble))
     if run.failure is None:
-        report.advice += job_advice(view, report.service, found, runs=run.active is not None)
+        report.advice += job_advice(view, report.service, trouble, runs=run.active is not None)
 
 
 def _image_of(spec: ServiceSpec) -> str:
@@ -194,9 +194,9 @@ def _goes_on(tasks: Iterable[Task]) -> bool:
     return any(t.status.state == TaskState.RUNNING and not t.desired_state.stops for t in tasks)
 
 
-def _about_node(report: ServiceExplanation, view: View, node_id: str, words: str) -> None:
-    if words.startswith("no task"):
-        report.mention(f"node {host(view, node_id)}: {words}")
+def _about_node(report: ServiceExplanation, view: View, node_id: str, text: str) -> None:
+    if text.startswith("no task"):
+        report.mention(f"node {host(view, node_id)}: {text}")
 
 
 def _standing(view: View, service: Service) -> str:
@@ -230,7 +230,7 @@ def unhealthy_tasks(view: View, service: Service, now: int) -> list[Task]:
     for task in view.tasks_of_service(service.id):
         if task.desired_state < TaskState.REMOVE and (not is_job(service) or of_iteration(service, task)):
             slots.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
-    found = []
+    unhealthy = []
     for (number, node_id), tasks in sorted(slots.items()):
         slot = Slot(number, node_id, tuple(sorted(tasks, key=age)))
         if is_job(service) and completed(slot):
@@ -241,8 +241,8 @@ def unhealthy_tasks(view: View, service: Service, now: int) -> list[Task]:
         fine = fine and node is not None and node.status.state == NodeState.READY
         fine = fine and ended_before(view, newest, now) is None
         if not fine or newest.desired_state.stops:
-            found.append(newest)
-    return found
+            unhealthy.append(newest)
+    return unhealthy
 
 
 def _update(report: ServiceExplanation, status: UpdateStatus, now: int) -> None:

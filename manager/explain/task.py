@@ -106,7 +106,7 @@ def _wanted(
     elif status.state == TaskState.RUNNING:
         _running(report, snapshot, now)
         if snapshot is not None and (left := left_data_of(view, snapshot.data, task)) is not None:
-            report.why = [left.why, *(words for words in report.why if words != AS_IT_SHOULD)]
+            report.why = [left.why, *(text for text in report.why if text != AS_IT_SHOULD)]
             report.advice.append(left.advice)
     elif status.state < TaskState.STARTING and (waits := list(_volume_waits(view, task, now))):
         report.why += waits

@@ -18,9 +18,9 @@ def service_volume_problems(view: View, service: Service, now: int) -> list[Prob
 def with_volume_problems(report: TaskExplanation, view: View, now: int) -> TaskExplanation:
     """Add the problems of a task's volumes to its explanation. That of a service tells them once for all."""
     volumes = (view.get(ReplicatedVolume, name) for name in volumes_of(report.task))
-    if found := problems(view, filter(None, volumes), now):
-        report.why = ["it runs" if words == AS_IT_SHOULD else words for words in report.why]
-        add_problems(found, report.why, report.advice)
+    if troubles := problems(view, filter(None, volumes), now):
+        report.why = ["it runs" if text == AS_IT_SHOULD else text for text in report.why]
+        add_problems(troubles, report.why, report.advice)
     return report
 
 

@@ -119,10 +119,10 @@ class LocalData:
     @cached_property
     def _slots_on(self) -> dict[str, list[int]]:
         """By node, the slots whose data is there: those that are still wanted first, then by number."""
-        found: dict[str, list[int]] = {}
+        slots: dict[str, list[int]] = {}
         for task in sorted(self._last.values(), key=lambda task: (task.desired_state.stops, task.slot)):
-            found.setdefault(_data_node(task), []).append(task.slot)
-        return found
+            slots.setdefault(_data_node(task), []).append(task.slot)
+        return slots
 
     @cached_property
     def _given_up(self) -> set[tuple[int, str, int | None]]:
@@ -130,18 +130,18 @@ class LocalData:
 
     @cached_property
     def _reported(self) -> dict[str, list[tuple[int, Node]]]:
-        found: dict[str, list[tuple[int, Node]]] = {}
+        reported: dict[str, list[tuple[int, Node]]] = {}
         for _, node in self._nodes.items():
             if not node.description.local_volumes or self._machine(node.id) is not node:
                 continue
             for name, created_at in node.description.local_volumes.items():
-                found.setdefault(name, []).append((created_at, node))
-        return found
+                reported.setdefault(name, []).append((created_at, node))
+        return reported
 
     def _holders(self, task: Task) -> list[Node]:
         """Return the nodes that report a volume of this slot alone; the one that made it last comes last."""
-        found = [each for name in self._own_names(task) for each in self._reported.get(name, ())]
-        return [node for _, node in sorted(found, key=lambda each: (each[0], each[1].id))]
+        holders = [each for name in self._own_names(task) for each in self._reported.get(name, ())]
+        return [node for _, node in sorted(holders, key=lambda each: (each[0], each[1].id))]
 
     def _own_names(self, task: Task) -> frozenset[str]:
         """Return the names of the task's local volumes that no other slot mounts."""

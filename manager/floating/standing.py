@@ -28,12 +28,12 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 def standings(view: View, reports: Reports, now: int, *, admin: bool = False) -> list[Standing]:
     """Return how each address stands. `now` is monotonic."""
-    nodes, found = candidates(view), []
+    nodes, listed = candidates(view), []
     for wanted in floating_addresses(view):
         own = nodes[wanted.address]
         names = {node.id: _name(node) for node in own}
         claim = reports.claim(wanted.holder, wanted.address, now) or Claim()
-        found.append(
+        listed.append(
             Standing(
                 address=wanted.address,
                 holder=names.get(wanted.holder, "") if claim.serving else "",
@@ -46,7 +46,7 @@ def standings(view: View, reports: Reports, now: int, *, admin: bool = False) ->
                 problems=tuple(_problems(view, wanted, own, reports, now, admin=admin)),
             )
         )
-    return found
+    return listed
 
 
 def problems(found: Sequence[Standing]) -> Iterator[tuple[str, str]]:

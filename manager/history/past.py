@@ -28,9 +28,9 @@ class Change(NamedTuple):
     @property
     def object(self) -> StoreObject:
         """Return the new object, or the old one if it was removed."""
-        found = self.new or self.old
-        assert found is not None
-        return found
+        stored = self.new or self.old
+        assert stored is not None
+        return stored
 
     @property
     def action(self) -> str:
@@ -40,10 +40,12 @@ class Change(NamedTuple):
 
 def version_at(view: View, at: int) -> int:
     """Return the last version that a manager's clock dated at `at` (ns) or earlier. Raises NotFound."""
-    found = max((each.created_version for each in view.all(AuditRecord) if each.created_at <= at), default=0)
-    if not found:
+    version = max(
+        (each.created_version for each in view.all(AuditRecord) if each.created_at <= at), default=0
+    )
+    if not version:
         raise NotFound(_beginning(view))
-    return found
+    return version
 
 
 def time_of(view: View, version: int) -> int:

@@ -221,9 +221,9 @@ class _Needs:
         if network is not None and self._now.by_name(Network, network.spec.name) is None:
             self.networks[network.spec.name] = network.spec
 
-    def _tell(self, words: str) -> None:
-        if words not in self.lost:
-            self.lost.append(words)
+    def _tell(self, message: str) -> None:
+        if message not in self.lost:
+            self.lost.append(message)
 
     def _keeps(self, present: Secret | Config, why: str) -> None:
         self._tell(f"Services get the present content of {present.kind} {present.spec.name}: {why}.")
@@ -319,8 +319,8 @@ def _node(now: View, was: Node | None) -> Node | None:
 
 
 def _differing(old: Node, new: Node) -> str:
-    words: Sequence[str] = [
+    changes: Sequence[str] = [
         *([f"availability {new.spec.availability}"] * (old.spec.availability != new.spec.availability)),
         *(["the labels that it had"] * ((old.spec.labels or {}) != (new.spec.labels or {}))),
     ]
-    return " and ".join(words)
+    return " and ".join(changes)

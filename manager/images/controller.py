@@ -76,12 +76,12 @@ class ClusterImages(ControlLoop):
         """Delete records. A node deletes its copy when its next report is answered."""
 
         def delete(tx: Transaction) -> bool:
-            found = unneeded(tx, self.clock.now())
-            self._left = tx.count(ClusterImage) - len(found[:_MAX_DELETED])
-            for image in found[:_MAX_DELETED]:
+            unused = unneeded(tx, self.clock.now())
+            self._left = tx.count(ClusterImage) - len(unused[:_MAX_DELETED])
+            for image in unused[:_MAX_DELETED]:
                 tx.delete(ClusterImage, image.id)
                 record_own(tx, image, None, because="no service, task or recent revision names it")
-            return len(found) > _MAX_DELETED
+            return len(unused) > _MAX_DELETED
 
         more = await self.store.update_retrying(delete)
         self._collect_at = self.clock.monotonic() + (0 if more else COLLECT_EVERY)

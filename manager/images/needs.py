@@ -72,8 +72,8 @@ def _runs(task: Task) -> bool:
 
 
 def _allowed(view: View, service: Service) -> list[ClusterImage]:
-    found = (view.get(ClusterImage, each) for each in sorted(served_by(service)))
-    return [image for image in found if image is not None and may_run(view, stack_of(service), image)]
+    images = (view.get(ClusterImage, each) for each in sorted(served_by(service)))
+    return [image for image in images if image is not None and may_run(view, stack_of(service), image)]
 
 
 def _upcoming(view: View, node_id: str) -> set[str]:
@@ -96,13 +96,13 @@ def orders(view: View, node_id: str, inventory: Inventory) -> Orders:
 
 def outstanding(view: View) -> dict[str, set[str]]:
     """Return the images that each node has yet to fetch or protect."""
-    found: dict[str, set[str]] = defaultdict(set)
+    by_node: dict[str, set[str]] = defaultdict(set)
     for image in view.all(ClusterImage):
         for node_id in image.wanted:
-            found[node_id].add(image.id)
+            by_node[node_id].add(image.id)
     for service in view.all(Service):
         for image in _allowed(view, service):
             for task in view.tasks_of_service(service.id):
                 if task.node_id not in image.copies and _runs(task):
-                    found[task.node_id].add(image.id)
-    return found
+                    by_node[task.node_id].add(image.id)
+    return by_node

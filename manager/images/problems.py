@@ -68,8 +68,8 @@ def shortages(view: View, services: Iterable[Service]) -> Iterator[Shortage]:
             yield Shortage(
                 f"image {short(reference)} is not in the cluster", f"{REDEPLOY}.", reference, lost=True
             )
-        elif (found := shortage(image, nodes)) and (view.count(Node) > 1 or not up(image.copies, nodes)):
-            yield found._replace(reference=reference)
+        elif (lack := shortage(image, nodes)) and (view.count(Node) > 1 or not up(image.copies, nodes)):
+            yield lack._replace(reference=reference)
 
 
 def unavailable(view: View, service_ids: Iterable[str]) -> list[str]:
@@ -78,11 +78,11 @@ def unavailable(view: View, service_ids: Iterable[str]) -> list[str]:
     services = (service for each in service_ids if (service := view.get(Service, each)))
     references = sorted({each for service in services for each in images_of(service.spec.task_template)})
     return [
-        f"{found.text}. {found.advice}"
+        f"{lack.text}. {lack.advice}"
         for each in references
         if (image := view.get(ClusterImage, each))
         and not up(image.copies, nodes)
-        and (found := shortage(image, nodes))
+        and (lack := shortage(image, nodes))
     ]
 
 

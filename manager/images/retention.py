@@ -28,7 +28,7 @@ def retention(view: View) -> Retention:
     Revisions with the same images count once, so that scaling pushes no build out. A service is known by its
     name, also after its removal.
     """
-    found = Retention(set(), {})
+    kept = Retention(set(), {})
     services: dict[tuple[str, str], tuple[int, set[frozenset[str]]]] = {}
     for spec, replaced_at in _newest_first(view):
         key = (spec.labels or {}).get(STACK, ""), spec.name
@@ -36,11 +36,11 @@ def retention(view: View) -> Retention:
         images = frozenset(images_of(spec.task_template))
         if images and len(builds) < limit:
             builds.add(images)
-            found.kept.update(images)
+            kept.kept.update(images)
         else:
             for image in images:
-                found.expired.setdefault(image, replaced_at)
-    return found
+                kept.expired.setdefault(image, replaced_at)
+    return kept
 
 
 def _newest_first(view: View) -> Iterator[tuple[ServiceSpec, int]]:

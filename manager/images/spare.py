@@ -44,8 +44,8 @@ def _images(spec: TaskSpec) -> Iterator[str]:
 def _keys(name: str) -> tuple[str, ...]:
     """Return the digest of a name, or else its tag in both spellings."""
     with suppress(InvalidArgument):
-        found = Reference.parse(name)
-        return (found.digest,) if found.digest else (str(found), str(found.other_spelling))
+        reference = Reference.parse(name)
+        return (reference.digest,) if reference.digest else (str(reference), str(reference.other_spelling))
     return ()
 
 

@@ -156,8 +156,8 @@ def sealed_with(head: bytes) -> str | None:
     """Return the id of the key of an encrypted stream with these first bytes; None for other data."""
     if len(head) < _HEADER.size or not head.startswith(MAGIC):
         return None
-    found: bytes = _HEADER.unpack(head[: _HEADER.size])[1]
-    return found.hex()
+    kind: bytes = _HEADER.unpack(head[: _HEADER.size])[1]
+    return kind.hex()
 
 
 HEADER_SIZE = _HEADER.size

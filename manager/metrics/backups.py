@@ -13,14 +13,14 @@ from manager.store import View
 def backup_metrics(view: View) -> Iterator[Metric]:
     """Yield the time of the newest complete backup, and the failures in a row."""
     cluster = view.cluster()
-    found = [cluster.backups] if cluster and cluster.backups else []
+    backups = [cluster.backups] if cluster and cluster.backups else []
     yield gauge(
         "shoal_backup_last_success_timestamp_seconds",
         "When the newest backup without a failed part began; 0 if there is none",
-        [((), each.complete_at // SECOND) for each in found],
+        [((), each.complete_at // SECOND) for each in backups],
         (),
     )
-    runs = [(kind, each.last(kind)) for each in found for kind in (BACKUP, CHECK)]
+    runs = [(kind, each.last(kind)) for each in backups for kind in (BACKUP, CHECK)]
     yield gauge(
         "shoal_backup_failures",
         "Backups, or checks of them, that failed in a row",

@@ -15,8 +15,8 @@ _LABELS = ("host", "secret")
 
 def certificate_metrics(view: View) -> Iterator[Metric]:
     """Yield the life of each host name's certificate, and the failed attempts to get one."""
-    found = {(each.host, each.secret): each for each in statuses(view, view.all(Service))}
-    lives = [(labels, each.validity) for labels, each in found.items() if each.validity]
+    by_key = {(each.host, each.secret): each for each in statuses(view, view.all(Service))}
+    lives = [(labels, each.validity) for labels, each in by_key.items() if each.validity]
     yield gauge(
         "shoal_http_certificate_start_timestamp_seconds",
         "When the certificate of a host name became valid",
@@ -32,6 +32,6 @@ def certificate_metrics(view: View) -> Iterator[Metric]:
     yield gauge(
         "shoal_http_certificate_failures",
         "Failed ACME attempts in a row for a host name",
-        [(labels, each.record.failures) for labels, each in found.items() if each.acme],
+        [(labels, each.record.failures) for labels, each in by_key.items() if each.acme],
         _LABELS,
     )

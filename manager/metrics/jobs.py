@@ -24,12 +24,12 @@ def job_metrics(view: View, now: int) -> Iterator[Metric]:
     yield gauge(
         "shoal_job_failed",
         "Whether a task of a job has failed, and no run has succeeded since",
-        [(labels, found.failure is not None) for labels, found in jobs],
+        [(labels, state.failure is not None) for labels, state in jobs],
         _LABELS,
     )
     yield gauge(
         "shoal_job_missed",
         "Whether a job has missed a time of its schedule, and no run has succeeded since",
-        [(labels, found.missed is not None) for labels, found in jobs],
+        [(labels, state.missed is not None) for labels, state in jobs],
         _LABELS,
     )

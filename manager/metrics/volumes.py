@@ -21,7 +21,7 @@ def volume_metrics(view: View, now: int) -> Iterator[Metric]:
     """Yield sizes, copies, failovers and problems. `now`: Unix time in ns."""
     volumes = [each for each in view.all(ReplicatedVolume) if not each.removed]
     labels = {each.id: (each.id, stack_of(dict(each.labels))) for each in volumes}
-    found = Counter((problem.volume, problem.kind) for problem in problems(view, volumes, now))
+    counts = Counter((problem.volume, problem.kind) for problem in problems(view, volumes, now))
     yield gauge(
         "shoal_volume_size_bytes",
         "Size of a replicated volume's data",
@@ -41,13 +41,13 @@ def volume_metrics(view: View, now: int) -> Iterator[Metric]:
     yield gauge(
         "shoal_volume_copies_failing",
         "Nodes to which a volume can't be copied",
-        [(labels[each.id], found[each.id, "copy-failing"]) for each in volumes],
+        [(labels[each.id], counts[each.id, "copy-failing"]) for each in volumes],
         _OF_VOLUME,
     )
     yield gauge(
         "shoal_volume_failovers_unacknowledged",
         "Failovers of a volume that no operator has acknowledged",
-        [(labels[each.id], found[each.id, "failover"]) for each in volumes],
+        [(labels[each.id], counts[each.id, "failover"]) for each in volumes],
         _OF_VOLUME,
     )
     yield gauge(
@@ -88,6 +88,6 @@ def volume_metrics(view: View, now: int) -> Iterator[Metric]:
     yield gauge(
         "shoal_volume_problems",
         "Problems of a volume by kind; only for volumes that have any",
-        [((*labels[name], kind), count) for (name, kind), count in found.items()],
+        [((*labels[name], kind), count) for (name, kind), count in counts.items()],
         (*_OF_VOLUME, "kind"),
     )

@@ -72,8 +72,8 @@ class Orchestrator(Controller):
         """Services that any node's change concerns: it may have become eligible for them."""
         services = view.by_id(Service)
         if services is not self._everywhere[0]:  # many nodes may change while no service does
-            found = frozenset(id for id, service in services.items() if runs_everywhere(service))
-            self._everywhere = services, found
+            everywhere = frozenset(id for id, service in services.items() if runs_everywhere(service))
+            self._everywhere = services, everywhere
         return self._everywhere[1]
 
     def size(self, view: View, subject: str) -> int:

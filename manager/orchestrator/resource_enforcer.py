@@ -26,21 +26,21 @@ def overcommitted(view: View, node: Node) -> list[tuple[Task, str]]:
     cpus, memory = offered.nano_cpus, offered.memory_bytes
     generic = _Left(offered.generic_resources or ())
     name = node.description.hostname or node.id
-    found = []
+    excess = []
     for task in sorted(view.tasks_on_node(node.id), key=age):
         if not TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING or task.desired_state.stops:
             continue
         reserved = reservations(task)
         if reserved.memory_bytes > memory:
-            found.append((task, f"node {name} has no longer the memory that it reserves"))
+            excess.append((task, f"node {name} has no longer the memory that it reserves"))
         elif reserved.nano_cpus > cpus:
-            found.append((task, f"node {name} has no longer the processors that it reserves"))
+            excess.append((task, f"node {name} has no longer the processors that it reserves"))
         elif not generic.take(task.generic_resources):
-            found.append((task, f"node {name} has no longer the generic resources that it was given"))
+            excess.append((task, f"node {name} has no longer the generic resources that it was given"))
         else:
             memory -= reserved.memory_bytes
             cpus -= reserved.nano_cpus
-    return found
+    return excess
 
 
 class _Left:

@@ -163,12 +163,12 @@ class ServiceSnapshot:
 
     @cached_property
     def _removed(self) -> dict[int, list[Task]]:
-        found: dict[int, list[Task]] = {}
+        by_slot: dict[int, list[Task]] = {}
         for task in self.tasks:
             outdated = task.desired_state.stops and task.job_iteration != iteration(self.service)
             if (task.desired_state >= TaskState.REMOVE or outdated) and not stopped(self, task):
-                found.setdefault(task.slot, []).append(task)
-        return found
+                by_slot.setdefault(task.slot, []).append(task)
+        return by_slot
 
     def dirty(self, task: Task) -> bool:
         """Return whether the task is not what the service's spec asks for now."""
@@ -228,12 +228,12 @@ def age(task: Task) -> tuple[int, int]:
 
 def group(tasks: Iterable[Task], key: Callable[[Task], tuple[int, str]]) -> dict[tuple[int, str], Slot]:
     """Group tasks by slot, without those that are to be removed: these belong to no slot any more."""
-    found: dict[tuple[int, str], list[Task]] = {}
+    by_slot: dict[tuple[int, str], list[Task]] = {}
     for task in tasks:
         if task.desired_state < TaskState.REMOVE:
-            found.setdefault(key(task), []).append(task)
+            by_slot.setdefault(key(task), []).append(task)
     return {
-        place: Slot(place[0], place[1], tuple(sorted(members, key=age))) for place, members in found.items()
+        place: Slot(place[0], place[1], tuple(sorted(members, key=age))) for place, members in by_slot.items()
     }
 
 

@@ -228,19 +228,19 @@ def _wanted(service: Service, places: int) -> int:
 
 def check_circle(view: View, spec: ServiceSpec) -> None:
     """Refuse a service that would wait for itself, also by way of others. Raises InvalidArgument."""
-    found: dict[str, str] = {}  # a service's name, and that of one which waits for it
+    awaited_by: dict[str, str] = {}  # a service's name, and that of one which waits for it
     todo = [spec]
     while todo:
         current = todo.pop()
         for dependency in depends_on(current.labels):
             name = whole_name(current, dependency.name)
-            if name in found:
+            if name in awaited_by:
                 continue
-            found[name] = current.name
+            awaited_by[name] = current.name
             if name == spec.name:
                 circle = [name]
                 while len(circle) == 1 or circle[-1] != name:
-                    circle.append(found[circle[-1]])
+                    circle.append(awaited_by[circle[-1]])
                 raise InvalidArgument(f"services wait for each other: {' → '.join(reversed(circle))}")
             if (other := view.by_name(Service, name)) is not None:
                 todo.append(other.spec)

@@ -50,11 +50,11 @@ def _payloads(spec: ServiceSpec, view: View | None) -> Iterator[str]:
     container = spec.task_template.container_spec
     if container is None:
         return
-    found: list[Secret | Config | None] = [
+    payloads: list[Secret | Config | None] = [
         *(view.get(Secret, each.secret_id) if view else None for each in container.secrets or ()),
         *(view.get(Config, each.config_id) if view else None for each in container.configs or ()),
     ]
-    for payload in found:
+    for payload in payloads:
         if payload is None:
             yield _ANY
         elif is_template(payload.spec.templating):

@@ -30,8 +30,8 @@ def controller_problems(board: Board, seen: View, *, restricted: bool) -> list[P
 
 def _name(view: View, id: str) -> str:
     for kind in (Service, Network, Volume, Secret, Config):
-        if (found := view.get(kind, id)) is not None:
-            return f"{kind.kind} {found.spec.name}"  # type: ignore[attr-defined]
+        if (stored := view.get(kind, id)) is not None:
+            return f"{kind.kind} {stored.spec.name}"  # type: ignore[attr-defined]
     if (task := view.get(Task, id)) is not None:
         return f"task {place(task)}"
     return f"node {host(view, id)}" if view.get(Node, id) is not None else ""

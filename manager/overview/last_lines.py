@@ -31,16 +31,16 @@ class LastLines:
         if abs(now - self._asked_at) >= ASK_AGAIN:
             self._asked_at, self._known = now, {id: line for id, line in self._known.items() if line}
         if new := [id for id in task_ids if id not in self._known]:
-            found = dict.fromkeys(new, "")
+            lines = dict.fromkeys(new, "")
             try:
                 async with asyncio.timeout(TIMEOUT_SECONDS):
                     async for chunk in logs(LogRequest(request=0, task_ids=tuple(new), tail=_LINES)):
-                        found[chunk.task_id] = last_line(chunk.data) or found.get(chunk.task_id, "")
+                        lines[chunk.task_id] = last_line(chunk.data) or lines.get(chunk.task_id, "")
             except (ShoalError, TimeoutError):
                 pass  # the reason that the task has itself is told anyway
             if len(self._known) > _MAX_KNOWN:
                 self._known = {}
-            self._known |= found
+            self._known |= lines
         return {id: self._known.get(id, "") for id in task_ids}
 
 

@@ -27,8 +27,8 @@ _REFUSED = "remove that cause; `journalctl -u shoald` there shows the node's att
 
 def why_down(view: View, node: Node, observed: Observed) -> str:
     """Return why a node is down, as far as the managers and the other nodes can tell, and what to do."""
-    cause, cure = _cause_and_cure(view, node, observed)
-    return f"{cause.rstrip('.')}: {cure}"
+    cause, advice = _cause_and_cure(view, node, observed)
+    return f"{cause.rstrip('.')}: {advice}"
 
 
 def _cause_and_cure(view: View, node: Node, observed: Observed) -> tuple[str, str]:
@@ -73,13 +73,15 @@ def _promotion(view: View, node: Node) -> Iterator[Problem]:
     if not _awaits_vote(node):
         return
     name = host(view, node.id)
-    cure = f"the managers must reach it at {node.status.address}, by default at 2377/tcp, and {_LOOK} if not"
+    advice = (
+        f"the managers must reach it at {node.status.address}, by default at 2377/tcp, and {_LOOK} if not"
+    )
     if node.nat is not None and not node.nat.followed:
-        cure = (
+        advice = (
             f"it is behind NAT ({node.nat.public}), and the managers must reach it. Forward its ports and "
             "start its shoald with --advertise-addr"
         )
-    text = f"Node {name} was promoted, and is no manager yet: {cure}."
+    text = f"Node {name} was promoted, and is no manager yet: {advice}."
     yield Problem(f"promotion/{node.id}", text, f"`docker node demote {name}` undoes it.")
 
 
@@ -106,20 +108,20 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
 
 def _lost(view: View, nodes: Iterable[Node], observed: Observed) -> Iterator[Problem]:
     """Those that have the same cause in one sentence."""
-    found: dict[tuple[str, str, str], dict[str, str]] = {}
+    by_cause: dict[tuple[str, str, str], dict[str, str]] = {}
     for node in nodes:
         if node.status.state is not NodeState.READY:
             manager = ", a manager" if acting_role(node) is Role.MANAGER else ""
             where = f" ({node.status.address}{manager})" if node.status.address else ""
             cause = node.status.state.value, *_cause_and_cure(view, node, observed)
-            found.setdefault(cause, {})[node.id] = f"{host(view, node.id)}{where}"
-    for (state, why, cure), names in found.items():
+            by_cause.setdefault(cause, {})[node.id] = f"{host(view, node.id)}{where}"
+    for (state, why, advice), names in by_cause.items():
         parts = tuple(
-            Problem(f"node/{id}", sentence(f"node {name} is {state}: {why}"), sentence(cure))
+            Problem(f"node/{id}", sentence(f"node {name} is {state}: {why}"), sentence(advice))
             for id, name in names.items()
         )
         together = sentence(f"nodes {', '.join(names.values())} are {state}: {why}")
-        yield Problem("nodes", together, sentence(cure), parts) if len(parts) > 1 else parts[0]
+        yield Problem("nodes", together, sentence(advice), parts) if len(parts) > 1 else parts[0]
 
 
 def _joined_anew(view: View, node: Node) -> bool:
@@ -149,13 +151,13 @@ def _majority(nodes: Iterable[Node]) -> Iterator[Problem]:
 def _parted(view: View, observed: Observed) -> Iterator[Problem]:
     """Nodes that don't get each other's packets, beginning with the one that misses most others."""
     cluster = view.cluster()
-    found = keyed_sentences(
+    sentences = keyed_sentences(
         Losses(frozenset(observed.lost_ways), frozenset(observed.lost_tunnels)),
         lambda id: host(view, id),
         lambda id: node.public_address if (node := view.get(Node, id)) is not None else "",
         cluster.data_path_port if cluster is not None else DATA_PATH_PORT,
     )
-    return (Problem(key, text, cure) for key, text, cure in found)
+    return (Problem(key, text, advice) for key, text, advice in sentences)
 
 
 def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterator[Problem]:
@@ -170,8 +172,8 @@ def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterat
         left = certificate.expires - now
         when = f"expires in {span(left)}" if left > 0 else f"expired {span(-left)} ago"
         text = f"node {name} could not renew its certificate, which {when}; without one it is lost"
-        text, cure = (f"{text}: {refused}", _REFUSED) if refused else (text, _LOOK)
-        yield Problem(key, sentence(text), sentence(cure), severity=int(left <= 0))
+        text, advice = (f"{text}: {refused}", _REFUSED) if refused else (text, _LOOK)
+        yield Problem(key, sentence(text), sentence(advice), severity=int(left <= 0))
 
 
 def _disk_full(view: View, node: Node) -> Iterator[Problem]:

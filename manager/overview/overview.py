@@ -143,17 +143,17 @@ class Overviews:
     ) -> dict[str, Reasons]:
         """Return the reasons of the services that have problems, by id."""
         jobs = [
-            (each.service, each.run, found)
+            (each.service, each.run, faults)
             for each in standings
-            if each.run is not None and any(found := problems(each.service, each.run, now))
+            if each.run is not None and any(faults := problems(each.service, each.run, now))
         ]
         ended = {task.ended.id for report in explained.values() for task in report.tasks if task.ended}
-        failed = (view.get(Task, found.failure.task_id) for _, _, found in jobs if found.failure)
+        failed = (view.get(Task, faults.failure.task_id) for _, _, faults in jobs if faults.failure)
         ended |= {task.id for task in failed if task is not None and task.status.state.terminal}
         lines = await self._last_lines.of(logs, ended, now)
         reasons = {id: service_reasons(report, lines) for id, report in explained.items()}
-        for job, run, found in jobs:
-            reasons[job.id] = with_job_reasons(reasons.get(job.id, Reasons()), view, job, run, found, lines)
+        for job, run, faults in jobs:
+            reasons[job.id] = with_job_reasons(reasons.get(job.id, Reasons()), view, job, run, faults, lines)
         return reasons
 
     def _explain(
@@ -354,7 +354,7 @@ def _problems(view: View, seen: View, observed: Observed, now: int) -> Iterable[
 
 
 def _image_problems(view: View, seen: View) -> list[Problem]:
-    found = [
+    troubles = [
         Problem(
             f"image/{each.reference}",
             sentence(each.text),
@@ -364,7 +364,7 @@ def _image_problems(view: View, seen: View) -> list[Problem]:
         )
         for each in shortages(view, seen.all(Service))
     ]
-    return capped(found, MAX_EXPLAINED, lambda more: f"Copies are missing of {many(more, 'more image')}.")
+    return capped(troubles, MAX_EXPLAINED, lambda more: f"Copies are missing of {many(more, 'more image')}.")
 
 
 def _floating_problems(addresses: Sequence[floating.Standing]) -> Iterator[Problem]:
@@ -375,11 +375,11 @@ def _floating_problems(addresses: Sequence[floating.Standing]) -> Iterator[Probl
 
 
 def _certificate_problems(view: View, services: Iterable[Service], now: int, board: Board) -> list[Problem]:
-    found = [
+    troubles = [
         Problem(f"certificate/{name}", sentence(text), advice, severity=int(expired))
         for name, text, advice, expired in bad_certificates(view, services, now, board)
     ]
-    return capped(found, MAX_TOLD, lambda more: sentence(more_certificates(more)))
+    return capped(troubles, MAX_TOLD, lambda more: sentence(more_certificates(more)))
 
 
 def _unavailable(nodes: Iterable[NodeRow]) -> Iterator[Problem]:

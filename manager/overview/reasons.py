@@ -27,7 +27,7 @@ def service_reasons(report: ServiceExplanation, lines: Mapping[str, str]) -> Rea
     """Return the causes in an explanation. `lines` has the last lines of ended tasks, by id."""
     awaiting = [task for task in report.tasks if task.awaits]
     others = [task for task in report.tasks if not task.awaits]
-    causes = [words for words in report.why if words not in report.background]
+    causes = [text for text in report.why if text not in report.background]
     why = [*_of_tasks(awaiting, lines), *causes, *_of_tasks(others, lines)][:_MAX_REASONS]
     return Reasons(tuple(map(sentence, why)), tuple(map(sentence, report.advice[:_MAX_ADVICE])))
 
@@ -49,11 +49,11 @@ def with_job_reasons(
 
 def _of_tasks(tasks: Iterable[TaskExplanation], lines: Mapping[str, str]) -> Iterator[str]:
     """Yield each reason once, with one of the tasks that it holds back, and what that wrote last."""
-    found: dict[str, list[TaskExplanation]] = {}
+    by_reason: dict[str, list[TaskExplanation]] = {}
     for task in tasks:
         if task.why:
-            found.setdefault(task.why[0], []).append(task)
-    for alike in found.values():
+            by_reason.setdefault(task.why[0], []).append(task)
+    for alike in by_reason.values():
         first = alike[0]
         others = f" and {many(len(alike) - 1, 'other task')}" if len(alike) > 1 else ""
         wrote = lines.get(first.ended.id) if first.ended else ""

@@ -21,7 +21,7 @@ def service_problems(
 ) -> list[Problem]:
     """Describe the services in trouble. `degraded` has their severities, and `starting` those whose new tasks
     only need time; both by id."""
-    found, unexplained = [], []
+    listed, unexplained = [], []
     for service in services:
         key, state = (
             f"service/{service.id}",
@@ -30,12 +30,12 @@ def service_problems(
         advice = service.advice[0] if service.advice else f"`shoal service explain {service.name}` says more."
         expected, rank = service.id in starting, degraded.get(service.id, 0)
         if of_job := reasons.get(service.id, Reasons()).of_job:
-            found.append(Problem(key, f"Job {service.name}: {' '.join(service.why[:of_job])}", advice))
+            listed.append(Problem(key, f"Job {service.name}: {' '.join(service.why[:of_job])}", advice))
         elif service.why:
-            found.append(Problem(key, f"{state} {service.why[0]}", advice, expected=expected, severity=rank))
+            listed.append(Problem(key, f"{state} {service.why[0]}", advice, expected=expected, severity=rank))
         elif service.id in degraded and service.id not in reasons:
             unexplained.append(Problem(key, state, advice, expected=expected, severity=rank))
-    return found + capped(
+    return listed + capped(
         unexplained,
         0,
         lambda more: f"The same may hold for {many(more, 'more service')}: `shoal service ls`.",

@@ -117,14 +117,14 @@ class Outcome(_Answer, metaclass=Adaptable):
 
 def outcome(before: View, simulation: Simulation, applied: Applied) -> Outcome:
     """Compare the state before with the simulated one after."""
-    found = [_service(before, simulation, id, action) for id, action in applied.services.items()]
+    outcomes = [_service(before, simulation, id, action) for id, action in applied.services.items()]
     others = [
         _service(before, simulation, service.id, "keep")
         for service in simulation.view.all(Service)
         if service.id not in applied.services and _was_placed(before, simulation.view, service)
     ]
     objects = [ObjectOutcome(kind=kind, name=name, action=action) for kind, name, action in applied.objects]
-    services = sorted(found, key=lambda service: service.name) + others
+    services = sorted(outcomes, key=lambda service: service.name) + others
     return Outcome(
         services=services,
         objects=objects,
@@ -199,11 +199,11 @@ def _deferred(simulation: Simulation, id: str, unplaced: Sequence[Misfit]) -> li
 
 def _slots(view: View, id: str) -> dict[tuple[int, str], list[Task]]:
     """Tasks that should run and have not ended, by slot (or node)."""
-    found: dict[tuple[int, str], list[Task]] = {}
+    by_slot: dict[tuple[int, str], list[Task]] = {}
     for task in view.tasks_of_service(id):
         if not task.desired_state.stops and not task.status.state.terminal:
-            found.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
-    return found
+            by_slot.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
+    return by_slot
 
 
 def _slot(

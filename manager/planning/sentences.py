@@ -11,23 +11,23 @@ _SHOWN = 5
 
 def sentences(outcome: Outcome) -> list[str]:
     """Describe an outcome object by object, or say that nothing would change."""
-    found = [_object(o.kind, o.name, o.action) for o in outcome.objects]
+    lines = [_object(o.kind, o.name, o.action) for o in outcome.objects]
     for service in outcome.services:
-        found += _service(service)
-    if all(map(_stays, outcome.services)) and not found:
-        found = ["Nothing would change."]
+        lines += _service(service)
+    if all(map(_stays, outcome.services)) and not lines:
+        lines = ["Nothing would change."]
     if outcome.preempted:
-        found.append(f"{_tasks(outcome.preempted)} of a lower priority would be stopped to make room.")
+        lines.append(f"{_tasks(outcome.preempted)} of a lower priority would be stopped to make room.")
     if not outcome.complete:
-        found.append("It would not come to an end within what was looked ahead: the above is the way so far.")
-    found += map(_quota, outcome.quotas)
+        lines.append("It would not come to an end within what was looked ahead: the above is the way so far.")
+    lines += map(_quota, outcome.quotas)
     empty = (each.message for each in (*outcome.empty_volumes, *outcome.unreached_volumes))
-    return found + warning_sentences([*empty, *outcome.warnings])
+    return lines + warning_sentences([*empty, *outcome.warnings])
 
 
 def warning_sentences(warnings: Sequence[str]) -> list[str]:
     """Return each warning as a sentence of a plan."""
-    return [f"Warning: {words}{'' if words.endswith(('.', '?')) else '.'}" for words in warnings]
+    return [f"Warning: {text}{'' if text.endswith(('.', '?')) else '.'}" for text in warnings]
 
 
 def _quota(quota: QuotaOutcome) -> str:
@@ -63,48 +63,48 @@ def _service(service: ServiceOutcome) -> list[str]:
     name = f"Service {service.name}"
     if _stays(service):
         return [f"{name} would stay as it is: {_tasks(service.kept)} kept."] if service.kept else []
-    found = []
+    lines = []
     if service.action == "create":
-        found.append(f"{name} would be created.")
+        lines.append(f"{name} would be created.")
     elif service.action == "remove":
-        found.append(f"{name} would be removed.")
+        lines.append(f"{name} would be removed.")
     elif service.action == "update":
         if service.changes:
-            found.append(f"{name} would be updated: {_changes(service)} would change.")
+            lines.append(f"{name} would be updated: {_changes(service)} would change.")
         else:
-            found.append(f"{name} would keep its specification, and its stopped update would go on.")
+            lines.append(f"{name} would keep its specification, and its stopped update would go on.")
         if service.replaced or service.moves:
-            found.append(f"{name}: {_way(service)}")
+            lines.append(f"{name}: {_way(service)}")
     elif not service.finishing:
-        found.append(f"{name} waits for nodes and would get them.")
+        lines.append(f"{name} waits for nodes and would get them.")
     if service.finishing:
-        found.append(f"{name} is still running, and would run to its end: {_places(service.finishing)}.")
+        lines.append(f"{name} is still running, and would run to its end: {_places(service.finishing)}.")
     if service.runs:
-        found.append(f"{name} is a job, and would run {'once' if service.action == 'create' else 'again'}.")
+        lines.append(f"{name} is a job, and would run {'once' if service.action == 'create' else 'again'}.")
     if service.hosts:
-        found.append(f"{name}: it would get the HTTP requests for {', '.join(service.hosts[:_SHOWN])}.")
+        lines.append(f"{name}: it would get the HTTP requests for {', '.join(service.hosts[:_SHOWN])}.")
     if replaced := [*service.replaced, *(Place(node=move.target) for move in service.moves)]:
-        found.append(f"{name}: {_tasks(len(replaced))} would be replaced: {_places(replaced)}.")
+        lines.append(f"{name}: {_tasks(len(replaced))} would be replaced: {_places(replaced)}.")
     if service.starts:
-        found.append(f"{name}: {_tasks(len(service.starts))} would start: {_places(service.starts)}.")
+        lines.append(f"{name}: {_tasks(len(service.starts))} would start: {_places(service.starts)}.")
     if service.stops:
-        found.append(f"{name}: {_tasks(len(service.stops))} would stop: {_places(service.stops)}.")
+        lines.append(f"{name}: {_tasks(len(service.stops))} would stop: {_places(service.stops)}.")
     for move in service.moves[:_SHOWN]:
-        found.append(f"{name}: slot {move.slot} would move from {move.source} to {move.target}.")
+        lines.append(f"{name}: slot {move.slot} would move from {move.source} to {move.target}.")
     if len(service.moves) > _SHOWN:
-        found.append(f"{name}: {len(service.moves) - _SHOWN} more slots would move.")
-    found += _misfits(name, service.unplaced)
+        lines.append(f"{name}: {len(service.moves) - _SHOWN} more slots would move.")
+    lines += _misfits(name, service.unplaced)
     if service.kept:
-        found.append(f"{name}: {_tasks(service.kept)} would go on untouched.")
+        lines.append(f"{name}: {_tasks(service.kept)} would go on untouched.")
     if service.outdated:
         old = "that task" if service.kept == 1 else f"{service.outdated} of them"
-        found.append(f"{name}: the update would wait there, and {old} would keep the old specification.")
+        lines.append(f"{name}: the update would wait there, and {old} would keep the old specification.")
     if service.canary:
-        found.append(
+        lines.append(
             f"{name}: the new version's share would be {service.canary}; "
             "the other tasks would have the last good one."
         )
-    return found
+    return lines
 
 
 def _changes(service: ServiceOutcome) -> str:
@@ -127,7 +127,7 @@ def _misfits(name: str, misfits: Sequence[Misfit]) -> list[str]:
     by_reason: dict[tuple[str, bool, bool], list[Misfit]] = {}
     for misfit in misfits:
         by_reason.setdefault((misfit.reason, bool(misfit.instead), misfit.waits), []).append(misfit)
-    found = []
+    lines = []
     for (reason, instead, waits), group in by_reason.items():
         slots = [str(misfit.slot) for misfit in group if misfit.slot]
         where = (
@@ -137,8 +137,8 @@ def _misfits(name: str, misfits: Sequence[Misfit]) -> list[str]:
         )
         meanwhile = "; the old task would go on" if instead else ""
         what = "would not start yet" if waits else "would fit nowhere"
-        found.append(f"{name}: {_tasks(len(group))} {what}{where}: {reason}{meanwhile}.")
-    return found
+        lines.append(f"{name}: {_tasks(len(group))} {what}{where}: {reason}{meanwhile}.")
+    return lines
 
 
 def _places(places: Sequence[Place]) -> str:

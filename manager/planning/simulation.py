@@ -57,8 +57,8 @@ class Simulation:
     def size(self, services: Collection[str]) -> int:
         """Count the tasks that these services want at once."""
         nodes = self.view.count(Node)
-        found = [service for id in services if (service := self.view.get(Service, id)) is not None]
-        return sum(_size(service, nodes) for service in found)
+        stored = [service for id in services if (service := self.view.get(Service, id)) is not None]
+        return sum(_size(service, nodes) for service in stored)
 
     def write(self, writes: Iterable[Write]) -> bool:
         """Apply these changes, and return whether they changed anything."""

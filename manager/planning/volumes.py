@@ -18,16 +18,16 @@ _SHOWN = 5
 def emptied(before: View, after: View, ids: Collection[str]) -> list[Refused]:
     """Return where these services would start on an empty volume in place of their data."""
     return [
-        Refused("service", new.spec.name, words)
+        Refused("service", new.spec.name, text)
         for id in ids
         if (new := after.get(Service, id)) is not None
-        for words in empty_volumes(before, before.get(Service, id), new)
+        for text in empty_volumes(before, before.get(Service, id), new)
     ]
 
 
 def unreached(before: View, after: View, ids: Collection[str]) -> list[Refused]:
     """Return where these services would run away from a local volume's data, or unmount it."""
-    found = []
+    refused = []
     for id in ids:
         if (new := after.get(Service, id)) is not None:
             tasks = [task for task in after.tasks_of_service(id) if not task.desired_state.stops]
@@ -35,8 +35,8 @@ def unreached(before: View, after: View, ids: Collection[str]) -> list[Refused]:
             told = out_of_reach(before, before.get(Service, id), new, placed)
             if (old := before.get(Service, id)) is not None:
                 told += left_behind(before, old, new, placed if all(t.node_id for t in tasks) else ())
-            found += [Refused("service", new.spec.name, words) for words in told]
-    return found
+            refused += [Refused("service", new.spec.name, text) for text in told]
+    return refused
 
 
 def unknown(before: View, after: View, ids: Collection[str]) -> list[str]:

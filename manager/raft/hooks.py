@@ -65,11 +65,11 @@ engine_module.monotonicTime = _monotonic
 
 def check_hooks() -> None:
     """Raise RuntimeError unless pysyncobj is the version that the overrides were written for."""
-    found = version("pysyncobj")
+    installed = version("pysyncobj")
     missing = [name for name in _REPLACED + _CALLED if not hasattr(SyncObj, f"_SyncObj__{name}")]
-    if found != PINNED_VERSION or missing or not hasattr(SyncObj, "_checkCommandsToApply"):
+    if installed != PINNED_VERSION or missing or not hasattr(SyncObj, "_checkCommandsToApply"):
         raise RuntimeError(
-            f"Shoal's Raft needs pysyncobj {PINNED_VERSION} exactly, and {found} is installed "
+            f"Shoal's Raft needs pysyncobj {PINNED_VERSION} exactly, and {installed} is installed "
             f"(missing hooks: {', '.join(missing) or 'none'}): pip install pysyncobj=={PINNED_VERSION}"
         )
 

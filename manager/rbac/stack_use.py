@@ -47,11 +47,11 @@ Use = Counter[Measure]
 
 def stack_use(view: View, quota: Quota) -> Use:
     """Count all that the quota's stack takes."""
-    found = Use({VOLUME_SIZE: sum(map(volume_bytes, _replicated_volumes(view, quota.stack)))})
+    use = Use({VOLUME_SIZE: sum(map(volume_bytes, _replicated_volumes(view, quota.stack)))})
     for obj in chain[StoreObject](view.all(Service), view.all(Network), view.all(Volume), view.one_offs()):
         if belongs(view, obj, quota.stack):
-            found += object_use(view, quota, obj)
-    return found
+            use += object_use(view, quota, obj)
+    return use
 
 
 def object_use(view: View, quota: Quota, obj: StoreObject | None) -> Use:

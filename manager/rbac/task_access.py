@@ -24,8 +24,8 @@ def tasks_meant(view: View, caller: Caller, target: str) -> list[Task]:
         return not caller.stacks or may_see(obj, caller.stacks)
 
     def service_named(name: str) -> Service | None:
-        found = view.get(Service, name) or view.by_name(Service, name)
-        return found if found is not None and seen(found) else None
+        service = view.get(Service, name) or view.by_name(Service, name)
+        return service if service is not None and seen(service) else None
 
     if (service := service_named(target)) is not None:
         return list(filter(seen, view.tasks_of_service(service.id)))

@@ -129,9 +129,9 @@ def _lost_at(view: View, volume: ReplicatedVolume, now: int) -> int:
 
 def _due(view: View, volume: ReplicatedVolume, now: int) -> list[ReplicatedVolume]:
     """Return what `failover.due` does, if all that it goes by is up to date."""
-    found = failover.due(view, volume, now)
-    before = filter(None, (view.get(ReplicatedVolume, each.id) for each in found))
-    return found if all(settled(view, each, now) == each for each in before) else []
+    records = failover.due(view, volume, now)
+    before = filter(None, (view.get(ReplicatedVolume, each.id) for each in records))
+    return records if all(settled(view, each, now) == each for each in before) else []
 
 
 class ReplicationController(Controller):
@@ -213,5 +213,5 @@ class ReplicationController(Controller):
 def _asked(view: View, volume: ReplicatedVolume) -> dict[str, Duty]:
     """Return what the nodes are to do about a volume, by node id."""
     nodes = {*volume.folders, *volume.receivers}
-    duties = {node_id: duty(view, volume, node_id) for node_id in nodes}
-    return {node_id: duty for node_id, duty in duties.items() if duty is not None}
+    orders = {node_id: order(view, volume, node_id) for node_id in nodes}
+    return {node_id: order for node_id, order in orders.items() if order is not None}

@@ -52,9 +52,9 @@ def left_behind(view: View, old: Service, new: Service, placed: Collection[str])
     return _told(new, [*change.removed_mounts(), *change.left_nodes(placed)])
 
 
-def _told(new: Service, found: list[str]) -> list[str]:
-    more = [f"and so would {len(found) - MAX_TOLD} more of its volumes"] if len(found) > MAX_TOLD else []
-    return [f"service {new.spec.name} would start {words}" for words in found[:MAX_TOLD]] + more
+def _told(new: Service, phrases: list[str]) -> list[str]:
+    more = [f"and so would {len(phrases) - MAX_TOLD} more of its volumes"] if len(phrases) > MAX_TOLD else []
+    return [f"service {new.spec.name} would start {text}" for text in phrases[:MAX_TOLD]] + more
 
 
 class _Change:
@@ -245,12 +245,12 @@ def _holders(
     """
     ran = {task.node_id for task in view.tasks_of_service(old.id) if task.running_at} if old else set()
     local = {name for name, mount in before.items() if _is_local(mount)}
-    found: dict[str, list[Node]] = {}
+    holders: dict[str, list[Node]] = {}
     for node in view.all(Node):
         silent = node.id in ran and VOLUME_LEASES not in node.description.engine.knows
         for name in (node.description.local_volumes.keys() & names) | (local if silent else set()):
-            found.setdefault(name, []).append(node)
-    return found
+            holders.setdefault(name, []).append(node)
+    return holders
 
 
 def _why_not(spec: ServiceSpec, node: Node) -> str:

@@ -304,8 +304,8 @@ def _node_for(view: View, asked: Locate) -> str:
     volume = volume if exists(volume) else None
     local = [node for node in view.all(Node) if name in node.description.local_volumes]
     hosts = ", ".join(sorted(host(nodes, node.id) for node in local))
-    if _is_sync(view, volume, asked) and (found := _node_for_sync(view, volume, asked, local)):
-        return found
+    if _is_sync(view, volume, asked) and (node_id := _node_for_sync(view, volume, asked, local)):
+        return node_id
     if asked.action == "convert":
         if asked.node:
             return _named(view, asked.node)
@@ -374,9 +374,9 @@ def _free_node(view: View, volume: ReplicatedVolume | None, taken: list[Node]) -
 
 
 def _named(view: View, what: str) -> str:
-    found = [node.id for node in view.all(Node) if what in (node.id, node.description.hostname)]
-    if len(found) > 1:
+    node_ids = [node.id for node in view.all(Node) if what in (node.id, node.description.hostname)]
+    if len(node_ids) > 1:
         raise InvalidArgument(f"several nodes are named {what}: give the id")
-    if not found:
+    if not node_ids:
         raise NotFound(f"node {what} not found")
-    return found[0]
+    return node_ids[0]

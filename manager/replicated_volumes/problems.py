@@ -56,13 +56,13 @@ class Problem(NamedTuple):
 
 def problems(view: View, volumes: Iterable[ReplicatedVolume], now: int) -> list[Problem]:
     """Return the problems of these volumes, the worst first. `now`: Unix time in ns."""
-    found = [
+    cleaned = [
         problem._replace(text=printable(problem.text), advice=printable(problem.advice))
         for volume in volumes
         if not volume.removed
         for problem in _of_volume(view, volume, now)
     ]
-    return sorted(found, key=lambda problem: (KINDS.index(problem.kind), problem.volume))
+    return sorted(cleaned, key=lambda problem: (KINDS.index(problem.kind), problem.volume))
 
 
 def max_lag(volume: ReplicatedVolume) -> int:

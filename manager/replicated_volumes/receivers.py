@@ -21,7 +21,7 @@ def receivers(view: View, volume: ReplicatedVolume) -> tuple[str, ...]:
         for node_id in other.receivers if other.id != volume.id else ():
             burden[node_id] = burden.get(node_id, 0) + 1
     service = service_of(view, volume)
-    found = [
+    eligible = [
         node
         for node in view.all(Node)
         if node.id != volume.node_id
@@ -29,7 +29,7 @@ def receivers(view: View, volume: ReplicatedVolume) -> tuple[str, ...]:
         and volume.id not in node.description.local_volumes
         and (node.id not in volume.overtaken or knows_leases(nodes, node.id))
     ]
-    found.sort(
+    eligible.sort(
         key=lambda node: (
             service is not None and bool(unfit(service.spec.task_template, node)),
             node.id not in volume.receivers,
@@ -39,4 +39,4 @@ def receivers(view: View, volume: ReplicatedVolume) -> tuple[str, ...]:
             node.id,
         )
     )
-    return tuple(sorted(node.id for node in found[: volume.most_copies]))
+    return tuple(sorted(node.id for node in eligible[: volume.most_copies]))

@@ -16,25 +16,25 @@ def status(view: View, volume: ReplicatedVolume, now: int) -> dict[str, str]:
     if volume.removed or not volume.node_id:
         return {}
     task = view.get(Task, volume.task_id)
-    found = {"content": f"on {_host(view, volume.node_id)}"}
+    fields = {"content": f"on {_host(view, volume.node_id)}"}
     if task is not None and not task.status.state.terminal:
-        found["used by"] = task.name
+        fields["used by"] = task.name
     for copy in sorted(volume.copies, key=lambda copy: -copy.at):
-        found[f"copy on {_host(view, copy.node_id)}"] = f"{_age(now - copy.at)} old"
+        fields[f"copy on {_host(view, copy.node_id)}"] = f"{_age(now - copy.at)} old"
     for node_id in volume.receivers:
         if all(copy.node_id != node_id for copy in volume.copies):
-            found[f"copy on {_host(view, node_id)}"] = "not whole yet"
+            fields[f"copy on {_host(view, node_id)}"] = "not whole yet"
     for node_id, error in volume.errors.items():
-        found[f"error on {_host(view, node_id)}"] = error
+        fields[f"error on {_host(view, node_id)}"] = error
     for each in volume.set_aside:
-        found[f"set aside {each.id}"] = f"on {_host(view, each.node_id)}"
+        fields[f"set aside {each.id}"] = f"on {_host(view, each.node_id)}"
     if volume.sync is not None:
         from manager.replicated_volumes import sync_status
 
-        found |= sync_status.status(view.by_id(Node), volume, volume.sync)
+        fields |= sync_status.status(view.by_id(Node), volume, volume.sync)
     if why := blocked(view.by_id(Node), volume):
-        found["waits"] = why
-    return found
+        fields["waits"] = why
+    return fields
 
 
 def sentences(view: View, tasks: Iterable[Task], now: int) -> Iterator[str]:

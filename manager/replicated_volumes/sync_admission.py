@@ -87,12 +87,12 @@ def check_possible(
     blamed = [node for node in view.all(Node) if faults[node.id] and (len(fitting) < 2 or node.id == node_id)]
     named = sorted(f"{node.description.hostname or node.id} {faults[node.id]}" for node in blamed)
     why = "; ".join(named[:MAX_NAMED]) or "the cluster has only one"
-    cure = "`shoal doctor` on a node says what to install there"
+    advice = "`shoal doctor` on a node says what to install there"
     if sum(not _fault(node, None) for node in view.all(Node)) >= 2 > len(fitting):
-        cure = "Let the service's constraints allow a second node"
+        advice = "Let the service's constraints allow a second node"
     raise FailedPrecondition(
         f"volume {name}: {REPLICATION}={SYNC} needs two nodes that can keep it, but {why}. "
-        f"{cure}; or add a node, or use {REPLICATION}={ASYNC}"
+        f"{advice}; or add a node, or use {REPLICATION}={ASYNC}"
     )
 
 

@@ -43,11 +43,11 @@ def progress(mirror: Mirror) -> str:
 
 def secondary_text(nodes: Nodes, primary: str, mirror: Mirror) -> str:
     """Return the secondary with its state, as `host2 (in sync)`."""
-    found = state(nodes, primary, mirror)
-    if found == "none":
-        return found
-    detail = progress(mirror) if found == "syncing" else ""
-    return f"{host(nodes, mirror.secondary)} ({found}{detail and f': {detail}'})"
+    condition = state(nodes, primary, mirror)
+    if condition == "none":
+        return condition
+    detail = progress(mirror) if condition == "syncing" else ""
+    return f"{host(nodes, mirror.secondary)} ({condition}{detail and f': {detail}'})"
 
 
 def status(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> dict[str, str]:

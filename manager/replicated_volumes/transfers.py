@@ -57,15 +57,15 @@ class Transfers:
 
     def expected(self, transfer: str, node_id: str) -> bool:
         """Return whether the node was asked for this transfer."""
-        found = self._waiting.get(transfer)
-        return found is not None and found[0] == node_id
+        waiter = self._waiting.get(transfer)
+        return waiter is not None and waiter[0] == node_id
 
     async def give(self, transfer: str, socket: web.WebSocketResponse) -> None:
         """Pass on the data from the node that has it, and return when all is sent."""
-        found = self._waiting.get(transfer)
-        if found is not None and not found[1].done():
-            found[1].set_result(socket)
-            await found[2].wait()
+        waiter = self._waiting.get(transfer)
+        if waiter is not None and not waiter[1].done():
+            waiter[1].set_result(socket)
+            await waiter[2].wait()
 
     async def join(self, transfer: str, taker: web.WebSocketResponse) -> None:
         """Pass on what the two say until one of them is through. Raises Unavailable."""

@@ -27,7 +27,7 @@ def using(view: View, volume: ReplicatedVolume) -> Task | None:
 def volume_names(service_id: str, spec: ServiceSpec, more_slots: Iterable[int] = ()) -> dict[str, Mount]:
     """Return a spec's named volumes of any driver, by name: those of its slots, of at least the first."""
     container = spec.task_template.container_spec
-    found: dict[str, Mount] = {}
+    by_name: dict[str, Mount] = {}
     for mount in (container.mounts if container else None) or ():
         if mount.type not in ("volume", "") or not mount.source:
             continue
@@ -40,20 +40,20 @@ def volume_names(service_id: str, spec: ServiceSpec, more_slots: Iterable[int] =
                 slot=str(slot),
             )
             try:
-                found[template.expand(mount.source, fields)] = mount
+                by_name[template.expand(mount.source, fields)] = mount
             except InvalidArgument:  # its tasks are rejected for it
                 break
-    return found
+    return by_name
 
 
 def wanted_volumes(service: Service) -> dict[str, Wanted]:
     """Return the options of a service's replicated volumes, by name."""
-    replicated, found = list(mounts(service.spec.task_template.container_spec)), {}
+    replicated, wanted = list(mounts(service.spec.task_template.container_spec)), {}
     for name, mount in volume_names(service.id, service.spec).items() if replicated else ():
         if mount in replicated:
             driver = mount.volume_options.driver_config if mount.volume_options else None
-            found[name] = options(driver.options if driver else None)
-    return found
+            wanted[name] = options(driver.options if driver else None)
+    return wanted
 
 
 def services_naming(view: View, name: str) -> list[Service]:

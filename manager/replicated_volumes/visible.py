@@ -23,8 +23,8 @@ def volumes_of_services(view: View, services: Iterable[Service]) -> list[Replica
     if not view.count(ReplicatedVolume):
         return []
     names = {name for each in services if follows(each.spec) for name in names_of(view, each)}
-    found = (view.get(ReplicatedVolume, name) for name in sorted(names))
-    return [volume for volume in found if volume is not None and not volume.removed]
+    volumes = (view.get(ReplicatedVolume, name) for name in sorted(names))
+    return [volume for volume in volumes if volume is not None and not volume.removed]
 
 
 def visible_volumes(view: View, seen: View) -> list[ReplicatedVolume]:

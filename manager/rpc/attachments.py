@@ -168,10 +168,10 @@ async def _take_up(access: Access, node_id: str, held: tuple[Held, ...]) -> list
         _check_number(node, len(left) + len(new))
         tx.update(replace(node, containers=(*left, *new.values())))
 
-    found = unknown(access.store.view())
-    if found:
+    unclaimed = unknown(access.store.view())
+    if unclaimed:
         await access.store.update_retrying(note)
-    return found
+    return unclaimed
 
 
 def _check_number(node: Node, places: int) -> None:

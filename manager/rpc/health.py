@@ -46,15 +46,15 @@ async def _ask(
                 raise Unavailable("an older version of Shoal, which can't say how it is")
             if response.status >= 400:
                 raise Unavailable(content.decode(errors="replace")[:200])
-            found = msgspec.json.decode(content, type=ManagerHealth)
-            if found.id != node_id:
-                raise Unavailable(f"node {found.id} answers there")
+            health = msgspec.json.decode(content, type=ManagerHealth)
+            if health.id != node_id:
+                raise Unavailable(f"node {health.id} answers there")
     except TimeoutError:
         problem = f"no answer within {TIMEOUT_SECONDS:.0f} s"
     except (aiohttp.ClientError, OSError, Unavailable, *UNREADABLE) as error:
         problem = str(error) or type(error).__name__
     else:
         return msgspec.structs.replace(
-            found, address=address, hostname=found.hostname or names.get(node_id, "")
+            health, address=address, hostname=health.hostname or names.get(node_id, "")
         )
     return ManagerHealth(id=node_id, hostname=names.get(node_id, ""), address=address, problem=problem)

@@ -68,9 +68,9 @@ async def sources(request: web.Request) -> web.Response:
         )
 
     serving = sorted((node for node in having if image.copies[node.id] and node.status.address), key=rank)
-    found = tuple(_source(node, image.copies[node.id]) for node in serving[:_MAX_SOURCES])
+    holders = tuple(_source(node, image.copies[node.id]) for node in serving[:_MAX_SOURCES])
     return answer(
-        Sources(image.stack, found, all(node.status.state is not NodeState.READY for node in having))
+        Sources(image.stack, holders, all(node.status.state is not NodeState.READY for node in having))
     )
 
 
@@ -96,8 +96,8 @@ async def loss(request: web.Request) -> web.Response:
 async def spare_images(request: web.Request) -> web.Response:
     """Say which of its unused images the asking node may remove (POST …/spare)."""
     images = (await body(request, Unused)).images
-    found = spare(await request.app[ACCESS].confirmed(), request.match_info["node_id"], images)
-    return answer(Unused(dict.fromkeys(found, ())))
+    unneeded = spare(await request.app[ACCESS].confirmed(), request.match_info["node_id"], images)
+    return answer(Unused(dict.fromkeys(unneeded, ())))
 
 
 def _granted(view: View, node_id: str, reference: str) -> ClusterImage:

@@ -34,15 +34,15 @@ def closed(bits: Bits, at: int) -> Bits:
 
 def _sets(values: Collection[Iterable[V]]) -> dict[V, Bits]:
     """For each value the set of those that have it."""
-    found: dict[V, bytearray] = {}
+    sets: dict[V, bytearray] = {}
     size = len(values) // 8 + 1
     for at, having in enumerate(values):
         for value in having:
-            members = found.get(value)
+            members = sets.get(value)
             if members is None:
-                members = found[value] = bytearray(size)
+                members = sets[value] = bytearray(size)
             members[at >> 3] |= 1 << (at & 7)
-    return {value: int.from_bytes(members, "little") for value, members in found.items()}
+    return {value: int.from_bytes(members, "little") for value, members in sets.items()}
 
 
 class Groups(Generic[V]):
@@ -86,11 +86,11 @@ class Groups(Generic[V]):
 
     def where(self, holds: Callable[[V], bool]) -> Bits:
         """Return the nodes with a value that passes the test, which is called once for each value."""
-        found = 0
+        matching = 0
         for value, nodes in self._having.items():
             if holds(value):
-                found |= nodes
-        return found
+                matching |= nodes
+        return matching
 
     def items(self) -> Collection[tuple[V, Bits]]:
         """Return each value with its nodes."""

@@ -74,22 +74,22 @@ def decide(table: NodeTable, group: Sequence[Task], now: int) -> Decision:
 def _together(table: NodeTable, group: Sequence[Task], needs: Requirements, now: int) -> Decision:
     """Place tasks on the node of their affinity group. If nothing binds it, its first task chooses."""
     first = group[0]
-    found = group_home(table, first, needs)
-    if found is None:
+    home = group_home(table, first, needs)
+    if home is None:
         alone = _spread(table, [first], needs, now)
         if not alone.placements or (info := table.get(alone.placements[0].node_id)) is None:
             return Decision((), tuple(group), alone.explanation, alone.refusals)
-        found = Home(info)
-    if found.waits:
-        return Decision((), tuple(group), f"no suitable node ({found.waits})")
-    candidate, reason = _Candidate(found.info, needs, 0), where(first, found.info)
+        home = Home(info)
+    if home.waits:
+        return Decision((), tuple(group), f"no suitable node ({home.waits})")
+    candidate, reason = _Candidate(home.info, needs, 0), where(first, home.info)
     placements: list[Placement] = []
     for task in group:
         if (refused := candidate.refusal()) is not None:
             why = filters.explain({refused: 1})
             return Decision(tuple(placements), tuple(group[len(placements) :]), f"{why}: {reason}")
-        given = needs.volumes.take(found.info.node) if needs.volumes is not None else ()
-        placements.append(Placement(task, found.info.node.id, candidate.claim(), reason, given))
+        given = needs.volumes.take(home.info.node) if needs.volumes is not None else ()
+        placements.append(Placement(task, home.info.node.id, candidate.claim(), reason, given))
         candidate.placed += 1
     return Decision(tuple(placements))
 
@@ -99,15 +99,15 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
     first = group[0]
     index, preferences = table.index, spread_keys(first)
     running = table.levels(first.service_id)
-    found = fitting(index, needs, running)
-    refusals = found.refusals
+    fits = fitting(index, needs, running)
+    refusals = fits.refusals
     failing = index.levels(table.faulty(first, now))
     near = sorted(index.levels(nearness(table, first)))
     choice = _Choice(index, needs, running, failing, near)
-    tree = _Branch(choice, preferences, index.everywhere, found.nodes)
-    faulty = sum((nodes & found.nodes).bit_count() for _, nodes in failing[1:])
+    tree = _Branch(choice, preferences, index.everywhere, fits.nodes)
+    faulty = sum((nodes & fits.nodes).bit_count() for _, nodes in failing[1:])
     placements: list[Placement] = []
-    fitted = f"{found.nodes.bit_count()} of {len(table)} nodes fitted"
+    fitted = f"{fits.nodes.bit_count()} of {len(table)} nodes fitted"
     if faulty:
         fitted += f", those where the service's tasks keep failing ({faulty}) come last"
     former = table.get(needs.ran_on)
@@ -119,7 +119,7 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
             full.placed += 1
         if candidate is None:
             unplaced = tuple(group[len(placements) :])
-            explanation = filters.explain(refusals, found.errors, _volume_errors(needs, table))
+            explanation = filters.explain(refusals, fits.errors, _volume_errors(needs, table))
             return Decision(tuple(placements), unplaced, explanation, refusals)
         reason = _LAST_RESORT if candidate is full else f"{fitted}; {_why_there(candidate, preferences)}"
         node = candidate.info.node
@@ -128,13 +128,13 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
     return Decision(tuple(placements))
 
 
-def _at_home(task: Task, found: Home, needs: Requirements) -> Decision:
+def _at_home(task: Task, home: Home, needs: Requirements) -> Decision:
     """Give a task the node with its data, or leave it waiting for that node."""
-    if found.waits:
-        return Decision((), (task,), f"no suitable node ({found.waits})")
-    node = found.info.node
+    if home.waits:
+        return Decision((), (task,), f"no suitable node ({home.waits})")
+    node = home.info.node
     given = needs.volumes.take(node) if needs.volumes is not None else ()
-    claimed = _Candidate(found.info, needs, 0).claim()
+    claimed = _Candidate(home.info, needs, 0).claim()
     return Decision((Placement(task, node.id, claimed, "the node has the data of its volumes", given),))
 
 

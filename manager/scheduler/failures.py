@@ -34,9 +34,9 @@ class Failures:
 
     def faulty(self, service: ServiceVersion, now: int) -> dict[str, int]:
         """Return the nodes where many tasks of this service failed lately, with how many."""
-        found = {}
+        by_node = {}
         for node_id, times in self._times.get(service, {}).items():
             recent = sum(now - at < WATCHED for at in times)
             if recent >= FAULTY:
-                found[node_id] = recent
-        return found
+                by_node[node_id] = recent
+        return by_node

@@ -245,12 +245,12 @@ def explain(
     """
     details = {ENCRYPTION: errors, VOLUMES: of_volumes}
     reasons = sorted(Counter(refusals).items(), key=lambda item: (-item[1], item[0]))
-    words = [
+    phrases = [
         _WORDS[filter][0 if nodes == 1 else 1].format(nodes) + _why(details.get(filter, ()))
         for filter, nodes in reasons
         if nodes
     ]
-    return f"no suitable node ({'; '.join(words)})" if words else "no suitable node"
+    return f"no suitable node ({'; '.join(phrases)})" if phrases else "no suitable node"
 
 
 def _why(errors: Collection[str]) -> str:

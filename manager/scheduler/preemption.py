@@ -37,17 +37,17 @@ def victims(table: NodeTable, group: Sequence[Task]) -> list[Task]:
     spared = _Spared(table)
     costs = [(cost, at) for at, room in enumerate(rooms) if (cost := room.cost(spared)) is not None]
     heapq.heapify(costs)
-    found: list[Task] = []
+    chosen: list[Task] = []
     while missing > 0 and costs:
         cost, at = heapq.heappop(costs)
         now = rooms[at].cost(spared)
         if now == cost:
-            found += rooms[at].make(spared)
+            chosen += rooms[at].make(spared)
             missing -= 1
             now = rooms[at].cost(spared)
         if now is not None:
             heapq.heappush(costs, (now, at))
-    return found
+    return chosen
 
 
 class _Spared:

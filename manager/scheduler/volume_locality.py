@@ -27,17 +27,17 @@ def alike(task: Task) -> Alike:
 def nearness(table: NodeTable, task: Task) -> dict[str, int]:
     """Return the nodes that have the content of the task's volumes, by id: the lower, the less is to be
     copied."""
-    found: dict[str, int] = {}
+    ranks: dict[str, int] = {}
     for name in volumes_of(task) if table.replicated and follows_task(task) else ():
         volume = table.replicated.get(name)
         if volume is None or volume.removed:
             continue
         for copy in volume.copies:
-            found[copy.node_id] = found.get(copy.node_id, 0) + _COPY
+            ranks[copy.node_id] = ranks.get(copy.node_id, 0) + _COPY
         if volume.sync is not None:  # also if it is outdated: it lacks only what has changed
-            found[volume.sync.secondary] = found.get(volume.sync.secondary, 0) + _COPY
-        found[volume.node_id] = found.get(volume.node_id, 0) + _CONTENT
-    return {node_id: near for node_id, near in found.items() if table.get(node_id) is not None}
+            ranks[volume.sync.secondary] = ranks.get(volume.sync.secondary, 0) + _COPY
+        ranks[volume.node_id] = ranks.get(volume.node_id, 0) + _CONTENT
+    return {node_id: near for node_id, near in ranks.items() if table.get(node_id) is not None}
 
 
 def waits_for(table: NodeTable, task: Task) -> str:

@@ -94,8 +94,8 @@ class WantedVolumes:
 
     def on(self, node: Node) -> tuple[VolumeAttachment, ...] | None:
         """Return the volumes for one more task on the node; None when it can't have them there."""
-        found, _ = self._choose(node)
-        return found
+        attachments, _ = self._choose(node)
+        return attachments
 
     def why(self, node: Node) -> str:
         """Return why the node can't have the volumes."""
@@ -103,9 +103,9 @@ class WantedVolumes:
 
     def take(self, node: Node) -> tuple[VolumeAttachment, ...]:
         """Give the volumes to a task on the node."""
-        found = self.on(node) or ()
-        self._given += [(each.volume_id, Use(node.id, each.read_only)) for each in found]
-        return found
+        attachments = self.on(node) or ()
+        self._given += [(each.volume_id, Use(node.id, each.read_only)) for each in attachments]
+        return attachments
 
     def _choose(self, node: Node) -> tuple[tuple[VolumeAttachment, ...] | None, str]:
         chosen: list[VolumeAttachment] = []

@@ -66,15 +66,15 @@ class Nodes:
             needs = Requirements.of(task, table.drivers, table.encrypted, table.volumes)
         except InvalidArgument as error:
             return [_verdict(info, "constraints", str(error)) for info in wanted]
-        found = []
+        judged = []
         for info in wanted:
             refused = refusal(info, needs)
             if refused is None:
-                found.append(_verdict(info, "", "it fits"))
+                judged.append(_verdict(info, "", "it fits"))
             else:
                 name = next(iter(filters.names({refused: 1})))
-                found.append(_verdict(info, name, _reason(info, needs, refused)))
-        return sorted(found, key=lambda verdict: (verdict.hostname, verdict.node_id))
+                judged.append(_verdict(info, name, _reason(info, needs, refused)))
+        return sorted(judged, key=lambda verdict: (verdict.hostname, verdict.node_id))
 
 
 def _verdict(info: NodeInfo, filter: str, reason: str) -> NodeVerdict:

@@ -51,8 +51,8 @@ def older_managers(view: View) -> list[Node]:
         node
         for node in view.all(Node)
         if Role.MANAGER in (node.role, node.spec.role)
-        and (found := format_of(node.description)) != NEWEST_FORMAT
-        and (found is not None or node.manager_status is not None)
+        and (known := format_of(node.description)) != NEWEST_FORMAT
+        and (known is not None or node.manager_status is not None)
     ]
 
 
@@ -88,10 +88,10 @@ def _has_later_kinds(view: View) -> bool:
 
 def check_may_manage(view: View, node: Node) -> None:
     """Raise FailedPrecondition if a node's release can't be a manager of a cluster in this format."""
-    found = format_of(node.description)
-    if found is not None and found < cluster_format(view):
+    known = format_of(node.description)
+    if known is not None and known < cluster_format(view):
         name = node.description.hostname or node.id
         raise FailedPrecondition(
-            f"node {name} runs Shoal {found.release}, which can't be a manager of a cluster in format "
+            f"node {name} runs Shoal {known.release}, which can't be a manager of a cluster in format "
             f"{cluster_format(view):d}: upgrade it first (shoal upgrade FILE {name})"
         )

@@ -30,4 +30,6 @@ def withheld_warnings(view: View, spec: ServiceSpec) -> list[str]:
 def withheld(view: View, visible: View) -> dict[str, list[str]]:
     """Return the labels that finalizing would put into effect, by the name of each visible service."""
     services = () if allows(view, PRIVILEGES) else visible.all(Service)
-    return {each.spec.name: list(found) for each in services if (found := privilege_labels(each.spec.labels))}
+    return {
+        each.spec.name: list(labels) for each in services if (labels := privilege_labels(each.spec.labels))
+    }

@@ -58,12 +58,12 @@ def name_key(name: str) -> str:
 
 def references(spec: TaskSpec, networks: Iterable[NetworkAttachmentConfig] = ()) -> set[str]:
     """Return the networks (ids or names, as the spec has them), secrets and configs that a task spec uses."""
-    found = {network.target for network in (spec.networks or networks)}
+    ids = {network.target for network in (spec.networks or networks)}
     if spec.container_spec is not None:
-        found.update(reference.secret_id for reference in spec.container_spec.secrets or ())
-        found.update(reference.config_id for reference in spec.container_spec.configs or ())
-    found.discard("")
-    return found
+        ids.update(reference.secret_id for reference in spec.container_spec.secrets or ())
+        ids.update(reference.config_id for reference in spec.container_spec.configs or ())
+    ids.discard("")
+    return ids
 
 
 def _names(obj: Any) -> Iterable[str]:

@@ -98,15 +98,15 @@ def _lossless(nodes: Nodes, volume: ReplicatedVolume) -> bool:
 
 def _copies(nodes: Nodes, volume: ReplicatedVolume, now: int) -> dict[str, int]:
     """Return the time up to which each whole copy has all writes, by node id, the best first."""
-    sync, found = mirror(volume), dict[str, int]()
+    sync, copies = mirror(volume), dict[str, int]()
     if sync.unheard:  # nothing is known of the time since the record was written
         known = min(volume.updated_at or now, sync.outdated_at or now)
-        found = {each: known for each in records.members(volume) if each not in sync.unheard}
+        copies = {each: known for each in records.members(volume) if each not in sync.unheard}
     elif sync.in_sync or sync.outdated_at:
-        found[sync.secondary] = sync.outdated_at or now
+        copies[sync.secondary] = sync.outdated_at or now
     elif sync.rooms.get(sync.secondary):  # restored managers may not know since when it is outdated
-        found[sync.secondary] = volume.created_at
+        copies[sync.secondary] = volume.created_at
     for each in sorted(volume.left_behind, key=lambda each: -each.at):
         if each.node_id not in sync.unchecked:
-            found.setdefault(each.node_id, each.at)
-    return {id: at for id, at in found.items() if reached(nodes, id) and id not in sync.unusable}
+            copies.setdefault(each.node_id, each.at)
+    return {id: at for id, at in copies.items() if reached(nodes, id) and id not in sync.unusable}

@@ -112,7 +112,7 @@ def _best(view: View, volume: ReplicatedVolume) -> str:
         keeps = sync.in_sync and reached(view.by_id(Node), sync.secondary)
         return not keeps or not (node.id in sync.refused or node.description.disk_full)
 
-    found = (
+    eligible = (
         node
         for node in view.all(Node)
         if node.id not in members(volume)
@@ -121,7 +121,7 @@ def _best(view: View, volume: ReplicatedVolume) -> str:
         and SYNC_VOLUMES in node.description.engine.knows
         and volume.id not in node.description.local_volumes
     )
-    best = min(found, key=rank, default=None)
+    best = min(eligible, key=rank, default=None)
     return best.id if best is not None else ""
 
 

@@ -103,8 +103,8 @@ def _being_deleted(view: View, volume: ReplicatedVolume) -> str:
     nodes = view.by_id(Node)
     hosts = ", ".join(host(nodes, each) for each in volume.folders)
     away = ", ".join(host(nodes, each) for each in volume.folders if not reached(nodes, each))
-    cure = f": bring {away} back, or remove it with `docker node rm`" if away else ""
-    return f"a removed volume {volume.id} is still being deleted on {hosts or 'its nodes'}{cure}"
+    advice = f": bring {away} back, or remove it with `docker node rm`" if away else ""
+    return f"a removed volume {volume.id} is still being deleted on {hosts or 'its nodes'}{advice}"
 
 
 def _in_use(view: View, volume: ReplicatedVolume, user: Task) -> Answer:

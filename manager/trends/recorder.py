@@ -76,9 +76,9 @@ class Recorder:
         before, now = self._before, Reading(self._store.view(), self._poll())
         self._before = now
         time = self._clock.now()
-        found = await asyncio.to_thread(samples, before, now, time)
+        sampled = await asyncio.to_thread(samples, before, now, time)
         self.day.keep({each.id for each in (*now.view.all(Node), *now.view.all(Service))})
-        self.day.add(time, found)
+        self.day.add(time, sampled)
         if before is None:  # a reboot restarts tasks before the first reading
             self.day.add(time, await asyncio.to_thread(first_restarts, now.view, self._counted_until))
 

@@ -38,27 +38,27 @@ def samples(before: Reading | None, now: Reading, time: int) -> dict[str, Sample
                 of_services[service_id].append(part)
         for service_id, part in routed.items():
             of_services[service_id].append(part)
-    found = {id: _sum(parts) for id, parts in of_nodes.items()}
+    by_id = {id: _sum(parts) for id, parts in of_nodes.items()}
     services = {each.id: _sum(of_services[each.id]) for each in now.view.all(Service)}
     unmeasured = [id for id, sample in services.items() if sample.cpu is None]
     # A service without tasks uses nothing, but its zero must not stand for a sum of unknown parts.
-    if found and not any(_runs(now.view, id) for id in unmeasured):
+    if by_id and not any(_runs(now.view, id) for id in unmeasured):
         services |= {id: services[id]._replace(cpu=0, memory=0) for id in unmeasured}
     if before:
         services = {id: sample._replace(restarts=restarts[id]) for id, sample in services.items()}
-    return found | services
+    return by_id | services
 
 
 def first_restarts(view: View, since: int) -> dict[str, Sample]:
     """Return the restarts from `since` (Unix time, ns) to a leader's first reading, by service and node."""
-    found: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     earlier = _latest(task for task in view.all(Task) if task.created_at < since)
     for slot, task in _latest(view.all(Task)).items():
         old = earlier.get(slot)
         # Without the earlier task, only the last restart is known to be new.
         count = _added(old, task) if old else min(1, task.restarts.count)
-        found.update({task.service_id: count, (old or task).node_id: count})
-    return {id: Sample(restarts=count) for id, count in found.items() if id and count}
+        counts.update({task.service_id: count, (old or task).node_id: count})
+    return {id: Sample(restarts=count) for id, count in counts.items() if id and count}
 
 
 def _runs(view: View, service_id: str) -> bool:
@@ -82,13 +82,13 @@ def _used(view: View, before: NodeUsage, now: NodeUsage) -> Iterator[tuple[str, 
 
 def _routed(before: NodeUsage, now: NodeUsage) -> dict[str, Sample]:
     """Return the rates of HTTP requests by service. A counter that is new, or fell, began at zero."""
-    found = {}
+    by_id = {}
     for id, new in now.requests.items():
         old = before.requests.get(id)
         if old is None or new.requests < old.requests or new.failed < old.failed:
             old = RequestUsage()
-        found[id] = _rates(new.requests - old.requests, new.failed - old.failed, now.at - before.at)
-    return found
+        by_id[id] = _rates(new.requests - old.requests, new.failed - old.failed, now.at - before.at)
+    return by_id
 
 
 def _first_routed(view: View, now: NodeUsage, time: int) -> Iterator[tuple[str, Sample]]:
@@ -104,16 +104,16 @@ def _rates(requests: int, failed: int, span: int) -> Sample:
 
 def _restarts(before: View, now: View) -> Counter[str]:
     """Count restarts by service, and by the node that the slot's task was on before."""
-    found: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     if before.table(Task.kind) is now.table(Task.kind):
-        return found
+        return counts
     earlier = _latest(before.all(Task))
     for slot, task in _latest(now.all(Task)).items():
         old = earlier.get(slot)
         count = _added(old, task)
-        found[task.service_id] += count
-        found[(old or task).node_id] += count
-    return found
+        counts[task.service_id] += count
+        counts[(old or task).node_id] += count
+    return counts
 
 
 def _added(old: Task | None, new: Task) -> int:

@@ -27,10 +27,10 @@ class Drop(Change):
 
     def apply(self, tx: Transaction) -> None:
         """Write the change."""
-        found = _version(tx, self.id)
-        if found is not None and not referenced(tx, found):
+        version = _version(tx, self.id)
+        if version is not None and not referenced(tx, version):
             tx.delete(self.kind, self.id)
-            record_own(tx, found, None)
+            record_own(tx, version, None)
 
     def __str__(self) -> str:
         return f"delete {self.kind.kind} {self.id}: an old version that nothing uses"
@@ -74,17 +74,17 @@ class VersionCollector(Controller):
     def decide(self, view: View, subject: str) -> Plan:
         """Delete an old version, unless something refers to it."""
         plan = Plan()
-        found = _version(view, subject)
-        if found is None or referenced(view, found):
+        version = _version(view, subject)
+        if version is None or referenced(view, version):
             self._unused_since.pop(subject, None)
             return plan
-        if STACK in (found.spec.labels or {}) and not _newest_used(view, found):
+        if STACK in (version.spec.labels or {}) and not _newest_used(view, version):
             now = self.now(subject)
             due = self._unused_since.setdefault(subject, now) + STACK_GRACE
             if due > now:
                 plan.wake(due, STACK_GRACE)
                 return plan
-        plan.do(Drop(type(found), subject))
+        plan.do(Drop(type(version), subject))
         return plan
 
 
@@ -96,5 +96,5 @@ def _newest_used(view: View, old: Secret | Config) -> bool:
 
 def _version(view: View, id: str) -> Secret | Config | None:
     """The old version with this id, if it is one."""
-    found: Secret | Config | None = view.get(Secret, id) or view.get(Config, id)
-    return found if found is not None and superseded(found) else None
+    payload: Secret | Config | None = view.get(Secret, id) or view.get(Config, id)
+    return payload if payload is not None and superseded(payload) else None

@@ -139,11 +139,11 @@ def caught_up(tx: Transaction, newest: Secret | Config, now: int, keep: Collecti
 
 def outdated_warnings(view: View, spec: ServiceSpec) -> list[str]:
     """Return a warning for each old version that a spec refers to, which it does by the plain name."""
-    found = (view.get(Secret, id) or view.get(Config, id) for id in used_by(spec))
+    payloads = (view.get(Secret, id) or view.get(Config, id) for id in used_by(spec))
     return sorted(
         f"service {spec.name} gets {each.kind} {each.spec.name}, which its spec goes on calling {name}. "
         f"{name} itself keeps its newest content"
-        for each in found
+        for each in payloads
         if each is not None and (name := (each.spec.labels or {}).get(OF))
     )
 

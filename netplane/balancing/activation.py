@@ -42,14 +42,14 @@ class ActivityMonitor:
         # Once more after a service got a task: what was noted just before would wake it up when it has none.
         asleep = [each for each in services if not self._records.serving(each.network_id, each.service_id)]
         waited, self._asleep = [*self._asleep, *asleep], asleep
-        found = {
+        active = {
             *self._by_port(services),
             *self._by_http(services),
             *self._by_address(waited, insides),
         }
         if self._looks % _TASKS_EVERY == 0:
-            found |= self._served({each.service_id for each in services}, insides)
-        return found
+            active |= self._served({each.service_id for each in services}, insides)
+        return active
 
     def _by_port(self, services: Collection[ServiceRecord]) -> Iterator[str]:
         ports = {
@@ -91,7 +91,7 @@ class ActivityMonitor:
     def _served(
         self, services: Collection[str], insides: Collection[tuple[SandboxRecord, NetlinkSocket]]
     ) -> set[str]:
-        found: set[str] = set()
+        served: set[str] = set()
         known: dict[str, Collection[bytes]] = {}
         for record, inside in insides:
             if record.spec.service_id not in services:
@@ -103,6 +103,6 @@ class ActivityMonitor:
             taken = conntrack.taken(inside, own)
             known[record.sandbox.id] = taken.keys()
             if any(is_open or id not in before for id, is_open in taken.items()):
-                found.add(record.spec.service_id)
+                served.add(record.spec.service_id)
         self._known = known
-        return found
+        return served

@@ -109,8 +109,8 @@ class BackendTable:
         changed: dict[tuple[str, str], None] = {}
         for key in services:
             virtual = self._records.virtual(key, self._withdrawn, self._fresh)
-            found = {(key[0], vip): backends for vip, backends in virtual.items()}
-            changed |= dict.fromkeys(claimed.follow(key, found))
+            by_vip = {(key[0], vip): backends for vip, backends in virtual.items()}
+            changed |= dict.fromkeys(claimed.follow(key, by_vip))
         changes: dict[str, tuple[Vips, Vips]] = {}
         for network_id, vip in changed:
             known = self.vips.setdefault(network_id, {})
@@ -131,8 +131,8 @@ class BackendTable:
     def _update_ports(self, services: Iterable[ServiceKey]) -> tuple[Ports, Ports]:
         changed: dict[PortKey, None] = {}
         for key in services:
-            found = self._records.published(key, self._withdrawn, self._fresh)
-            changed |= dict.fromkeys(self._claimed_ports.follow(key, found))
+            published = self._records.published(key, self._withdrawn, self._fresh)
+            changed |= dict.fromkeys(self._claimed_ports.follow(key, published))
         before: Ports = {}
         after: Ports = {}
         for port in changed:
@@ -153,8 +153,8 @@ class BackendTable:
         for key in services:
             service = self._records.service(key)
             vip = bare(service.vip) if service is not None else ""
-            found = {(key[0], vip): service.awaited} if service is not None and vip else {}
-            changed |= dict.fromkeys(claimed.follow(key, found))
+            awaited = {(key[0], vip): service.awaited} if service is not None and vip else {}
+            changed |= dict.fromkeys(claimed.follow(key, awaited))
         changes: dict[str, tuple[set[str], set[str]]] = {}
         for network_id, vip in changed:
             known = self.awaited.setdefault(network_id, set())
@@ -172,8 +172,8 @@ class BackendTable:
     def _update_routes(self, services: Iterable[ServiceKey]) -> tuple[Routes, Routes]:
         changed: dict[str, None] = {}
         for key in services:
-            found = self._records.routed(key, self._withdrawn, self._fresh)
-            changed |= dict.fromkeys(self._claimed_routes.follow(key, found))
+            routed = self._records.routed(key, self._withdrawn, self._fresh)
+            changed |= dict.fromkeys(self._claimed_routes.follow(key, routed))
         before: Routes = {}
         after: Routes = {}
         for address in changed:

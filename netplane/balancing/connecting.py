@@ -106,8 +106,8 @@ class ConnectBalancer:
         if self._connect is None:
             return None
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        found = self._connect.backends(network_id, socket.inet_pton(family, address))
-        return tuple(socket.inet_ntop(family, each) for each in found) if found is not None else None
+        backends = self._connect.backends(network_id, socket.inet_pton(family, address))
+        return tuple(socket.inet_ntop(family, each) for each in backends) if backends is not None else None
 
     def write_anew(self) -> None:
         """Make the next update rewrite the maps in full."""

@@ -159,7 +159,7 @@ class HostPorts:
         """
         with self._guard:
             held = self._holders.get((protocol, number), {})
-            found = {
+            users = {
                 "" if port.host_ip in _WILDCARDS else port.host_ip: self._titles[holder]
                 for holder, ports in held.items()
                 if not holder.startswith(CLUSTER)
@@ -174,8 +174,8 @@ class HostPorts:
         }
         if strangers:
             program = program_of(strangers.values()) or "a program of the host"
-            found |= {"" if each in _WILDCARDS else each: program for each in strangers}
-        return {"": found[""]} if "" in found else found
+            users |= {"" if each in _WILDCARDS else each: program for each in strangers}
+        return {"": users[""]} if "" in users else users
 
 
 def _reserve_via(port: HostPort, sockets: list[socket.socket]) -> int:

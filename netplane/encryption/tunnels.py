@@ -189,8 +189,8 @@ class Encryption:
         for epoch in self._epochs.values():
             if changes.unknown or epoch.index in changes.links | changes.stripped:
                 wanted = MadeLink(epoch.name, epoch.index, mtu=epoch.mtu, addresses=(f"{epoch.address}/128",))
-                if found := flaw(wanted, read(epoch.index), connected_addresses(epoch.index)):
-                    return found
+                if reason := flaw(wanted, read(epoch.index), connected_addresses(epoch.index)):
+                    return reason
         if changes.unknown or changes.tunnels:
             routes = tunnel_links.routes()
             for node, number in self._routed.items():

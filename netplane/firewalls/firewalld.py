@@ -87,8 +87,8 @@ def _make(kind: str, name: str, text: str) -> None:
         _ask("--permanent", f"--new-{kind}-from-file={file}", f"--name={name}")
 
 
-def _ask(*words: str) -> str:
-    return run(("firewall-cmd", *words), seconds=STARTING_SECONDS)
+def _ask(*arguments: str) -> str:
+    return run(("firewall-cmd", *arguments), seconds=STARTING_SECONDS)
 
 
 def _parts(told: str) -> Parts:

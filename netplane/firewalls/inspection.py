@@ -61,15 +61,15 @@ class Firewalls:
         """
         async with self._looking:
             try:
-                found = await asyncio.to_thread(self._look, nodes, redirected)
+                warnings = await asyncio.to_thread(self._look, nodes, redirected)
                 self.closed_ingress = await asyncio.to_thread(ingress_obstacles, ingress)
-                found |= {each.warning for each in self.closed_ingress}
+                warnings |= {each.warning for each in self.closed_ingress}
             except NetworkError as error:
                 self.closed_ingress = ()
-                found = {f"the host's firewall rules can't be read: {error}"}
-            for sentence in sorted(found - self._told):
+                warnings = {f"the host's firewall rules can't be read: {error}"}
+            for sentence in sorted(warnings - self._told):
                 log.warning(sentence)
-            self._told = found
+            self._told = warnings
 
     def _look(self, nodes: Sequence[Need], redirected: Collection[int]) -> set[str]:
         failures = open_up(read_rules(), redirected) if self._may_open else []
@@ -110,7 +110,7 @@ def _open_firewalld(table: Table) -> list[str]:
     stopped = [
         each
         for each in firewalld.bridges() or [BRIDGE]
-        if any(found.by.sure for found in judge([table], [outbound(uplink(), bridge=each)]))
+        if any(block.by.sure for block in judge([table], [outbound(uplink(), bridge=each)]))
     ]
     if not stopped or not (command := firewalld.allow_outbound(stopped)):
         return []

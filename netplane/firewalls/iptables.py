@@ -53,16 +53,16 @@ def read_saved(text: str, family: str, tool: str) -> Table:
             policies[name] = policy
             rules.setdefault(name, [])
         elif line.startswith("-A "):
-            _, name, *words = shlex.split(line)
-            rules.setdefault(name, []).append(_rule(words))
+            _, name, *arguments = shlex.split(line)
+            rules.setdefault(name, []).append(_rule(arguments))
     chains = {
         name: Chain(
             name,
-            tuple(found),
+            tuple(chain),
             _HOOKS.get(name, "") if policies.get(name, "-") != "-" else "",
             _TARGETS.get(policies.get(name, ""), Verdict.ACCEPT),
         )
-        for name, found in rules.items()
+        for name, chain in rules.items()
     }
     return Table(family, "filter", chains, tool)
 

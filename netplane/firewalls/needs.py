@@ -136,11 +136,11 @@ def for_volumes(protocol: str, port: int, peer: str = "") -> Need:
 
 def judge(tables: Sequence[Table], needs: Sequence[Need]) -> list[Blocked]:
     """Return the needs that a chain blocks, or may block."""
-    found = []
+    blocked = []
     for need in needs:
         if (obstacle := stopped(tables, need.packet)) is not None:
-            found.append(Blocked(need, obstacle, remedy(obstacle, need)))
-    return found
+            blocked.append(Blocked(need, obstacle, remedy(obstacle, need)))
+    return blocked
 
 
 def remedy(by: Obstacle, need: Need) -> str:

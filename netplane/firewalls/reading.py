@@ -39,11 +39,11 @@ def run(command: Sequence[str], given: str = "", seconds: float = _SECONDS) -> s
 
 def read_rules() -> list[Table]:
     """Return the tables with chains that filter input or forwarded packets. Raises NetworkError."""
-    found = _rules_of_nftables()
+    tables = _rules_of_nftables()
     for family, names in LEGACY.items():
         if _has(names) and (made := _saved(family, "legacy")) is not None:
-            found.append(made)
-    return found
+            tables.append(made)
+    return tables
 
 
 def _rules_of_nftables() -> list[Table]:
@@ -52,31 +52,31 @@ def _rules_of_nftables() -> list[Table]:
         if not saved:
             raise NetworkError("the program nft is missing; install the package nftables")
         return saved
-    found: list[Table] = []
+    tables: list[Table] = []
     for each in json.loads(run(("nft", "-j", "list", "tables")))["nftables"]:
         told = each.get("table")
         if told is None or told["family"] not in _FAMILIES or told["name"] in _OURS:
             continue
         family, name = told["family"], told["name"]
         if name == "filter" and (made := _saved(family, "nft")) is not None:
-            found.append(made)
+            tables.append(made)
             continue
         try:
             text = run(("nft", "-j", "list", "table", family, name))
         except NetworkError:  # it went meanwhile, or nft can't print it
             continue
         if _HOOKED.search(text):
-            found.append(read_table(family, name, json.loads(text)["nftables"]))
-    return found
+            tables.append(read_table(family, name, json.loads(text)["nftables"]))
+    return tables
 
 
 def uplink() -> str:
     """Return the link of the default route; if there is none, a name that matches no link."""
     four = (line.split() for line in _lines("/proc/net/route")[1:])
     six = (line.split() for line in _lines("/proc/net/ipv6_route"))
-    found = [words[0] for words in four if words[1] == words[7] == "0" * 8]
-    found += [words[-1] for words in six if words[:2] == ["0" * 32, "00"] and words[-1] != "lo"]
-    return found[0] if found else "no link"
+    devices = [words[0] for words in four if words[1] == words[7] == "0" * 8]
+    devices += [words[-1] for words in six if words[:2] == ["0" * 32, "00"] and words[-1] != "lo"]
+    return devices[0] if devices else "no link"
 
 
 def _lines(path: str) -> list[str]:

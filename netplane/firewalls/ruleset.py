@@ -198,8 +198,8 @@ def _payload(told: Mapping[str, Any], values: tuple[str, ...], *, negated: bool)
         about = Condition("family", (_NFPROTO[protocol],))
         return [about, Condition(what, values, negated) if what else UNKNOWN]
     ports = {"sport": "source port", "dport": "port"}
-    found = Condition(ports[name], values, negated) if name in ports else UNKNOWN
-    return [found] if protocol == "th" else [Condition("protocol", (_protocol(protocol),)), found]
+    condition = Condition(ports[name], values, negated) if name in ports else UNKNOWN
+    return [condition] if protocol == "th" else [Condition("protocol", (_protocol(protocol),)), condition]
 
 
 def _protocol(name: str) -> str:
@@ -216,16 +216,16 @@ def _values(right: Any, sets: Mapping[str, Sequence[Any]]) -> tuple[str, ...] | 
         right = right["set"]
     if not isinstance(right, list):
         right = [right]
-    found = []
+    values = []
     for each in right:
         if isinstance(each, dict) and "elem" in each:
             each = each["elem"].get("val")
         if isinstance(each, dict) and "prefix" in each:
-            found.append(f"{each['prefix']['addr']}/{each['prefix']['len']}")
+            values.append(f"{each['prefix']['addr']}/{each['prefix']['len']}")
         elif isinstance(each, dict) and "range" in each:
-            found.append("-".join(map(str, each["range"])))
+            values.append("-".join(map(str, each["range"])))
         elif isinstance(each, str | int) and not isinstance(each, bool):
-            found.append(str(each))
+            values.append(str(each))
         else:
             return None
-    return tuple(found)
+    return tuple(values)

@@ -81,20 +81,20 @@ def stopped(tables: Iterable[Table], packet: Packet) -> Obstacle | None:
         if table.family not in ("inet", "ip6" if packet.ipv6 else "ip"):
             continue
         for chain in table.at(packet.hook):
-            found = _endings(table, chain, packet)
-            if _THROUGH in found:
-                found = (found - {_THROUGH}) | {chain.policy}
-            ends = sorted(found.intersection(_ENDS))
-            if ends and not found.difference(_ENDS):
+            endings = _endings(table, chain, packet)
+            if _THROUGH in endings:
+                endings = (endings - {_THROUGH}) | {chain.policy}
+            ends = sorted(endings.intersection(_ENDS))
+            if ends and not endings.difference(_ENDS):
                 return Obstacle(table, chain, ends[0], sure=True)
-            if ends or Verdict.UNKNOWN in found:
+            if ends or Verdict.UNKNOWN in endings:
                 perhaps = perhaps or Obstacle(table, chain, ends[0] if ends else Verdict.DROP, sure=False)
     return perhaps
 
 
 def _endings(table: Table, chain: Chain, packet: Packet) -> set[Verdict]:
     """All that may become of a packet in a chain; CONTINUE: it comes out of it again."""
-    found: set[Verdict] = set()
+    endings: set[Verdict] = set()
     for rule in chain.rules:
         holds = _holds(rule, packet)
         if holds is False or rule.verdict is Verdict.CONTINUE:
@@ -102,21 +102,21 @@ def _endings(table: Table, chain: Chain, packet: Packet) -> set[Verdict]:
         if rule.verdict in (Verdict.JUMP, Verdict.GOTO):
             target = table.chains.get(rule.target)
             inner = _endings(table, target, packet) if target is not None else {Verdict.UNKNOWN, _THROUGH}
-            found |= inner - {_THROUGH}
+            endings |= inner - {_THROUGH}
             if _THROUGH in inner and rule.verdict is Verdict.JUMP:
                 continue
-            found |= inner
+            endings |= inner
         else:
-            found.add(_THROUGH if rule.verdict is Verdict.RETURN else rule.verdict)
+            endings.add(_THROUGH if rule.verdict is Verdict.RETURN else rule.verdict)
         if holds:
-            return found
-    return found | {_THROUGH}
+            return endings
+    return endings | {_THROUGH}
 
 
 def _holds(rule: Rule, packet: Packet) -> bool | None:
     """Whether a packet meets a rule's conditions; None: perhaps."""
-    found = [_meets(each, packet) for each in rule.conditions]
-    return False if False in found else None if None in found else True
+    results = [_meets(each, packet) for each in rule.conditions]
+    return False if False in results else None if None in results else True
 
 
 def _meets(condition: Condition, packet: Packet) -> bool | None:

@@ -61,10 +61,10 @@ def _parsed(replies: Sequence[bytes]) -> Iterator[HostAddress]:
     for reply in replies:
         family, prefix, flags, _, index = _HEADER.unpack_from(reply)
         if family in (socket.AF_INET, socket.AF_INET6):
-            found = attributes(reply[_HEADER.size :])
-            packed = found.get(_IFA_LOCAL) or found[_IFA_ADDRESS]
+            fields = attributes(reply[_HEADER.size :])
+            packed = fields.get(_IFA_LOCAL) or fields[_IFA_ADDRESS]
             leased = is_leased(prefix, 8 * len(packed), flags)
-            marked = leased and found.get(_IFA_RT_PRIORITY) == struct.pack("=I", _MARK)
+            marked = leased and fields.get(_IFA_RT_PRIORITY) == struct.pack("=I", _MARK)
             yield HostAddress(index, ip_interface((packed, prefix)), leased, marked)
 
 

@@ -62,25 +62,25 @@ NO_SOURCE = "0.0.0.0"
 """A VXLAN device with this local address sends from the one that the route gives."""
 
 
-def own_mac(*words: str) -> str:
+def own_mac(*parts: str) -> str:
     """Return a MAC address for a link on this host, the same on every run.
 
     udev would change an address that the kernel chose (MACAddressPolicy= in systemd.link(5)), and the kernel
     would then flush all neighbours on the link.
     """
-    digest = hashlib.blake2b(" ".join(words).encode(), digest_size=4).hexdigest()
+    digest = hashlib.blake2b(" ".join(parts).encode(), digest_size=4).hexdigest()
     return "02:53:" + ":".join(digest[at : at + 2] for at in range(0, 8, 2))
 
 
 def list_links() -> dict[str, Link]:
     """Return all links by name."""
-    found: dict[str, Link] = {}
+    links: dict[str, Link] = {}
     with _route("listing links") as route:
         for each in route.get_links():
             name = each.get_attr("IFLA_IFNAME")
             info = each.get_attr("IFLA_LINKINFO")
             kind = (info.get_attr("IFLA_INFO_KIND") or "") if info else ""
-            found[name] = Link(
+            links[name] = Link(
                 each["index"],
                 name,
                 kind,
@@ -90,7 +90,7 @@ def list_links() -> dict[str, Link]:
                 up=bool(each["flags"] & _UP),
                 master=each.get_attr("IFLA_MASTER") or 0,
             )
-    return found
+    return links
 
 
 def delete_links(names: list[str]) -> None:
@@ -431,15 +431,15 @@ def addresses_at(places: Sequence[str]) -> list[str]:
             (ipaddress.ip_address(each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")), each["index"])
             for each in route.get_addr()
         ]
-    found: dict[str, None] = {}
+    addresses: dict[str, None] = {}
     for place in places:
         subnet = None if is_interface(place) else ipaddress.ip_network(place, strict=False)
         for address, index in held:
             if address.version == 6 and address.is_link_local:
                 continue
             if place == name_of(index) or (subnet is not None and address in subnet):
-                found[str(address)] = None
-    return list(found)
+                addresses[str(address)] = None
+    return list(addresses)
 
 
 def own_addresses() -> set[str]:
@@ -450,26 +450,26 @@ def own_addresses() -> set[str]:
 
 def routed_subnets(ignore: set[str]) -> list[ipaddress.IPv4Network]:
     """Return the subnets that the host has routes to, except through the links named in `ignore`."""
-    found: list[ipaddress.IPv4Network] = []
+    subnets: list[ipaddress.IPv4Network] = []
     with _route("listing routes") as route:
         for each in _subnet_routes(route, socket.AF_INET):
             destination = each.get_attr("RTA_DST")
             if destination and name_of(each.get_attr("RTA_OIF")) not in ignore:
-                found.append(ipaddress.IPv4Network(f"{destination}/{each['dst_len']}", strict=False))
-    return found
+                subnets.append(ipaddress.IPv4Network(f"{destination}/{each['dst_len']}", strict=False))
+    return subnets
 
 
 def connected_subnets(version: int) -> list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]]:
     """Return the host's directly connected subnets of an IP version, with their links' names."""
-    found: list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]] = []
+    subnets: list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]] = []
     with _route("listing routes") as route:
         for each in _subnet_routes(route, socket.AF_INET if version == 4 else socket.AF_INET6):
             destination, link = each.get_attr("RTA_DST"), name_of(each.get_attr("RTA_OIF"))
             on_link = each["scope"] == _SCOPE_LINK if version == 4 else not each.get_attr("RTA_GATEWAY")
             if not destination or not on_link or destination.startswith("fe80:"):
                 continue
-            found.append((link, ipaddress.ip_network(f"{destination}/{each['dst_len']}", strict=False)))
-    return list(dict.fromkeys(found))
+            subnets.append((link, ipaddress.ip_network(f"{destination}/{each['dst_len']}", strict=False)))
+    return list(dict.fromkeys(subnets))
 
 
 def name_of(index: int | None) -> str:
@@ -487,14 +487,14 @@ def _broadcast(address: str) -> str:
 
 def tunnel_entries(index: int) -> dict[str, str]:
     """Return a VXLAN device's existing forwarding entries: address in the network → node's address."""
-    found: dict[str, str] = {}
+    entries: dict[str, str] = {}
     with _route("listing tunnel entries") as route:
         for each in route.get_neighbours(family=7, ifindex=index):
             mac, node = each.get_attr("NDA_LLADDR"), each.get_attr("NDA_DST")
             if node and mac and mac.startswith("02:42:"):
                 octets = bytes.fromhex(mac.replace(":", ""))[2:]
-                found[str(ipaddress.IPv4Address(octets))] = str(node)
-    return found
+                entries[str(ipaddress.IPv4Address(octets))] = str(node)
+    return entries
 
 
 def neighbours(index: int) -> dict[str, str]:

@@ -26,15 +26,15 @@ def listening(protocol: str, port: int) -> dict[str, int] | None:
             return dict.fromkeys(associations(here.joinpath("sctp/eps").read_text(), port), 0)
         except OSError:  # without the module there is no such file, and no such socket
             return {} if not here.joinpath("sctp").exists() else None
-    found: dict[str, int] = {}
+    sockets: dict[str, int] = {}
     for name in (protocol, f"{protocol}6"):
         try:
-            found |= listeners(here.joinpath(name).read_text(), port, _PER_PROTOCOL[protocol])
+            sockets |= listeners(here.joinpath(name).read_text(), port, _PER_PROTOCOL[protocol])
         except FileNotFoundError:  # IPv6 may be off
             continue
-    if "::" in found and not _ipv6_only(protocol, port):
-        found.setdefault("0.0.0.0", found["::"])
-    return found
+    if "::" in sockets and not _ipv6_only(protocol, port):
+        sockets.setdefault("0.0.0.0", sockets["::"])
+    return sockets
 
 
 def program_of(inodes: Iterable[int]) -> str:
@@ -64,22 +64,22 @@ def _ipv6_only(protocol: str, port: int) -> bool:
             )
         except NetlinkError:
             return False
-        found = [
+        flags = [
             each.get_attr("INET_DIAG_SKV6ONLY")
             for each in sockets
             if each["idiag_sport"] == port and each["idiag_src"] == "::"
         ]
-    return bool(found) and all(found)
+    return bool(flags) and all(flags)
 
 
 def listeners(text: str, port: int, state: str) -> dict[str, int]:
     """Parse /proc/net/tcp or the like: return the local addresses of a port's sockets in `state` ("" for
     any), with their inodes."""
-    found: dict[str, int] = {}
+    sockets: dict[str, int] = {}
     for line in text.splitlines()[1:]:
-        words = line.split()
-        address, _, number = words[1].partition(":")
-        if int(number, 16) == port and state in ("", words[3]):
+        fields = line.split()
+        address, _, number = fields[1].partition(":")
+        if int(number, 16) == port and state in ("", fields[3]):
             # As the kernel prints them: 32-bit words in the machine's order.
             packed = b"".join(
                 int(address[at : at + 8], 16).to_bytes(4, "little") for at in range(0, len(address), 8)
@@ -87,15 +87,15 @@ def listeners(text: str, port: int, state: str) -> dict[str, int]:
             if packed[:12] == _MAPPED:  # an IPv6 socket that was bound to an IPv4 address
                 packed = packed[12:]
             family = socket.AF_INET6 if len(packed) == 16 else socket.AF_INET
-            found[socket.inet_ntop(family, packed)] = int(words[9])
-    return found
+            sockets[socket.inet_ntop(family, packed)] = int(fields[9])
+    return sockets
 
 
 def associations(text: str, port: int) -> set[str]:
     """Parse /proc/net/sctp/eps: return the addresses of the endpoints that listen on a port."""
-    found: set[str] = set()
+    addresses: set[str] = set()
     for line in text.splitlines()[1:]:
-        words = line.split()
-        if words[3] == _SCTP_LISTEN and words[5] == str(port):
-            found.update(str(ipaddress.ip_address(each.lstrip("*"))) for each in words[8:])
-    return found | {"0.0.0.0"} if "::" in found else found
+        fields = line.split()
+        if fields[3] == _SCTP_LISTEN and fields[5] == str(port):
+            addresses.update(str(ipaddress.ip_address(each.lstrip("*"))) for each in fields[8:])
+    return addresses | {"0.0.0.0"} if "::" in addresses else addresses

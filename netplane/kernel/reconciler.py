@@ -89,13 +89,13 @@ class Reconciler:
             await asyncio.sleep(_GATHER)
             changes, self._changes = self._changes, Changes()
             try:
-                found = await self._look(changes)
+                flaws = await self._look(changes)
             except (NetworkError, OSError) as error:
                 log.error("Shoal's devices can't be checked for changes: %s", error)
                 continue
             self._changes.links |= changes.links
             self._parts = {part: each for part, each in self._parts.items() if not each.calm}
-            for part, how in found.items():
+            for part, how in flaws.items():
                 if part not in self._parts:
                     restore = functools.partial(self._restore, part)
                     self._parts[part] = Restorer(self._title(part), restore, _ADVICE)

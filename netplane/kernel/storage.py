@@ -67,13 +67,13 @@ class Storage:
 
     def load_sandboxes(self) -> list[SandboxRecord]:
         """Return the saved sandboxes, and delete any record that a power loss left half-written."""
-        found: list[SandboxRecord] = []
+        records: list[SandboxRecord] = []
         for path in sorted(self._sandboxes.glob("*.json")):
             try:
-                found.append(_sandbox.decode(path.read_bytes()))
+                records.append(_sandbox.decode(path.read_bytes()))
             except UNREADABLE:
                 path.unlink()
-        return found
+        return records
 
     def save_sandbox(self, record: SandboxRecord) -> None:
         """Save a sandbox. Not synced: after a power loss there is no sandbox to find."""

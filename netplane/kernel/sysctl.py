@@ -64,8 +64,8 @@ def flaws(bridges: Mapping[str, bool]) -> list[str]:
         wanted["ipv6/conf/all/forwarding"] = "1"
     for name in bridges:
         wanted |= {f"ipv4/conf/{name}/route_localnet": "1", f"ipv4/conf/{name}/rp_filter": "0"}
-    found = [(name, read(name)) for name, value in wanted.items() if read(name) not in ("", value)]
-    return [f"net.{name.replace('/', '.')} is {value}" for name, value in found] + [
+    wrong = [(name, read(name)) for name, value in wanted.items() if read(name) not in ("", value)]
+    return [f"net.{name.replace('/', '.')} is {value}" for name, value in wrong] + [
         f"net.bridge.{name} is 1" for name in bridged()
     ]
 

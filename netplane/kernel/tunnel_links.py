@@ -55,14 +55,14 @@ def delete(name: str) -> None:
 
 def present(names: re.Pattern[str] = _OWN) -> dict[str, tuple[int, str]]:
     """Return Shoal's WireGuard links by name, with index and kind. A user's similar names do not match."""
-    found = {}
+    tunnels = {}
     with _route("listing links") as route:
         for each in route.get_links():
             name = each.get_attr("IFLA_IFNAME")
             info = each.get_attr("IFLA_LINKINFO") if names.fullmatch(name) else None
             if info and (kind := info.get_attr("IFLA_INFO_KIND")) in _KINDS:
-                found[name] = each["index"], kind
-    return found
+                tunnels[name] = each["index"], kind
+    return tunnels
 
 
 def kind_of(name: str) -> str:
@@ -103,13 +103,13 @@ def delete_address(name: str, address: str) -> None:
 
 def routes(subnet: ipaddress.IPv6Network = TUNNELS) -> dict[str, int]:
     """Return the host's routes to peers: tunnel address → link index."""
-    found = {}
+    by_subnet = {}
     with _route("listing the tunnels' routes") as route:
         for each in route.get_routes(family=socket.AF_INET6, table=254):
             address, link = each.get_attr("RTA_DST"), each.get_attr("RTA_OIF")
             if each["dst_len"] == 128 and link and _inside(address, subnet):
-                found[str(ipaddress.IPv6Address(address))] = int(link)
-    return found
+                by_subnet[str(ipaddress.IPv6Address(address))] = int(link)
+    return by_subnet
 
 
 def set_route(address: str, link: int) -> None:

@@ -116,13 +116,13 @@ class Names:
             name, parts = self._network_name(network_id), self._parts[network_id]
             services = [each for each in self._records.services(network_id) if stack in (None, each.stack)]
             if real:
-                found = [real_names(parts[each.service_id], each.name, name) for each in services]
+                claims = [real_names(parts[each.service_id], each.name, name) for each in services]
             else:
                 tasks = (each for each in self._sandboxes.values() if self._records.stack_of(each) == stack)
                 prefix6 = prefix_of(self._subnet6(network_id))
-                found = [containers_part(name, (), _residents(tasks, network_id), prefix6)]
-                found += [parts[each.service_id] for each in services]
-            chosen[stack, real] = merge(found)
+                claims = [containers_part(name, (), _residents(tasks, network_id), prefix6)]
+                claims += [parts[each.service_id] for each in services]
+            chosen[stack, real] = merge(claims)
         return chosen[stack, real]
 
     def _brought_up(
@@ -138,8 +138,8 @@ class Names:
             serving = self._records.serving(network_id, service_id, self._withdrawn)
             part = service_part(name, service, endpoints, serving, prefix6)
             if service is not None and service_id in ports:
-                found = build_services(name, [service], endpoints, ports, self._takes)
-                part = dataclasses.replace(part, services=found)
+                built = build_services(name, [service], endpoints, ports, self._takes)
+                part = dataclasses.replace(part, services=built)
             parts[service_id] = part
         return parts.values()
 
@@ -150,11 +150,11 @@ class Names:
     def _ports(self, services: Collection[str]) -> dict[str, tuple[PublishedPort, ...]]:
         """The published ports of these services, as the ingress network's records have them."""
         return {
-            service_id: found.ports
+            service_id: record.ports
             for network in self._records.networks.values()
             if network.ingress
             for service_id in services
-            if (found := self._records.service((network.id, service_id))) is not None and found.ports
+            if (record := self._records.service((network.id, service_id))) is not None and record.ports
         }
 
     def _takes(self, endpoint: EndpointRecord) -> bool:
@@ -247,13 +247,13 @@ def served_networks(record: SandboxRecord) -> tuple[str, ...]:
 
 def links_of(record: SandboxRecord) -> dict[bytes, bytes]:
     """Return a sandbox's container links: alias → the other container's name, both lower-case."""
-    found: dict[bytes, bytes] = {}
+    links: dict[bytes, bytes] = {}
     for attachment in record.spec.attachments:
         for link in attachment.links:
             name, _, alias = link.partition(":")
             name = name.lstrip("/")
-            found[(alias or name).lower().encode()] = name.lower().encode()
-    return found
+            links[(alias or name).lower().encode()] = name.lower().encode()
+    return links
 
 
 def servers_of(record: SandboxRecord, host: tuple[str, ...]) -> tuple[str, ...]:

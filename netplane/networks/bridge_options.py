@@ -93,10 +93,10 @@ def read_mtu(options: Mapping[str, str]) -> int:
     text = options.get(MTU, "")
     if text in ("", "0"):
         return 0
-    found = whole(text, 65535)
-    if found is None or found < 68:
+    mtu = whole(text, 65535)
+    if mtu is None or mtu < 68:
         raise InvalidNetwork(f"{MTU} must be a number of bytes from 68 to 65535, not {text!r}")
-    return found
+    return mtu
 
 
 def _host_address(text: str) -> str:

@@ -61,29 +61,29 @@ class Devices:
 
     def flaws(self, changes: Changes) -> dict[str, str]:
         """Return the damage among the changes, by part. What can't be judged yet stays in `changes`."""
-        found: dict[str, str] = {}
+        flaws: dict[str, str] = {}
         touched = changes.links | changes.stripped
         for part, device in self._bridges():
             if changes.unknown or device.index in touched:
                 stripped = changes.unknown or device.index in changes.stripped
-                _add(found, part, self._look(device, addresses=stripped))
+                _add(flaws, part, self._look(device, addresses=stripped))
         for part, device in self._overlays.tunnel_devices():
             if changes.unknown or device.index in touched:
-                _add(found, part, self._look(device))
+                _add(flaws, part, self._look(device))
         for part, what in self._overlays.missing(None if changes.unknown else changes.forgotten).items():
-            _add(found, part, what)
+            _add(flaws, part, what)
         ports = {index for index in changes.links if index & PORTS}
         if ports or changes.unknown:
-            found |= self._ports(None if changes.unknown else ports)
+            flaws |= self._ports(None if changes.unknown else ports)
         if changes.switches and not changes.unknown:
             self._undo_udev()
         if changes.switches or changes.unknown:
-            _add(found, SYSCTLS, self._sysctls())
+            _add(flaws, SYSCTLS, self._sysctls())
         later = {index for index in ports if self._changing and self.read(index) is not None}
         if later:
             later -= {interfaces.port_index(each.port) for _, each in self._ends()}
         changes.links = later
-        return found
+        return flaws
 
     def mend(self, part: str, tunnel: Tunnel | None, records: ClusterRecords) -> None:
         """Repair a network's devices, a sandbox's bridge ports or the sysctls."""
@@ -148,20 +148,20 @@ class Devices:
                 yield from ((sandbox_id, each) for each in record.interfaces if each.port)
 
     def _look(self, device: MadeLink, *, addresses: bool = False) -> str:
-        found = self.read(device.index)
+        link = self.read(device.index)
         if device.shared:
-            if not parents.is_made_here(found or Link(0, device.name, "", 0)):
+            if not parents.is_made_here(link or Link(0, device.name, "", 0)):
                 return ""
-            under = self.read(found.under) if found is not None and found.under else None
+            under = self.read(link.under) if link is not None and link.under else None
             if under is not None and not under.up:
                 return ""  # a VLAN is down with its device, and comes up with it
         held = (
-            links.held_addresses(device.index, device.addresses) if addresses and found is not None else None
+            links.held_addresses(device.index, device.addresses) if addresses and link is not None else None
         )
-        return flaw(device, found, held)
+        return flaw(device, link, held)
 
     def _ports(self, touched: Collection[int] | None) -> dict[str, str]:
-        found: dict[str, str] = {}
+        flaws: dict[str, str] = {}
         masters = {segment.network_id: segment.index for segment in self._segments()}
         for sandbox_id, interface in self._ends():
             index = interfaces.port_index(interface.port)
@@ -169,8 +169,8 @@ class Devices:
                 device = MadeLink(interface.port, index, master=masters[interface.network_id])
                 what = self._look(device)
                 if self._is_still(sandbox_id, interface):
-                    _add(found, sandbox_id, what)
-        return found
+                    _add(flaws, sandbox_id, what)
+        return flaws
 
     def _is_still(self, sandbox_id: str, interface: Interface) -> bool:
         """Whether a sandbox has an interface, and had it when its port was looked at: Shoal itself may have
@@ -205,6 +205,6 @@ class Devices:
             links.isolate_ports([interface.port])
 
 
-def _add(found: dict[str, str], part: str, what: str) -> None:
+def _add(flaws: dict[str, str], part: str, what: str) -> None:
     if what:
-        found.setdefault(part, what)
+        flaws.setdefault(part, what)

@@ -125,8 +125,8 @@ class LocalNetworks:
 
     def find(self, name_or_id: str) -> LocalNetwork | None:
         """Return the network with this id or name, or None."""
-        found = self._networks.get(name_or_id)
-        return found or next((each for each in self._networks.values() if each.name == name_or_id), None)
+        network = self._networks.get(name_or_id)
+        return network or next((each for each in self._networks.values() if each.name == name_or_id), None)
 
     def reachable(self, spec: SandboxSpec) -> SandboxSpec:
         """Return a sandbox's spec without the default bridge, if the operator disabled that."""
@@ -151,8 +151,8 @@ class LocalNetworks:
 
     def all_segments(self) -> list[Segment]:
         """Return all segments: bridges, and the parents of macvlan and ipvlan links."""
-        found = [each.segment for each in list(self._open.values())]  # another thread may add some
-        return [segment for segment in found if segment is not None]
+        segments = [each.segment for each in list(self._open.values())]  # another thread may add some
+        return [segment for segment in segments if segment is not None]
 
     def restore(self, network_id: str) -> None:
         """Restore a network's devices. Raises NetworkError."""
@@ -160,8 +160,8 @@ class LocalNetworks:
 
     def segment(self, network_id: str) -> Segment | None:
         """Return the segment to which a network's sandboxes attach, or None if it has none."""
-        found = self._open.get(network_id)
-        return found.segment if found else None
+        opened = self._open.get(network_id)
+        return opened.segment if opened else None
 
     def renewed(self, network_id: str) -> Segment | None:
         """Return a network's segment, read from the kernel again if its device is not Shoal's alone. Raises
@@ -190,10 +190,10 @@ class LocalNetworks:
             pool.release(address)
 
     def _held(self, interface: Interface) -> list[tuple[AddressPool, str]]:
-        found = self._open.get(interface.network_id)
-        if found is None:
+        opened = self._open.get(interface.network_id)
+        if opened is None:
             return []
-        pairs = ((found.pool, interface.address), (found.pool6, interface.address6))
+        pairs = ((opened.pool, interface.address), (opened.pool6, interface.address6))
         return [(pool, address) for pool, address in pairs if pool is not None and address]
 
     def create(self, spec: NetworkSpec) -> LocalNetwork:

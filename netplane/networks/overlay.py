@@ -232,8 +232,8 @@ class Overlays:
                 for link, key in forgotten
                 if link in there and len(key) == 4 and socket.inet_ntoa(key) in there[link].places
             }
-        found = {there[link].record.id: self._missing(there[link]) for link in suspects}
-        return {network_id: what for network_id, what in found.items() if what}
+        reasons = {there[link].record.id: self._missing(there[link]) for link in suspects}
+        return {network_id: what for network_id, what in reasons.items() if what}
 
     def _missing(self, overlay: _Overlay) -> str:
         name = device_names(overlay.record.id)[1]
@@ -359,8 +359,8 @@ class Overlays:
             wanted, before = records.places(network_id, tunnel.node_id), dict(overlay.places)
             reached = overlay.neighbours | overlay.handed_over
         else:
-            found = {each: records.place(network_id, each, tunnel.node_id) for each in only}
-            wanted = {address: node for address, node in found.items() if node}
+            places = {each: records.place(network_id, each, tunnel.node_id) for each in only}
+            wanted = {address: node for address, node in places.items() if node}
             before = {address: overlay.places[address] for address in only if address in overlay.places}
             reached = (overlay.neighbours | overlay.handed_over) & only
         messages: list[bytes] = []

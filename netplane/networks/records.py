@@ -178,8 +178,8 @@ class ClusterRecords:
 
     def service_of(self, sandbox: SandboxRecord) -> ServiceRecord | None:
         """Return the service that a sandbox is a task of, as one of its networks has it."""
-        found = (self.service((each, sandbox.spec.service_id)) for each in sandbox.networks)
-        return next(filter(None, found), None)
+        services = (self.service((each, sandbox.spec.service_id)) for each in sandbox.networks)
+        return next(filter(None, services), None)
 
     def stack_of(self, sandbox: SandboxRecord) -> str:
         """Return the stack that a sandbox is a task of; "" if there is none."""
@@ -239,8 +239,8 @@ class ClusterRecords:
         members = members.difference(fresh) or members
         if policy is Policy.LOCAL_FIRST:
             members = {task for task in members if endpoints[task].node_id == self.here} or members
-        found = {bare(endpoints[task].address) for task in members}
-        return tuple(sorted(found, key=_packed))
+        addresses = {bare(endpoints[task].address) for task in members}
+        return tuple(sorted(addresses, key=_packed))
 
     def _is_silent(self, node_id: str) -> bool:
         peer = self.peers.get(node_id)
@@ -268,7 +268,7 @@ class ClusterRecords:
             each for each in self._tasks(key) if each.serving and (each.http_port or each.http_ports)
         ]
         partial = self._partial(key)
-        found = []
+        routes = []
         for route in (part for whole in service.http_routes for part in _split(whole, partial)):
             own = {
                 bare(each.address): dict(each.http_ports).get(route.name) if route.name else each.http_port
@@ -278,7 +278,7 @@ class ClusterRecords:
             on_trial = tuple(address for address in backends if address in new)
             ports = tuple((each, port) for each in backends if (port := own.get(each)) and port != route.port)
             untried = route.names[0] in service.untried
-            found.append(
+            routes.append(
                 Routed(
                     service.service_id,
                     route,
@@ -290,7 +290,7 @@ class ClusterRecords:
                     untried=untried,
                 )
             )
-        return {bare(service.vip): replace(found[0], more=tuple(found[1:]))}
+        return {bare(service.vip): replace(routes[0], more=tuple(routes[1:]))}
 
     def _partial(self, key: ServiceKey) -> set[str]:
         """Return the names and ports that some task of a service does not ask for."""
@@ -315,7 +315,7 @@ class ClusterRecords:
         backends = {kind: self.serving(*key, withdrawn, fresh, *kind) for kind in set(kinds)}
         subnet6 = network.subnets6[0].subnet if network.subnets6 else ""
         awaited = service.awaited and not self.serving(*key, withdrawn, fresh)
-        found = {
+        ports = {
             (port.protocol, port.published): Published(
                 port.protocol,
                 port.published,
@@ -328,7 +328,7 @@ class ClusterRecords:
             )
             for port, kind in zip(service.ports, kinds, strict=True)
         }
-        return found if len(found) == 1 else with_spans(found, service.service_id)
+        return ports if len(ports) == 1 else with_spans(ports, service.service_id)
 
     def node_address(self, network_id: str, node_id: str) -> str:
         """Return a node's own address in a network ("a.b.c.d/prefix"), or ""."""
@@ -337,18 +337,18 @@ class ClusterRecords:
 
     def places(self, network_id: str, node_id: str) -> dict[str, str]:
         """Map a network's addresses that are not on `node_id` to their nodes' tunnel endpoints."""
-        found: dict[str, str] = {}
+        places: dict[str, str] = {}
         if network_id not in self.networks:
-            return found
+            return places
         for peer in self.peers.values():
             own = peer.addresses.get(network_id)
             if own and peer.node_id != node_id:
-                found[bare(own)] = self._end(network_id, peer)
+                places[bare(own)] = self._end(network_id, peer)
         for endpoint in self.endpoints(network_id):
             host = self.peers.get(endpoint.node_id)
             if endpoint.node_id != node_id and host is not None and host.address:
-                found[bare(endpoint.address)] = self._end(network_id, host)
-        return found
+                places[bare(endpoint.address)] = self._end(network_id, host)
+        return places
 
     def place(self, network_id: str, address: str, node_id: str) -> str:
         """Return the tunnel endpoint for a task's address, as `places` does; "" if local or unknown."""
@@ -375,17 +375,17 @@ class ClusterRecords:
 def with_spans(ports: Mapping[PortKey, Published], service_id: str) -> dict[PortKey, Published]:
     """Return a service's ports with `span` set for ranges. A span's name encodes all its ports, so it changes
     for all of them when the range gains or loses one."""
-    found = dict(ports)
+    spanned = dict(ports)
     run: list[PortKey] = []
     for key in [*sorted(ports), None]:
         if run and (key is None or not _goes_on(ports[run[-1]], ports[key])):
             if len(run) > 1:
                 span = f"{run[0][1]}_{run[-1][1]}_{service_id}"
-                found |= {each: replace(ports[each], span=span) for each in run}
+                spanned |= {each: replace(ports[each], span=span) for each in run}
             run = []
         if key is not None:
             run.append(key)
-    return found
+    return spanned
 
 
 def _split(route: HttpRoute, partial: set[str]) -> list[HttpRoute]:

@@ -43,8 +43,8 @@ class Underlay:
 
     @functools.cached_property
     def _connected(self) -> Connected:
-        found = [*links.connected_subnets(4), *links.connected_subnets(6)]
-        return [(link, subnet) for link, subnet in found if link and not self._own(link)]
+        subnets = [*links.connected_subnets(4), *links.connected_subnets(6)]
+        return [(link, subnet) for link, subnet in subnets if link and not self._own(link)]
 
 
 def overlap(record: NetworkRecord, nodes: Collection[str], connected: Connected) -> str:

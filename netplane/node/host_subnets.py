@@ -29,9 +29,9 @@ class HostSubnets:
             began = time.thread_time()
             return read_subnets(), time.thread_time() - began
 
-        found, took = await asyncio.to_thread(look)
-        if found != self.found:
-            self.found = found
+        subnets, took = await asyncio.to_thread(look)
+        if subnets != self.found:
+            self.found = subnets
             self._changed.set()
         return took
 

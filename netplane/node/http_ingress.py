@@ -177,8 +177,8 @@ class HttpIngress:
         if not self._ports:
             return {}
         names = {each.service_id: each.name for each in self._balancers.routes.values()}
-        found = await self._proxy.counts()
-        return {Requested(id, names[id], code): count for (id, code), count in found.items() if id in names}
+        counts = await self._proxy.counts()
+        return {Requested(id, names[id], code): count for (id, code), count in counts.items() if id in names}
 
     async def trial_usage(self) -> dict[str, TrialUsage]:
         """Return this node's request counts for the versions on trial, by service id."""
@@ -251,11 +251,11 @@ class HttpIngress:
             log.error("this node takes no HTTP requests for services: %s", trouble)
 
     def _wanted(self) -> tuple[list[Backend], dict[str, str]]:
-        found = backends(self._services, self._ports.get("HTTPS", 0), self._passwords)
+        wanted = backends(self._services, self._ports.get("HTTPS", 0), self._passwords)
         if self._refused:
-            self._refused &= {each.options for each in found}
-            found = [each._replace(refused=each.options in self._refused) for each in found]
-        return found, flags(known=self._known.is_set(), acme_account=self._acme_account)
+            self._refused &= {each.options for each in wanted}
+            wanted = [each._replace(refused=each.options in self._refused) for each in wanted]
+        return wanted, flags(known=self._known.is_set(), acme_account=self._acme_account)
 
     async def _steer(self) -> None:
         if self._ports:
@@ -310,8 +310,8 @@ class HttpIngress:
             await asyncio.sleep(_TIDY_SECONDS if self._proxy.untidy else _WATCH_SECONDS)
             if self._proxy.untidy:
                 await self._proxy.tidy()
-            if (found := await self._proxy.refused_ports()) != self.refused_ports:
-                self.refused_ports = found
+            if (refused := await self._proxy.refused_ports()) != self.refused_ports:
+                self.refused_ports = refused
                 self._error_changed.set()
 
     async def _watch(self) -> None:

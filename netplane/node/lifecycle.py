@@ -248,7 +248,7 @@ class Lifecycle:
 
 def _placed(ports: tuple[HostPort, ...]) -> tuple[HostPort, ...]:
     """The ports with an address of this host where they name places. Raises PortUnavailable."""
-    found = []
+    placed = []
     for port in ports:
         if port.at and not port.host_ip:
             address = links.address_at(port.at)
@@ -258,8 +258,8 @@ def _placed(ports: tuple[HostPort, ...]) -> tuple[HostPort, ...]:
                     "which this node has not"
                 )
             port = replace(port, host_ip=address)
-        found.append(port)
-    return tuple(found)
+        placed.append(port)
+    return tuple(placed)
 
 
 def _published(

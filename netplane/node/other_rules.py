@@ -49,8 +49,8 @@ class OtherRules:
             ports -= {("udp", tunnel_port(tunnel.port, epoch)) for epoch in (0, 1)}
         listening = SystemKernel(self._shared.backends).listening
         ports = {each for each in ports if each[0] == "udp" or await listening(None, *each)}  # a manager's
-        found = [between_nodes(port, protocol, peer) for protocol, port in sorted(ports)]
-        found += [
+        needs = [between_nodes(port, protocol, peer) for protocol, port in sorted(ports)]
+        needs += [
             for_volumes(protocol, port, peer) for protocol, port in sorted(self._shoal_ports.of_volumes)
         ]
-        return [*found, in_the_tunnel(tunnel.port)] if encrypted else found
+        return [*needs, in_the_tunnel(tunnel.port)] if encrypted else needs

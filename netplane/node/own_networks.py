@@ -27,10 +27,10 @@ class OwnNetworks:
 
     def get(self, name_or_id: str) -> LocalNetwork:
         """Return a local network by id or name. Raises NetworkNotFound."""
-        found = self._local.find(name_or_id)
-        if found is None or found.spec.scope == SWARM:
+        network = self._local.find(name_or_id)
+        if network is None or network.spec.scope == SWARM:
             raise NetworkNotFound(name_or_id)
-        return found
+        return network
 
     def residents(self, network_id: str) -> Mapping[str, str]:
         """Return this node's sandboxes in a local or cluster network: sandbox id → "a.b.c.d/prefix"."""
@@ -100,9 +100,9 @@ class OwnNetworks:
 
     def _names_of(self, sandbox_ids: Sequence[str]) -> list[str]:
         """As dockerd lists endpoints."""
-        found = []
+        names = []
         for sandbox_id in sandbox_ids:
             attachments = self._sandboxes.records[sandbox_id].spec.attachments
             name = next((name for each in attachments for name in each.names), sandbox_id[:12])
-            found.append(f'name:"{name}" id:"{sandbox_id[:12]}"')
-        return found
+            names.append(f'name:"{name}" id:"{sandbox_id[:12]}"')
+        return names

@@ -67,15 +67,15 @@ class Repairer:
 
     async def _flaws(self, changes: Changes) -> Mapping[str, str]:
         async with self._work.lock:  # or it would see what is half done
-            found = await self._work.run(self._devices.flaws, changes)
+            flaws = await self._work.run(self._devices.flaws, changes)
             if self._shared.routes is not None and (changes.unknown or changes.stripped):
                 stripped = None if changes.unknown else changes.stripped
-                found = await self._work.run(self._shared.routes.flaws, stripped) | found
-            if changes.switches and SYSCTLS not in found:  # the host may have become a router
+                flaws = await self._work.run(self._shared.routes.flaws, stripped) | flaws
+            if changes.switches and SYSCTLS not in flaws:  # the host may have become a router
                 await self._work.run(self._shared.balancers.host.forward)
             if how := await self._encrypted.flaw(changes, self._devices.read):
-                found[TUNNELS] = how
-            return found
+                flaws[TUNNELS] = how
+            return flaws
 
     async def _repair(self, part: str) -> None:
         if part in self._sandboxes.records:

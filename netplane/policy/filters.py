@@ -172,10 +172,10 @@ class Filters:
     def _by_caller(self, network_id: str, stack: str) -> Mapping[str, list[str]]:
         """Return the ids of a network's services, by what the rules of a stack call them."""
         if (network_id, stack) not in self._callers:
-            found = self._callers[network_id, stack] = defaultdict(list)
+            grouped = self._callers[network_id, stack] = defaultdict(list)
             for service in self._records.services(network_id):
                 for caller in called(service.name, service.stack, stack):
-                    found[caller].append(service.service_id)
+                    grouped[caller].append(service.service_id)
         return self._callers[network_id, stack]
 
     def _tasks(self, network_id: str, service_id: str) -> frozenset[str]:

@@ -36,17 +36,17 @@ def open_pipe(path: Path) -> int:
 
 def last_lines(folder: Path, count: int, max_bytes: int) -> list[str]:
     """Return the log's last lines, oldest first: `count` of them, as far as they fit into `max_bytes`."""
-    found: list[bytes] = []
+    lines: list[bytes] = []
     for name in FILES:
         with contextlib.suppress(FileNotFoundError), open(folder / name, "rb", opener=_no_link) as file:
             begin = max(0, file.seek(0, os.SEEK_END) - max_bytes)
             file.seek(begin)
             data = file.read(max_bytes)
             max_bytes -= len(data)
-            found[:0] = data.split(b"\n")[1 if begin else 0 : -1]
-        if len(found) >= count or not max_bytes:
+            lines[:0] = data.split(b"\n")[1 if begin else 0 : -1]
+        if len(lines) >= count or not max_bytes:
             break
-    return [line.decode(errors="replace") for line in found[max(0, len(found) - count) :]]
+    return [line.decode(errors="replace") for line in lines[max(0, len(lines) - count) :]]
 
 
 class Writer:

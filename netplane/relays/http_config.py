@@ -147,8 +147,8 @@ def configuration(
     served for; if not given, all that it lists.
     """
     state = flags(known=True, acme_account=acme_account)
-    found = assembled(frame(), backends(services, https_port), usual_options(https_port), state)
-    return found._replace(certificates=tuple(certificates), hosts=tuple(hosts))
+    text = assembled(frame(), backends(services, https_port), usual_options(https_port), state)
+    return text._replace(certificates=tuple(certificates), hosts=tuple(hosts))
 
 
 def assembled(
@@ -185,9 +185,9 @@ def certificate_list(certificates: Sequence[str], hosts: Sequence[tuple[str, ...
 
 def blamed(complaint: str, paths: Sequence[str]) -> int | None:
     """Return which line of the crt-list, whose files are `paths`, HAProxy complains of; None: none."""
-    found = [paths.index(path) for path in _PATH.findall(complaint) if path in paths]
-    found += [int(number) - 1 for number in _LINE.findall(complaint) if 0 < int(number) <= len(paths)]
-    return found[0] if found else None
+    suspects = [paths.index(path) for path in _PATH.findall(complaint) if path in paths]
+    suspects += [int(number) - 1 for number in _LINE.findall(complaint) if 0 < int(number) <= len(paths)]
+    return suspects[0] if suspects else None
 
 
 def blamed_options(complaint: str, started: Configuration, path: str) -> Options | None:

@@ -26,14 +26,14 @@ def counts(text: str, owners: Mapping[str, str] | None = None) -> Counts:
 
     Args: owners: the service's id of each backend; if not given, backends are named after their services.
     """
-    found: Counts = Counter()
+    totals: Counts = Counter()
     for row in rows(text):
         name = row["pxname"].partition(".")[0]
         service_id = name if owners is None else owners.get(name)
         for column, code in CODES.items():
             if service_id and (number := (row.get(column) or "").strip()):
-                found[service_id, code] += int(number)
-    return found
+                totals[service_id, code] += int(number)
+    return totals
 
 
 def servers_commands(backend: str) -> list[str]:
@@ -58,17 +58,17 @@ def trial_counts(text: str, *, twice: bool = False) -> Counter[str]:
     total: Counter[str] = Counter()
     for row in rows(text):
         if (row.get("svname") or "").startswith(TRIAL_SERVER):
-            found = {column: int(row.get(column) or 0) for column in (*CODES, *_OUTCOMES)}
-            answered = sum(found[column] for column in CODES)
+            numbers = {column: int(row.get(column) or 0) for column in (*CODES, *_OUTCOMES)}
+            answered = sum(numbers[column] for column in CODES)
             # A request that is repeated elsewhere counts in wredis; also in wretr if it had a connection.
-            broken = found["eresp"] + found["wretr"]
-            refused = found["econ"] + max(0, found["wredis"] - found["wretr"])
+            broken = numbers["eresp"] + numbers["wretr"]
+            refused = numbers["econ"] + max(0, numbers["wredis"] - numbers["wretr"])
             if twice:
                 # Both are lower bounds: half is exact for requests that were broken off, and the tries that
                 # ended without a whole answer are exact while no answer is under way.
-                ended = found["stot"] - found["scur"] - found["cli_abrt"]
-                broken = max((broken + 1) // 2, min(broken, ended - answered - refused + found["srv_abrt"]))
-            total.update(requests=answered + broken, failed=found["hrsp_5xx"] + broken, refused=refused)
+                ended = numbers["stot"] - numbers["scur"] - numbers["cli_abrt"]
+                broken = max((broken + 1) // 2, min(broken, ended - answered - refused + numbers["srv_abrt"]))
+            total.update(requests=answered + broken, failed=numbers["hrsp_5xx"] + broken, refused=refused)
     return total
 
 

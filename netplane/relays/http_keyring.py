@@ -42,12 +42,12 @@ class Keyring:
         read = {name: self._read[text] for name, text in secrets.items()}
         self._log({name: each for name, each in read.items() if isinstance(each, str)}, services)
         usable = {name: each for name, each in read.items() if not isinstance(each, str)}
-        found: dict[str, tuple[str, ...]] = {}
+        by_name: dict[str, tuple[str, ...]] = {}
         routes = (part.route for each in services for part in each.parts)
         for name, hosts in served_hosts(routes, usable, teams=teams).items():
             text = secrets[name]
-            found[text] = tuple(sorted({*found.get(text, ()), *hosts}))
-        return found
+            by_name[text] = tuple(sorted({*by_name.get(text, ()), *hosts}))
+        return by_name
 
     def _log(self, reasons: Mapping[str, str], services: Collection[Routed]) -> None:
         left_out = {

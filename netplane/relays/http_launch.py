@@ -108,11 +108,11 @@ def path_of(descriptor: int) -> str:
 
 def all_in_memory(texts: Mapping[str, str], stack: contextlib.ExitStack) -> dict[str, int]:
     """Return descriptors of files with these texts, by their names; the stack closes them."""
-    found = {}
+    descriptors = {}
     for name, text in texts.items():
-        found[name] = _in_memory(name, text)
-        stack.callback(os.close, found[name])
-    return found
+        descriptors[name] = _in_memory(name, text)
+        stack.callback(os.close, descriptors[name])
+    return descriptors
 
 
 def _in_memory(name: str, text: str) -> int:

@@ -65,17 +65,17 @@ def place(layout: Layout, wanted: Sequence[Backend], *, challenges: bool) -> Pla
     moving, homeless = [], []
     for each in usable:
         own = free.get((each.service_id, digest(each.options)), {})
-        if found := next((at for name in each.names if (at := layout.routes.get(name, "")) in own), ""):
-            del own[found]
-            placed[found] = each
+        if backend := next((at for name in each.names if (at := layout.routes.get(name, "")) in own), ""):
+            del own[backend]
+            placed[backend] = each
         else:
             moving.append(each)
     for each in moving:
         own, spare = (free.get((owner, digest(each.options)), {}) for owner in (each.service_id, ""))
         idle = (name for name in own if not any(layout.servers.get(name, {}).values()))
-        if found := next(idle, "") or next(iter(spare), ""):
-            del (own if found in own else spare)[found]
-            placed[found] = each
+        if backend := next(idle, "") or next(iter(spare), ""):
+            del (own if backend in own else spare)[backend]
+            placed[backend] = each
         else:
             homeless.append(each)
     routes = {name: UNAVAILABLE for each in wanted for name in each.names}

@@ -143,10 +143,10 @@ class Process:
         self.complete = placement.complete and not complaints
 
     async def _read(self) -> None:
-        found = {}
+        tables = {}
         for name in (ROUTES, OWNERS, STATE):
             entries = map(str.split, (await self.asked(f"show map {self.handle.files[name]}")).splitlines())
-            found[name] = {each[1]: each[2] for each in entries if len(each) == 3}
+            tables[name] = {each[1]: each[2] for each in entries if len(each) == 3}
         owners: dict[str, str] = {}
         servers: dict[str, dict[str, bool]] = {}
         for row in rows(await self.asked("show stat -1 6 -1")):
@@ -155,8 +155,8 @@ class Process:
                 known = servers.setdefault(name, {})
                 known[row["svname"]] = known.get(row["svname"], False) or "MAINT" not in row["status"]
             elif "-" in name:
-                owners[name] = found[OWNERS].get(name, "")
-        self.layout, self.state = Layout(owners, found[ROUTES], servers), found[STATE]
+                owners[name] = tables[OWNERS].get(name, "")
+        self.layout, self.state = Layout(owners, tables[ROUTES], servers), tables[STATE]
 
     def withdrawn(self, on_trial: Collection[str]) -> list[tuple[str, str]]:
         """Return the servers to delete, each after its backend. A trial's servers stay, for their counts."""
@@ -171,10 +171,10 @@ class Process:
     async def sweep(self, on_trial: Collection[str]) -> None:
         """Delete the withdrawn servers whose requests are over, and end those that hang. Raises OSError."""
         off = {name for name, servers in self.layout.servers.items() if not all(servers.values())}
-        found = rows(await self._asked_all(each for name in off for each in servers_commands(name)))
+        stats = rows(await self._asked_all(each for name in off for each in servers_commands(name)))
         busy = {
             (row["pxname"].removesuffix(ONCE), row["svname"])
-            for row in found
+            for row in stats
             if "MAINT" in (row.get("status") or "") and row["scur"] != "0"
         }
         if busy:
@@ -272,11 +272,11 @@ class Process:
 
     def duplicate(self, number: int) -> socket.socket:
         """Return one of its sockets, by its descriptor there. Raises OSError."""
-        found = _libc.syscall(_PIDFD_GETFD, self._descriptor, number, 0)
-        if found < 0:
+        copy = _libc.syscall(_PIDFD_GETFD, self._descriptor, number, 0)
+        if copy < 0:
             code = ctypes.get_errno()
             raise OSError(code, os.strerror(code))
-        return socket.socket(fileno=found)
+        return socket.socket(fileno=copy)
 
     def tell(self, number: signal.Signals) -> None:
         """Send a signal, unless the process has ended."""

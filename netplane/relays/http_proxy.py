@@ -360,10 +360,10 @@ class HttpProxy:
         """Return the request counts since the adopted processes, or else this run, began."""
         for process in self._processes:
             await process.count()
-        found = self._counted.copy()
+        totals = self._counted.copy()
         for process in self._processes:
-            found.update(process.counted)
-        return found
+            totals.update(process.counted)
+        return totals
 
     async def refused_ports(self) -> tuple[tuple[str, int], ...]:
         """Return the services, by id, and ports at which requests got no connection to any task."""

@@ -34,13 +34,13 @@ class Refusals:
 
     def ports(self, layout: Layout) -> tuple[tuple[str, int], ...]:
         """Return the service's id and the tasks' port of each suspect route."""
-        found = {
+        refused = {
             (layout.owners[name], server_address(server)[1])
             for name, servers in self._suspect.items()
             if servers == _tasks(layout, name)
             for server in servers
         }
-        return tuple(sorted(found)[:_MAX_REPORTED])
+        return tuple(sorted(refused)[:_MAX_REPORTED])
 
 
 def _tasks(layout: Layout, name: str) -> frozenset[str]:

@@ -72,8 +72,8 @@ def _list_name(users: Mapping[str, str]) -> str:
     return "users-" + sha256(repr(list(users.items())).encode()).hexdigest()[:32]
 
 
-def _refuse(status: int, words: str, condition: str = "", more: str = "") -> str:
-    answer = f'http-request return status {status} content-type text/plain string "{words}\\n"{more}'
+def _refuse(status: int, message: str, condition: str = "", more: str = "") -> str:
+    answer = f'http-request return status {status} content-type text/plain string "{message}\\n"{more}'
     return f"  {answer} if {condition}" if condition else f"  {answer}"
 
 
@@ -85,11 +85,11 @@ def _acl(name: str, match: str, values: Sequence[str]) -> Iterator[str]:
 def _spellings(route: HttpRoute, guarded: Sequence[HttpRoute]) -> Iterator[str]:
     if not guarded:
         return
-    words = "This spelling of the path is not allowed."
+    message = "This spelling of the path is not allowed."
     yield f"  http-request set-var(txn.spelled) {_SPELLED}"
     yield "  acl unclear path -m sub %00 %2500"
     yield "  acl unclear var(txn.spelled) -m reg '/\\s*[.][.\\s]*/'"
-    yield _refuse(400, words, "unclear || !{ var(txn.spelled) -m found }")
+    yield _refuse(400, message, "unclear || !{ var(txn.spelled) -m found }")
     yield f"  http-request set-var(txn.meant) {_MEANT}"
     own = _meant(route.path)
     for number, other in enumerate(guarded):
@@ -99,7 +99,7 @@ def _spellings(route: HttpRoute, guarded: Sequence[HttpRoute]) -> Iterator[str]:
             yield from _acl(name, "var(txn.host) -m str", other.hosts)
             if wildcards := [host for host in other.hosts if host.startswith("*")]:
                 yield from _acl(name, "var(txn.host),regsub(^[^.]+,*) -m str", wildcards)
-            yield _refuse(400, words, f"{name} {{ var(txn.meant) -m beg {path.hex().upper()} }}")
+            yield _refuse(400, message, f"{name} {{ var(txn.meant) -m beg {path.hex().upper()} }}")
 
 
 def _meant(path: str) -> bytes:

@@ -34,10 +34,10 @@ def end_stuck(
 
     Args: duplicate: returns a socket of the process by its descriptor.
     """
-    found = stuck(Path(f"/proc/{pid}/net/tcp").read_text(), addresses)
-    for link in Path(f"/proc/{pid}/fd").iterdir() if found else ():
+    sockets = stuck(Path(f"/proc/{pid}/net/tcp").read_text(), addresses)
+    for link in Path(f"/proc/{pid}/fd").iterdir() if sockets else ():
         with contextlib.suppress(OSError):  # it was closed meanwhile
-            if str(link.readlink()) in found:
+            if str(link.readlink()) in sockets:
                 with duplicate(int(link.name)) as each:
-                    if f"socket:[{os.fstat(each.fileno()).st_ino}]" in found:
+                    if f"socket:[{os.fstat(each.fileno()).st_ino}]" in sockets:
                         each.shutdown(socket.SHUT_RDWR)

@@ -86,13 +86,13 @@ class RelaySupervisor:
 
     def found(self) -> Mapping[str, int]:
         """Return the ports of a running relay, also one from an earlier run; empty if there is none."""
-        found = self._adopt() if self._descriptor < 0 else self._read()
-        return found[1] if found is not None and self._alive() else {}
+        relay = self._adopt() if self._descriptor < 0 else self._read()
+        return relay[1] if relay is not None and self._alive() else {}
 
     def ensure(self) -> Mapping[str, int]:
         """Start the relay unless it is running, and return its ports by name. Raises NetworkError."""
-        if found := self.found():
-            return found
+        if ports := self.found():
+            return ports
         try:
             return self._start()
         except OSError as error:
@@ -139,16 +139,16 @@ class RelaySupervisor:
         self.pid = 0
 
     def _adopt(self) -> tuple[int, Mapping[str, int]] | None:
-        found = self._read()
-        if found is None:
+        relay = self._read()
+        if relay is None:
             return None
         with contextlib.suppress(OSError):
-            descriptor = os.pidfd_open(found[0])
+            descriptor = os.pidfd_open(relay[0])
             # Looked at after it is held, so that it is no other process by then.
-            words = Path(f"/proc/{found[0]}/cmdline").read_bytes().split(b"\0")
-            if os.fsencode(self._state) in words:
-                self._descriptor, self.pid = descriptor, found[0]
-                return found
+            arguments = Path(f"/proc/{relay[0]}/cmdline").read_bytes().split(b"\0")
+            if os.fsencode(self._state) in arguments:
+                self._descriptor, self.pid = descriptor, relay[0]
+                return relay
             os.close(descriptor)
         return None
 
@@ -173,9 +173,9 @@ def end_all(run_dir: Path) -> None:
         with contextlib.suppress(OSError):
             descriptor = os.pidfd_open(int(process.name))
             try:
-                words = process.joinpath("cmdline").read_text(errors="replace").split("\0")
-                ours = any(word.startswith("netplane.") or word.endswith("/haproxy") for word in words)
-                if ours and str(run_dir) in map(os.path.dirname, words):
+                arguments = process.joinpath("cmdline").read_text(errors="replace").split("\0")
+                ours = any(word.startswith("netplane.") or word.endswith("/haproxy") for word in arguments)
+                if ours and str(run_dir) in map(os.path.dirname, arguments):
                     signal.pidfd_send_signal(descriptor, signal.SIGKILL)
             finally:
                 os.close(descriptor)

@@ -461,11 +461,11 @@ def _subnets(family: str, segment: Segment) -> list[tuple[str, str]]:
 def _outermost(subnets: Iterable[str]) -> list[str]:
     """The subnets without those that lie within another: a removed network's bridge may outlive it for a
     moment, and a set of intervals takes no overlap."""
-    found: list[IPv4Network | IPv6Network] = []
+    outermost: list[IPv4Network | IPv6Network] = []
     for subnet in sorted((ip_network(each) for each in subnets), key=lambda each: each.prefixlen):
-        if not any(subnet.overlaps(other) for other in found):
-            found.append(subnet)
-    return [str(each) for each in found]
+        if not any(subnet.overlaps(other) for other in outermost):
+            outermost.append(subnet)
+    return [str(each) for each in outermost]
 
 
 def _counted(segments: Iterable[Segment], kind: str) -> dict[str, str]:

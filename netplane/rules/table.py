@@ -297,19 +297,19 @@ class HostTable:
 
     def drops(self) -> tuple[dict[str, Drops], int]:
         """Return the dropped packets by network, and the count of VXLAN frames that came from no node."""
-        found: dict[tuple[str, str], int] = {}
+        counts: dict[tuple[str, str], int] = {}
         lost = 0
         for family in (*FAMILIES, "bridge") if self._guard else FAMILIES:
             for kind, name, packets, _ in _COUNTER.findall(
                 self._rules.list(f"counters table {family} {TABLE}")
             ):
                 if kind:
-                    found[name, kind] = found.get((name, kind), 0) + int(packets)
+                    counts[name, kind] = counts.get((name, kind), 0) + int(packets)
                 elif name == host_rules.LOST_TUNNEL:
                     lost = int(packets)
         return {
             segment.network_id: Drops(
-                **{kind: found.get((segment.bridge, kind), 0) for kind in ("isolated", "to_host", "spoofed")}
+                **{kind: counts.get((segment.bridge, kind), 0) for kind in ("isolated", "to_host", "spoofed")}
             )
             for segment in self._segments
         }, lost
@@ -327,10 +327,10 @@ class HostTable:
             if segment.bridge == device_names(segment.network_id)[0]
         }
         interfaces = (each for record in records for each in record.interfaces if each.network_id in bridges)
-        found = host_rules.anti_spoofing(interfaces, bridges)
+        contents = host_rules.anti_spoofing(interfaces, bridges)
         if self._advertised:
-            return found
-        return Contents({place: held for place, held in found.elements.items() if place != ADVERTISED})
+            return contents
+        return Contents({place: held for place, held in contents.elements.items() if place != ADVERTISED})
 
     def _forwarded(self) -> Sequence[str]:
         """Return the families that the networks need forwarded."""

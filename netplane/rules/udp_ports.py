@@ -68,15 +68,15 @@ def targets(
     sandboxes: Iterable[tuple[Iterable[str], Iterable[HostPort]]],
 ) -> Targets:
     """Return the targets of the `wanted` ports. Args: sandboxes: each one's addresses and host ports."""
-    found: dict[int, dict[tuple[str, int], tuple[str, ...]]] = {number: {} for number in wanted}
+    by_family: dict[int, dict[tuple[str, int], tuple[str, ...]]] = {number: {} for number in wanted}
 
     def lead(number: int, address: str, port: int, at: tuple[str, ...] = ()) -> None:
-        if number in found:
-            known = found[number].get((address, port))
-            found[number][address, port] = at if known is None else known and at and known + at
+        if number in by_family:
+            known = by_family[number].get((address, port))
+            by_family[number][address, port] = at if known is None else known and at and known + at
 
     for published in mesh:
-        if published.protocol is Protocol.UDP and published.port in found:
+        if published.protocol is Protocol.UDP and published.port in by_family:
             addresses = list(published.backends)
             if published.subnet6:
                 addresses += [address6_for(published.subnet6, each) for each in published.backends]
@@ -87,12 +87,12 @@ def targets(
     for own, ports in sandboxes:
         for port in ports:
             at = () if port.host_ip in ("", "0.0.0.0", "::") else (port.host_ip,)
-            for number in numbers([port]) & found.keys():
+            for number in numbers([port]) & by_family.keys():
                 for each in filter(None, own):
                     lead(number, str(ip_address(each)), port.target, at if number == port.published else ())
                 if port.via or port.relayed:
                     lead(number, redirect_address(port.via or number), 0, at if port.via else ())
-    return found
+    return by_family
 
 
 def misses(flow: conntrack.Flow, ports: Targets, resolve: Callable[[tuple[str, ...]], list[str]]) -> bool:

@@ -172,7 +172,7 @@ def _addresses(
         if segment.subnet6 is None:
             return bare(attachment.address), ""
         return bare(attachment.address), bare(address6_for(str(segment.subnet6), attachment.address))
-    found = []
+    addresses = []
     for pool, wanted in (
         (local.pool(segment.network_id), attachment.address),
         (local.pool6(segment.network_id), attachment.address6),
@@ -182,24 +182,24 @@ def _addresses(
                 raise InvalidNetwork(
                     f"no configured subnet contains IP address {wanted}: the network has none of its kind"
                 )
-            found.append("")
+            addresses.append("")
             continue
-        found.append(given := pool.allocate(wanted, local.name_servers))
+        addresses.append(given := pool.allocate(wanted, local.name_servers))
         undo.callback(pool.release, given)
-    return found[0], found[1]
+    return addresses[0], addresses[1]
 
 
 def _sysctls(attachment: Attachment, device: str) -> tuple[tuple[str, str], ...]:
     """As paths below /proc/sys. They must be the interface's own."""
-    found = []
+    sysctls = []
     for name, value in attachment.sysctls:
         match = _SYSCTL.fullmatch(name)
         if match is None:
             raise InvalidNetwork(
                 f"invalid sysctl {name!r}: write net.ipv4.conf.IFNAME.NAME (or ipv6, mpls; or neigh)"
             )
-        found.append((f"net/{match[1]}/{match[2]}/{device}/{match[3]}", value))
-    return tuple(found)
+        sysctls.append((f"net/{match[1]}/{match[2]}/{device}/{match[3]}", value))
+    return tuple(sysctls)
 
 
 def _mac(attachment: Attachment) -> str:

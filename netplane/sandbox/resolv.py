@@ -29,15 +29,15 @@ def parse(text: str) -> DNS:
     search: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
     for line in text.splitlines():
-        words = line.split("#")[0].split(";")[0].split()
-        if len(words) < 2:
+        fields = line.split("#")[0].split(";")[0].split()
+        if len(fields) < 2:
             continue
-        if words[0] == "nameserver":
-            servers.append(words[1])
-        elif words[0] in ("search", "domain"):
-            search = tuple(words[1:])
-        elif words[0] == "options":
-            options += tuple(words[1:])
+        if fields[0] == "nameserver":
+            servers.append(fields[1])
+        elif fields[0] in ("search", "domain"):
+            search = tuple(fields[1:])
+        elif fields[0] == "options":
+            options += tuple(fields[1:])
     return DNS(tuple(servers), search, options)
 
 
@@ -53,11 +53,11 @@ def host_dns() -> DNS:
     """
     for path in (_HOST_RESOLV, _RESOLVED):
         try:
-            found = _read(path)
+            dns = _read(path)
         except OSError:
             continue
-        if any(not _loopback(server) for server in found.servers):
-            return found
+        if any(not _loopback(server) for server in dns.servers):
+            return dns
     return own_dns()
 
 
@@ -140,15 +140,15 @@ def hosts_on_host(of_host: str, hostname: str, extra: Sequence[str], machine: st
     replaced = {entry.partition(":")[0] for entry in extra}
     known, lines, own = {machine, *replaced}, [], []
     for line in of_host.splitlines():
-        words = line.partition("#")[0].split()
-        kept = [name for name in words[1:] if name not in replaced]
+        fields = line.partition("#")[0].split()
+        kept = [name for name in fields[1:] if name not in replaced]
         known.update(kept)
-        if machine in words[1:]:
-            own.append(words[0])
-        if kept == words[1:]:
+        if machine in fields[1:]:
+            own.append(fields[0])
+        if kept == fields[1:]:
             lines.append(f"{line}\n")
         elif kept:
-            lines.append(f"{words[0]}\t{' '.join(kept)}\n")
+            lines.append(f"{fields[0]}\t{' '.join(kept)}\n")
     unknown = "" if hostname in known else hostname
     return "".join(lines) + _entries(unknown, own or ("127.0.1.1",), extra, "127.0.0.1")
 

@@ -110,8 +110,8 @@ def _list(what: str) -> str | None:
 
 def slots(text: str, address: str) -> tuple[str, ...]:
     """Parse a virtual IP's distinct backends from the output of `nft list map … backends`."""
-    found = re.findall(rf"(?<![\d.:a-f]){re.escape(address)} \. \S+ : ([\da-f.:]+)", text)
-    return tuple(dict.fromkeys(found))
+    targets = re.findall(rf"(?<![\d.:a-f]){re.escape(address)} \. \S+ : ([\da-f.:]+)", text)
+    return tuple(dict.fromkeys(targets))
 
 
 def destinations(text: str) -> tuple[str, ...]:
@@ -120,4 +120,4 @@ def destinations(text: str) -> tuple[str, ...]:
     # Elements are "0 : ADDRESS . PORT" or "0 : ADDRESS", the rule for one alone is "to ADDRESS:PORT" or "to
     # [ADDRESS]:PORT" or "to ADDRESS".
     pattern = r"\d+ : ([\da-f.:]+)|\[([\da-f.:]+)\]:|to (\d+\.\d+\.\d+\.\d+|[\da-f]+:[\da-f:]+)"
-    return tuple(dict.fromkeys("".join(found) for found in re.findall(pattern, places)))
+    return tuple(dict.fromkeys("".join(groups) for groups in re.findall(pattern, places)))

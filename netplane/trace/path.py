@@ -350,17 +350,17 @@ class PathTracer:
         if not port:
             walk.unchecked("arrival", "whether it listens: give a port to see that", f"{title} is there")
             return
-        found = await walk.kernel.listening(other.sandbox.netns, walk.protocol, port)
+        listeners = await walk.kernel.listening(other.sandbox.netns, walk.protocol, port)
         where = f"port {port}/{walk.protocol}"
-        if found is None:
+        if listeners is None:
             walk.unchecked("arrival", f"whether {title} listens on {where}: this kernel does not tell")
-        elif listens(found, address):
+        elif listens(listeners, address):
             walk.good("arrival", f"{title} listens on {where}")
-        elif found:
+        elif listeners:
             every = "[::]" if ":" in address else "0.0.0.0"
             walk.bad(
                 "arrival",
-                f"{title} listens on {where} only at {', '.join(sorted(found))}, not at {address}",
+                f"{title} listens on {where} only at {', '.join(sorted(listeners))}, not at {address}",
                 f"make the program listen on all addresses, {every} too",
             )
         else:

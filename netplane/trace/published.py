@@ -105,7 +105,7 @@ def _target_address(record: SandboxRecord, here: str) -> str:
     """The address of a sandbox that connections to one of the host's are led to; "" if none."""
     six = ":" in here
     return next(
-        (found for each in record.interfaces if (found := each.address6 if six else each.address)), ""
+        (address for each in record.interfaces if (address := each.address6 if six else each.address)), ""
     )
 
 

@@ -72,9 +72,9 @@ def find_source(scene: Scene, name: str) -> Source:
 
 
 def _names(scene: Scene, record: SandboxRecord) -> set[str]:
-    found = {record.sandbox.id, record.sandbox.id[:12], record.spec.hostname, record.spec.task_id}
+    names = {record.sandbox.id, record.sandbox.id[:12], record.spec.hostname, record.spec.task_id}
     for attachment in record.spec.attachments:
-        found.update(attachment.names)
+        names.update(attachment.names)
     title = scene.title(record)
-    found.update((title, title.rpartition(".")[0]))
-    return found - {""}
+    names.update((title, title.rpartition(".")[0]))
+    return names - {""}

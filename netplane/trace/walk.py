@@ -104,19 +104,19 @@ def _resolve(walk: Walk, sender: Source) -> list[str]:
     tiers = (tier for tier in scene.preferred(asked, stack) if any(name.encode() in z.names for z in tier))
     zones = next(tiers, None) or [scene.zone_of(each) for each in asked]
     for network_id, zone in zip(asked, zones, strict=True):
-        found = zone.names.get(name.encode())
+        records = zone.names.get(name.encode())
         six = [socket.inet_ntop(socket.AF_INET6, each) for each in zone.names6.get(name.encode(), ())]
-        if found is None and not six:
+        if records is None and not six:
             continue
         network = scene.network_name(network_id)
-        if not found and not six:
+        if not records and not six:
             walk.bad(
                 "name",
                 f"{name} is known in network {network}, but none of its tasks takes connections",
                 f"see why with `shoal service explain {name.partition('.')[0].removeprefix('tasks.')}`",
             )
             return []
-        addresses = [socket.inet_ntoa(each) for each in found or ()]
+        addresses = [socket.inet_ntoa(each) for each in records or ()]
         walk.good("name", f"{name} → {', '.join((*addresses, *six))}, in network {network}")
         return (addresses or six)[:_MAX_BACKENDS]
     elsewhere = [
@@ -256,11 +256,11 @@ def _compare(
 async def _own_loopback(walk: Walk, sender: Source) -> None:
     netns = sender.sandbox.sandbox.netns if sender.sandbox is not None else None
     if netns is not None and walk.target.port:
-        found = await walk.kernel.listening(netns, walk.protocol, walk.target.port)
-        if found is None:
+        listeners = await walk.kernel.listening(netns, walk.protocol, walk.target.port)
+        if listeners is None:
             walk.unchecked("arrival", f"whether {sender.title} listens there: this kernel does not tell")
             return
-        if listens(found, walk.target.address):
+        if listens(listeners, walk.target.address):
             walk.good("arrival", f"{sender.title} itself listens on port {walk.target.port}")
             return
         walk.bad(

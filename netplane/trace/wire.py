@@ -15,11 +15,11 @@ _KINDS = (child.MACVLAN, child.IPVLAN)
 
 def wire_of(scene: Scene, network_ids: Collection[str], address: str) -> LocalNetwork | None:
     """Return the first of these networks that is macvlan or ipvlan and whose subnet has the address."""
-    found = (scene.local.get(each) for each in network_ids)
+    networks = (scene.local.get(each) for each in network_ids)
     return next(
         (
             each
-            for each in found
+            for each in networks
             if each is not None
             and each.driver in _KINDS
             and any(within(address, subnet) for subnet in (each.subnet, each.subnet6) if subnet)

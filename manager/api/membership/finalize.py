@@ -85,12 +85,12 @@ async def finalize(request: web.Request) -> web.Response:
 
 
 def _status(view: View, visible: View) -> FormatStatus:
-    found = cluster_format(view)
+    current = cluster_format(view)
     return FormatStatus(
-        format=found,
+        format=current,
         newest=NEWEST_FORMAT,
-        finalized=found >= NEWEST_FORMAT,
-        oldest_release=Format(min(found, NEWEST_FORMAT)).release,
+        finalized=current >= NEWEST_FORMAT,
+        oldest_release=Format(min(current, NEWEST_FORMAT)).release,
         waiting=waiting_features(view),
         older_managers=[node.description.hostname or node.id for node in older_managers(view)],
         privileges=withheld(view, visible),

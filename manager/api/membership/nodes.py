@@ -29,10 +29,10 @@ async def list_nodes(request: web.Request) -> web.Response:
     filters = parse_filters(request, _FILTERS)
     roles = filters.words("role", [role.value for role in Role])
     memberships = filters.words("membership", ("accepted", "pending"))
-    found = await read(request)
+    state = await read(request)
     nodes = [
         node
-        for node in found.view.all(Node)
+        for node in state.view.all(Node)
         if filters.prefix("id", node.id)
         and filters.prefix("name", node.description.hostname, node.spec.name)
         and filters.swarm_labels(node.description.engine.labels)
@@ -40,13 +40,13 @@ async def list_nodes(request: web.Request) -> web.Response:
         and (not roles or node.role.value in roles)
         and (not memberships or "accepted" in memberships)
     ]
-    return answer([described(node, found.managers) for node in nodes])
+    return answer([described(node, state.managers) for node in nodes])
 
 
 async def inspect_node(request: web.Request) -> web.Response:
     """GET /nodes/{id}."""
-    found = await read(request)
-    return answer(described(find_node(found.view, request.match_info["id"]), found.managers))
+    state = await read(request)
+    return answer(described(find_node(state.view, request.match_info["id"]), state.managers))
 
 
 def described(node: Node, managers: Managers) -> dict[str, object]:

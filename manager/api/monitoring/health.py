@@ -34,9 +34,9 @@ async def cluster_health(request: web.Request) -> web.Response:
     """
     manager: Diagnosed = request.app[ACCESS]  # type: ignore[assignment]
     health, view = await manager.cluster_health(), manager.store.view()
-    found = problems(view, visible_volumes(view, seen(request, view)), manager.clock.now())
+    troubles = problems(view, visible_volumes(view, seen(request, view)), manager.clock.now())
     health = replace(health, advice=[*health.advice, *reminders(view)])
-    return answer(with_problems(health, [str(problem) for problem in found]))
+    return answer(with_problems(health, [str(problem) for problem in troubles]))
 
 
 def own_health(access: Access, raft: Raft, advertised: str, state_dir: Path, expires: int) -> ManagerHealth:

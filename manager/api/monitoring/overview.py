@@ -16,19 +16,19 @@ OVERVIEWS: web.AppKey[Overviews] = web.AppKey("overviews", Overviews)
 async def overview(request: web.Request) -> web.Response:
     """Return the overview, with the tasks of `service`. The first after a pause lacks the nodes' usage."""
     access = request.app[ACCESS]
-    found = await read(request)
-    visible, name = seen(request, found.view), request.query.get("service", "")
+    state = await read(request)
+    visible, name = seen(request, state.view), request.query.get("service", "")
     return answer(
         await request.app[OVERVIEWS].make(
-            found.view,
+            state.view,
             visible,
             access.agents.observed()._replace(trouble=access.error()),
-            found.managers.leader,
+            state.managers.leader,
             access.clock.now(),
             access.logs,
             caller(request).stacks,
             find_service(visible, name).id if name else "",
             access.board,
-            shown(request, found.view),
+            shown(request, state.view),
         )
     )

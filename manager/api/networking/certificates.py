@@ -41,13 +41,13 @@ async def retry(request: web.Request) -> web.Response:
     """
     names = {name.strip().lower().removesuffix(".") for name in (await body(request, Retry)).names}
     access = request.app[ACCESS]
-    found = _visible(request, (await read(request)).view)
-    if unknown := names - {each.host for each in found}:
+    certificates = _visible(request, (await read(request)).view)
+    if unknown := names - {each.host for each in certificates}:
         raise NotFound(f"no service has HTTPS for {min(unknown)[:253]!r}: see `shoal certificate ls`")
-    if own := names - {each.host for each in found if each.acme}:
+    if own := names - {each.host for each in certificates if each.acme}:
         raise InvalidArgument(f"{min(own)} has a certificate of your own: use `shoal secret update`")
     now = access.clock.now()
-    hosts = names or {each.host for each in found if each.acme and each.state(now) != "valid"}
+    hosts = names or {each.host for each in certificates if each.acme and each.state(now) != "valid"}
 
     def write(tx: Transaction) -> None:
         cluster = cluster_of(tx)
@@ -66,10 +66,10 @@ def _visible(request: web.Request, view: View) -> list[CertificateStatus]:
     return statuses(view, seen(request, view).all(Service), reasons)
 
 
-def _shown(request: web.Request, view: View, found: list[CertificateStatus]) -> list[Json]:
+def _shown(request: web.Request, view: View, certificates: list[CertificateStatus]) -> list[Json]:
     now = request.app[ACCESS].clock.now()
     account = next_attempt(record_of(cluster_of(view).acme_state, ACCOUNT))
-    return [_one(each, account, now) for each in found]
+    return [_one(each, account, now) for each in certificates]
 
 
 def _one(status: CertificateStatus, account: int, now: int) -> Json:

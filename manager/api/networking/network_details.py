@@ -16,19 +16,19 @@ from manager.store import View
 def details(view: View, network: Network, *, verbose: bool) -> dict[str, Any]:
     """Return a network's peers, and with `verbose` its services and their tasks, as dockerd does."""
     known = records(view, network.id)
-    found: dict[str, Any] = {}
+    shown: dict[str, Any] = {}
     if peers := _peers(view, network, known):
-        found["Peers"] = peers
+        shown["Peers"] = peers
     if network.encrypted:
-        found["Encryption"] = encryption_details(view)
+        shown["Encryption"] = encryption_details(view)
     if verbose:
-        found["Services"] = services_json(
+        shown["Services"] = services_json(
             known.services.values(),
             known.endpoints.values(),
             lambda node_id: _address(view.get(Node, node_id)),
             lambda task_id: _container(view, task_id),
         )
-    return found
+    return shown
 
 
 def addresses_in_use(view: View, network: Network) -> dict[str, Any]:

@@ -50,10 +50,10 @@ async def inspect_network(request: web.Request) -> web.Response:
     verbose = flag(request, "verbose")
     view = await state(request)
     network = find_network(view, request.match_info["id"])
-    found = {**network_json(network), **details(view, network, verbose=verbose)}
+    shown = {**network_json(network), **details(view, network, verbose=verbose)}
     if api_version(request) >= STATUS_SINCE:
-        found["Status"] = addresses_in_use(view, network)
-    return answer(found)
+        shown["Status"] = addresses_in_use(view, network)
+    return answer(shown)
 
 
 async def create_network(request: web.Request) -> web.Response:

@@ -34,7 +34,7 @@ async def list_records(request: web.Request) -> web.Response:
         raise InvalidArgument("invalid limit: give a number of records")
     view = (await read(request)).view
     check_allows(view, AUDIT_LOG)
-    found = [
+    records = [
         record
         for record in seen(request, view).all(AuditRecord)
         if since <= record.created_at
@@ -44,7 +44,7 @@ async def list_records(request: web.Request) -> web.Response:
         and filters.exact("user", record.user)
         and filters.prefix("name", record.name, record.object_id)
     ]
-    return answer([shown(record) for record in found[-limit:]])
+    return answer([shown(record) for record in records[-limit:]])
 
 
 async def later_records(request: web.Request) -> web.Response:

@@ -65,15 +65,15 @@ async def change(request: web.Request) -> web.Response:
 
 
 def _present(view: View, run: str) -> Restore | None:
-    found = cluster_of(view).restore
-    if found is not None and not run:
+    restore = cluster_of(view).restore
+    if restore is not None and not run:
         raise Conflict(
-            f"the restore of {found.subject} is not finished: run `shoal restore resume` "
+            f"the restore of {restore.subject} is not finished: run `shoal restore resume` "
             "or `shoal restore abort`"
         )
-    if (found.run if found is not None else "") != run:
+    if (restore.run if restore is not None else "") != run:
         raise Conflict("another command has taken this restore over, or ended it")
-    return found
+    return restore
 
 
 async def _write_tasks(request: web.Request, changed: Callable[[View], Iterator[Task]]) -> None:

@@ -76,8 +76,8 @@ async def ask_for_run(request: web.Request) -> web.Response:
     """Ask for a backup or a check, and return its `ID`. `GET /shoal/backup` shows how it goes."""
     run = BackupRun(id=_new_id(request), kind=(await body(request, RunRequest)).kind)
 
-    def ask(view: View, found: Backups | None) -> Backups:
-        backups = _set_up(found)
+    def ask(view: View, current: Backups | None) -> Backups:
+        backups = _set_up(current)
         if _restoring(view):
             raise Conflict(_RESTORING)
         if backups.paused:
@@ -116,8 +116,10 @@ async def claim_run(request: web.Request) -> web.Response:
     def claim(view: View, old: Backups | None) -> Backups | None:
         return old if old is None or _restoring(view) else claimed(view, old, node_id, leads, id, now)
 
-    found = await _change(request, claim)
-    return answer(found.running if found and found.running and found.running.node_id == node_id else None)
+    backups = await _change(request, claim)
+    return answer(
+        backups.running if backups and backups.running and backups.running.node_id == node_id else None
+    )
 
 
 async def end_run(request: web.Request) -> web.Response:

@@ -35,8 +35,8 @@ async def list_volumes(request: web.Request) -> web.Response:
     filters = parse_filters(request, _FILTERS)
     dangling = filters.boolean("dangling")
     view = await state(request)
-    found = [volume_json(each) for each in view.all(Volume) if _listed(view, each, filters, dangling)]
-    return answer({"Volumes": found, "Warnings": None})
+    volumes = [volume_json(each) for each in view.all(Volume) if _listed(view, each, filters, dangling)]
+    return answer({"Volumes": volumes, "Warnings": None})
 
 
 def _listed(view: View, volume: Volume, filters: Filters, dangling: bool | None) -> bool:

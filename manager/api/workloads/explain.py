@@ -99,5 +99,5 @@ def task_json(report: TaskExplanation) -> Json:
     }
 
 
-def _sentences(words: Iterable[str]) -> list[str]:
-    return [sentence(each) for each in words]
+def _sentences(phrases: Iterable[str]) -> list[str]:
+    return [sentence(each) for each in phrases]

@@ -40,7 +40,7 @@ async def list_versions(request: web.Request) -> web.Response:
     limit = whole(request.query.get("limit", "0"))
     if limit is None:
         raise InvalidArgument("invalid limit: give a number of versions")
-    found = [
+    records = [
         record
         for record in view.all(AuditRecord)
         if record.object_kind in VERSIONED
@@ -50,7 +50,7 @@ async def list_versions(request: web.Request) -> web.Response:
         and (not stack or record.stack == stack)
         and (not service or (record.object_kind == Service.kind and service == record.name))
     ]
-    return answer([_version(record) for record in found[-limit:]])
+    return answer([_version(record) for record in records[-limit:]])
 
 
 def _version(record: AuditRecord) -> Json:
@@ -72,13 +72,13 @@ async def inspect_state(request: web.Request) -> web.Response:
     view = (await read(request)).view
     then = past(view, version_of(view, request.query.get("at", "")))
     covers = covering(service_name(request, view), request.query.get("stack", ""), caller(request))
-    found = {
+    objects = {
         f"{kind.capitalize()}s": [_described(each, caller(request)) for each in then.all(cls) if covers(each)]
         for kind, cls in VERSIONED.items()
     }
-    if request.query.get("service") and not found["Services"]:
+    if request.query.get("service") and not objects["Services"]:
         raise NotFound(f"there was no service {request.query['service']} at version {then.index}")
-    return answer({"Version": then.index, "Time": rfc3339(time_of(view, then.index)), **found})
+    return answer({"Version": then.index, "Time": rfc3339(time_of(view, then.index)), **objects})
 
 
 def _described(obj: StoreObject, who: Caller) -> Json:

@@ -103,10 +103,10 @@ class Payloads(Generic[_Payload, _Spec]):
 
     def _shown_to(self, request: web.Request, payload: _Payload) -> Json:
         """Viewers get no content."""
-        found = self.shown(payload)
-        if "Data" in found["Spec"] and not caller(request).may(UserRole.DEPLOYER):
-            found["Spec"]["Data"] = ""
-        return found
+        shown = self.shown(payload)
+        if "Data" in shown["Spec"] and not caller(request).may(UserRole.DEPLOYER):
+            shown["Spec"]["Data"] = ""
+        return shown
 
     async def index(self, request: web.Request) -> web.Response:
         """GET /secrets."""

@@ -76,7 +76,7 @@ async def simulated_outcome(
     """Run the simulation and return its outcome; with `stacks`, only for their services."""
     deadline = access.clock.monotonic() + TIMEOUT
     await simulation.run(set(applied.services), lambda: access.clock.monotonic() < deadline)
-    found = outcome(before, simulation, applied)
+    result = outcome(before, simulation, applied)
     if stacks:
         own = {
             each.spec.name
@@ -84,11 +84,11 @@ async def simulated_outcome(
             for each in view.all(Service)
             if may_see(each, stacks)
         }
-        found.services = [each for each in found.services if each.name in own]
+        result.services = [each for each in result.services if each.name in own]
         visible = Visible().of(simulation.view, stacks)
-        found.warnings = [*applied.warnings, *not_shared(visible, applied.services)]
+        result.warnings = [*applied.warnings, *not_shared(visible, applied.services)]
     proposed = [each for id in applied.services if (each := simulation.view.get(Service, id))]
     proposed.sort(key=lambda each: each.spec.name)
-    found.stack_warnings = list(stack_warnings(simulation.view, proposed))
-    found.sentences = sentences(found)
-    return found
+    result.stack_warnings = list(stack_warnings(simulation.view, proposed))
+    result.sentences = sentences(result)
+    return result

@@ -89,7 +89,7 @@ async def plan_rollback(request: web.Request) -> web.Response:
         await asyncio.sleep(0)  # the manager has other things to do
     asked.check()
     steps, failed_steps = step_notes(asked.now, simulation.view, asked.covers)
-    found = {
+    planned = {
         "Steps": steps,
         "FailedSteps": failed_steps,
         "Version": asked.then.index,
@@ -103,8 +103,8 @@ async def plan_rollback(request: web.Request) -> web.Response:
         outcome = await simulated_outcome(access, asked.now, simulation, asked.applied, who.stacks)
         # Other services get nodes in the simulation, too, as they would without the rollback.
         outcome.services = [each for each in outcome.services if each.action != "keep"]
-        found["Sentences"] = sentences(outcome)
-    return answer(found)
+        planned["Sentences"] = sentences(outcome)
+    return answer(planned)
 
 
 @documented(body=Request, returns=Json)

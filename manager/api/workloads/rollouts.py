@@ -66,18 +66,18 @@ def _promotion_warnings(old: Service, new: Service | None) -> list[str]:
     name, labels = old.spec.name, old.spec.labels or {}
     if new is None or new.rollout is None:
         return [f"service {name} has no version on trial: there is nothing to promote"]
-    found = []
+    warnings = []
     if (status := old.update_status) is not None and status.state is UpdateState.PAUSED:
-        found.append(
+        warnings.append(
             f"service {name} is promoted although its trial has failed ({status.message}): "
             f"`shoal release abort {name}` returns to the last good version"
         )
     if new.rollout.share != ALL and release(labels).deadline:
-        found.append(
+        warnings.append(
             f"the deadline of service {name} begins anew: unless all tasks have the new version within "
             f"{labels[DEADLINE]}, the update counts as failed"
         )
-    return found
+    return warnings
 
 
 @documented(returns=Json)

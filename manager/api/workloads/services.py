@@ -127,11 +127,11 @@ def created(request: web.Request, tx: Transaction, spec: ServiceSpec, id: str, a
 
 def volume_warnings(request: web.Request, tx: Transaction, old: Service | None, new: Service) -> list[str]:
     """Return where the service would go without its data. Raises Conflict if the client asks for that."""
-    found = empty_volumes(tx, old, new)
-    if found and request.headers.get(HEADER) == REFUSE:
+    warnings = empty_volumes(tx, old, new)
+    if warnings and request.headers.get(HEADER) == REFUSE:
         check_changes(tx, caller(request))  # who may not make the change learns nothing of the volumes
-        raise Conflict("\n".join([*found, GO_ON]))
-    return found + out_of_reach(tx, old, new)
+        raise Conflict("\n".join([*warnings, GO_ON]))
+    return warnings + out_of_reach(tx, old, new)
 
 
 async def update_service(request: web.Request) -> web.Response:

@@ -88,8 +88,8 @@ def _candidates(view: View, filters: Filters) -> Iterable[Task]:
     """Tasks of the services and nodes asked for, from the indexes; what doesn't exist has none."""
     nodes = _node_ids(view, filters["node"]) if filters.get("node") else None
     if filters.get("service"):
-        found = [t for id in _service_ids(view, filters["service"]) for t in view.tasks_of_service(id)]
-        return [task for task in found if nodes is None or task.node_id in nodes]
+        tasks = [t for id in _service_ids(view, filters["service"]) for t in view.tasks_of_service(id)]
+        return [task for task in tasks if nodes is None or task.node_id in nodes]
     if nodes is not None:
         return [task for id in nodes for task in view.tasks_on_node(id)]
     return view.all(Task)

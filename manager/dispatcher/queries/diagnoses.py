@@ -261,12 +261,12 @@ def _plain_networks(view: View, asker: str) -> Mapping[str, Collection[str]] | N
     plain = {network.id: network for network in overlays if not network.encrypted}
     if len(plain) == len(overlays) or any(network.spec.ingress for network in plain.values()):
         return None
-    found = {node.id: {each.network_id for each in node.containers} for node in view.all(Node)}
+    by_node = {node.id: {each.network_id for each in node.containers} for node in view.all(Node)}
     for task in view.all(Task):
-        if task.node_id in found and not task.desired_state.stops:
-            found[task.node_id].update(each.network_id for each in task.networks)
-    told = plain.keys() & found.get(asker, ()) if asker else plain.keys()
-    return {node_id: networks & told for node_id, networks in found.items()}
+        if task.node_id in by_node and not task.desired_state.stops:
+            by_node[task.node_id].update(each.network_id for each in task.networks)
+    told = plain.keys() & by_node.get(asker, ()) if asker else plain.keys()
+    return {node_id: networks & told for node_id, networks in by_node.items()}
 
 
 def _place(node: Node) -> str:

@@ -43,9 +43,9 @@ class DownNodes:
         self._looking.close()
 
     async def _ask(self, witnesses: list[Session], places: list[ManagerAddress]) -> Mapping[str, Reached]:
-        found = await self._diagnoses.connect(witnesses, places)
+        reached = await self._diagnoses.connect(witnesses, places)
         return {
-            place.node_id: {id: said[place.node_id] for id, said in found.items() if place.node_id in said}
+            place.node_id: {id: said[place.node_id] for id, said in reached.items() if place.node_id in said}
             for place in places
         }
 

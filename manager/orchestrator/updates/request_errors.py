@@ -48,12 +48,12 @@ def awaits_requests(service: Service) -> bool:
 def between(before: Samples, now: Samples, service_id: str) -> RequestUsage:
     """Return a service's requests from one count of the nodes to the next. A node's numbers reach back to its
     proxy's start, so they say nothing where it has no earlier count, or has begun anew."""
-    found = []
+    deltas = []
     for node_id in before.keys() & now.keys():
         old, new = (each[node_id].requests.get(service_id, RequestUsage()) for each in (before, now))
         if new.requests >= old.requests and new.failed >= old.failed:
-            found.append(RequestUsage(new.requests - old.requests, new.failed - old.failed))
-    return _sum(found)
+            deltas.append(RequestUsage(new.requests - old.requests, new.failed - old.failed))
+    return _sum(deltas)
 
 
 def on_trial(before: Samples, now: Samples, service_id: str, trial: int, *, lenient: bool) -> RequestUsage:
@@ -87,10 +87,10 @@ def recent(periods: Sequence[RequestUsage]) -> list[RequestUsage]:
 
 def too_many(periods: Iterable[RequestUsage], limit: float) -> str:
     """Return what is wrong with a version that had these requests; "" if nothing is."""
-    found = _sum(periods)
-    if found.requests < MIN_REQUESTS or found.failed <= limit * found.requests:
+    total = _sum(periods)
+    if total.requests < MIN_REQUESTS or total.failed <= limit * total.requests:
         return ""
-    return f"{found.failed / found.requests:.0%} of its HTTP requests fail"
+    return f"{total.failed / total.requests:.0%} of its HTTP requests fail"
 
 
 @dataclass
@@ -131,9 +131,9 @@ class RequestErrors(PeriodicController):
     async def reconcile(self) -> int:
         """Count the requests of the versions on trial, and record which have too many errors."""
         view, now = self.store.view(), self.clock.monotonic()
-        found = self.each(self.ready(view.all(Service)), partial(_trial, view))
-        services = {_update(service): service for service, _ in found}
-        trials = {service.id: trial for service, trial in found}
+        running = self.each(self.ready(view.all(Service)), partial(_trial, view))
+        services = {_update(service): service for service, _ in running}
+        trials = {service.id: trial for service, trial in running}
         self._watches = {key: self._watches.get(key) or _Watch(now) for key in services}
         for id in self.reasons.keys() - trials.keys():
             del self.reasons[id]
@@ -159,18 +159,18 @@ class RequestErrors(PeriodicController):
         watch.note(used, service, starting=now - started < STARTUP)
         fallback = not watch.exact and _sum(watch.mixed).requests > 0
         periods = watch.mixed if fallback else watch.own
-        found = _sum(periods)
-        reason = f"{found.failed} of the new version's last {found.requests} HTTP requests failed"
-        if found.requests < MIN_REQUESTS:
+        total = _sum(periods)
+        reason = f"{total.failed} of the new version's last {total.requests} HTTP requests failed"
+        if total.requests < MIN_REQUESTS:
             reason = (
-                f"the new version has had {found.requests} of the {MIN_REQUESTS} HTTP requests "
+                f"the new version has had {total.requests} of the {MIN_REQUESTS} HTTP requests "
                 "that it takes to judge its errors"
             )
         caveat = _BOTH_VERSIONS if fallback else ""
         self.reasons[service.id] = reason + caveat
         if words := too_many(periods, release(labels).errors):
             return partial(_record, service=service, words=words + caveat)
-        if found.requests >= MIN_REQUESTS and awaits_requests(service):
+        if total.requests >= MIN_REQUESTS and awaits_requests(service):
             return partial(_record, service=service, words="")
         return None
 
@@ -208,12 +208,12 @@ def _proxies(view: View) -> list[str]:
     return [id for id, description in ports if description.http_port or description.https_port]
 
 
-def _sum(found: Iterable[RequestUsage]) -> RequestUsage:
-    known = list(found)
+def _sum(usages: Iterable[RequestUsage]) -> RequestUsage:
+    known = list(usages)
     return RequestUsage(sum(each.requests for each in known), sum(each.failed for each in known))
 
 
-def _record(tx: Transaction, service: Service, words: str) -> None:
-    found = tx.get(Service, service.id)
-    if found is not None and found.version == service.version and found.update_status is not None:
-        tx.update(replace(found, update_status=replace(found.update_status, failing=words, judged=True)))
+def _record(tx: Transaction, service: Service, reason: str) -> None:
+    current = tx.get(Service, service.id)
+    if current is not None and current.version == service.version and current.update_status is not None:
+        tx.update(replace(current, update_status=replace(current.update_status, failing=reason, judged=True)))

@@ -122,10 +122,10 @@ def whole_frame(data: bytes, offset: int, sequence: int | None = None) -> tuple[
 
 def later_frame(data: bytes, offset: int, sequence: int) -> bool:
     """Return whether an intact frame with a number above `sequence` lies after `offset`."""
-    found = data.find(_MAGIC, offset + 1)
-    while found != -1:
-        frame = whole_frame(data, found)
+    start = data.find(_MAGIC, offset + 1)
+    while start != -1:
+        frame = whole_frame(data, start)
         if frame is not None and frame[0] > sequence:
             return True
-        found = data.find(_MAGIC, found + 1)
+        start = data.find(_MAGIC, start + 1)
     return False

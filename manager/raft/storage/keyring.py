@@ -207,7 +207,7 @@ def open_keyring(
 
 def _must_be_in_clear(disk: Disk, directory: Path) -> bool:
     """Without a keyring there may be the files of an older version, and no others; whether there are."""
-    found = False
+    in_clear = False
     for name in disk.list_files(directory):
         source = disk.open_read(directory / name)
         try:
@@ -219,8 +219,8 @@ def _must_be_in_clear(disk: Disk, directory: Path) -> bool:
                 f"{directory / KEYRING} is missing, and {name} can't be read without the keys in it: if "
                 "there is a copy of this directory, restore the whole of it"
             )
-        found = found or head.startswith(CLEAR)
-    return found
+        in_clear = in_clear or head.startswith(CLEAR)
+    return in_clear
 
 
 def _encrypted(

@@ -163,10 +163,10 @@ async def duties(request: web.Request) -> web.Response:
         view = access.store.view()
     volumes = list(view.all(ReplicatedVolume))
     there = (each for each in volumes if node_id in (*each.receivers, *each.folders))
-    found = (decide.duty(view, volume, node_id) for volume in there)
+    orders = (decide.duty(view, volume, node_id) for volume in there)
     return answer(
         Duties(
-            duties=tuple(duty for duty in found if duty is not None),
+            duties=tuple(order for order in orders if order is not None),
             owned={each.id: each.generation for each in volumes if _owns(node_id, each)},
             sync=tuple(each.id for each in volumes if each.sync is not None and node_id in each.folders),
             names=tuple(each.id for each in volumes if operations.exists(each)),
@@ -261,8 +261,8 @@ async def vacate(request: web.Request) -> web.Response:
     said, node_id = await body(request, Named), request.match_info["node_id"]
 
     def change(tx: Transaction, known: ReplicatedVolume) -> ReplicatedVolume:
-        duty = decide.duty(tx, known, node_id)
-        if duty is None or not duty.removed:
+        order = decide.duty(tx, known, node_id)
+        if order is None or not order.removed:
             raise Conflict(f"this node's folder of volume {known.id} is needed after all")
         return known.without(node_id)
 

@@ -74,12 +74,12 @@ async def locate(request: web.Request) -> web.Response:
     asked, view = await body(request, Locate), await request.app[ACCESS].confirmed()
     if not operations.is_manager(view, request.match_info["node_id"]):
         raise Forbidden("this node is not a manager: type the command on one")
-    found = operations.located(view, asked)
+    location = operations.located(view, asked)
     if asked.action != "export":
-        found = replace(
-            found, ticket=ticket(view, asked.volume, found.node_id, request.app[ACCESS].clock.now())
+        location = replace(
+            location, ticket=ticket(view, asked.volume, location.node_id, request.app[ACCESS].clock.now())
         )
-    return answer(found)
+    return answer(location)
 
 
 async def surveyed(request: web.Request) -> web.Response:

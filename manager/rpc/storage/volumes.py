@@ -34,9 +34,9 @@ async def attachment(request: web.Request) -> web.Response:
     wanted = await body(request, AttachmentRequest)
     deadline = access.clock.monotonic() + TIMEOUT
     while True:
-        found = attachment_of(access.store.view(), node_id, wanted)
-        if found.ready or access.clock.monotonic() >= deadline:
-            return answer(found)
+        attached = attachment_of(access.store.view(), node_id, wanted)
+        if attached.ready or access.clock.monotonic() >= deadline:
+            return answer(attached)
         await access.clock.sleep(_POLL)
 
 

@@ -145,11 +145,11 @@ class Program:
 
     def assemble(self, maps: Mapping[str, int]) -> bytes:
         """Return the program's bytecode, with the file descriptors of its maps filled in."""
-        found = []
+        encoded = []
         for place, (code, registers, offset, value, label) in enumerate(self._instructions):
             if label and code == 0x18:
                 value = maps[label]
             elif label:
                 offset = self._labels[label] - place - 1
-            found.append(struct.pack("=BBhi", code, registers, offset, value))
-        return b"".join(found)
+            encoded.append(struct.pack("=BBhi", code, registers, offset, value))
+        return b"".join(encoded)

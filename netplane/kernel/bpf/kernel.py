@@ -121,22 +121,22 @@ class Map:
     def get(self, key: bytes) -> bytes | None:
         """Return an element's value, or None if the key is missing."""
         wanted = ctypes.create_string_buffer(key, len(key))
-        found = ctypes.create_string_buffer(self._value_size)
+        value = ctypes.create_string_buffer(self._value_size)
         try:
             _bpf(
                 _LOOKUP,
-                struct.pack("=IIQQQ", self.descriptor, 0, _address(wanted), _address(found), 0),
+                struct.pack("=IIQQQ", self.descriptor, 0, _address(wanted), _address(value), 0),
                 "reading an element of a map",
             )
         except BpfError as error:
             if error.errno == errno.ENOENT:
                 return None
             raise
-        return found.raw
+        return value.raw
 
     def listed(self) -> list[bytes]:
         """Return all keys."""
-        found: list[bytes] = []
+        keys: list[bytes] = []
         key = ctypes.create_string_buffer(self._key_size)
         following = ctypes.create_string_buffer(self._key_size)
         address = 0
@@ -149,9 +149,9 @@ class Map:
                 )
             except BpfError as error:
                 if error.errno == errno.ENOENT:
-                    return found
+                    return keys
                 raise
-            found.append(following.raw)
+            keys.append(following.raw)
             key.raw = following.raw
             address = _address(key)
 
@@ -271,16 +271,16 @@ def attached(directory: Path, attach_type: int) -> dict[str, int]:
             f"asking what is attached to {directory}",
         )
     (count,) = struct.unpack_from("=I", answer, 24)
-    found: dict[str, int] = {}
+    programs: dict[str, int] = {}
     for identifier in identifiers[:count]:
         descriptor, _ = _bpf(_PROG_BY_ID, struct.pack("=III", identifier, 0, 0), "finding a program")
         info = _info(descriptor, 232)
         name = info[64:80].rstrip(b"\0").decode(errors="replace")
-        if name in found:
+        if name in programs:
             os.close(descriptor)
         else:
-            found[name] = descriptor
-    return found
+            programs[name] = descriptor
+    return programs
 
 
 def maps_of(program: int) -> dict[str, Map]:
@@ -288,13 +288,13 @@ def maps_of(program: int) -> dict[str, Map]:
     identifiers = (ctypes.c_uint32 * 16)()
     info = _info(program, 232, struct.pack("=IQ", 16, ctypes.addressof(identifiers)))
     (count,) = struct.unpack_from("=I", info, 52)
-    found: dict[str, Map] = {}
+    maps: dict[str, Map] = {}
     for identifier in identifiers[:count]:
         descriptor, _ = _bpf(_MAP_BY_ID, struct.pack("=III", identifier, 0, 0), "finding a map")
         told = _info(descriptor, 88)
         key_size, value_size = struct.unpack_from("=II", told, 8)
-        found[told[24:40].rstrip(b"\0").decode(errors="replace")] = Map(descriptor, key_size, value_size)
-    return found
+        maps[told[24:40].rstrip(b"\0").decode(errors="replace")] = Map(descriptor, key_size, value_size)
+    return maps
 
 
 def _info(descriptor: int, size: int, map_ids: bytes = b"") -> bytes:

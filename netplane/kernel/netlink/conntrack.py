@@ -134,15 +134,15 @@ def taken(sock: NetlinkSocket, addresses: Collection[str]) -> dict[bytes, bool]:
     if count(sock) == 0:
         return {}
     packed = {socket.inet_pton(_family(address), address) for address in addresses}
-    found = {}
+    flows = {}
     for body in sock.dump(message((_SUBSYSTEM << 8) | _GET, 0, _header(socket.AF_UNSPEC))):
         entry = attributes(body[4:])
         sides = attributes(attributes(entry.get(_TUPLE_ORIGINAL, b"")).get(_TUPLE_IP, b""))
         source = _SOURCES.get(body[0], 0)
         if sides.get(source + 1) in packed and sides.get(source) not in packed:
             tcp = attributes(attributes(entry.get(_PROTOCOL_STATE, b"")).get(_OF_TCP, b""))
-            found[entry[_ID]] = tcp.get(_TCP_STATE, _ESTABLISHED) == _ESTABLISHED
-    return found
+            flows[entry[_ID]] = tcp.get(_TCP_STATE, _ESTABLISHED) == _ESTABLISHED
+    return flows
 
 
 def _udp_flow(body: bytes) -> Flow | None:

@@ -177,13 +177,13 @@ def keys(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -> l
 def drain(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -> list[bytes]:
     """Empty a set and return its keys; return none if the set does not exist."""
     try:
-        found = keys(sock, table_name, name, family)
-        commit(sock, take(table_name, name, found, family))
+        elements = keys(sock, table_name, name, family)
+        commit(sock, take(table_name, name, elements, family))
     except NetlinkError as error:
         if error.errno != errno.ENOENT:
             raise
         return []
-    return found
+    return elements
 
 
 def note(table_name: str, set_name: str, keys: Iterable[bytes], family: int = IP) -> list[bytes]:

@@ -56,18 +56,18 @@ class RulesWatch:
 
     def changed(self) -> set[str]:
         """Return the tables that others changed since the last call, with ALL if that is unknown."""
-        found: set[str] = set()
+        tables: set[str] = set()
         while True:
             try:
                 data = self._socket.recv(1 << 17)
             except BlockingIOError:
-                return found
+                return tables
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
                     raise
-                found.add(ALL)
+                tables.add(ALL)
                 continue
-            found |= tables_in(data)
+            tables |= tables_in(data)
 
     def leave_out(self, own: Collection[int]) -> None:
         """Ignore the changes made through these netlink ports from now on."""
@@ -85,16 +85,16 @@ class RulesWatch:
 
 def tables_in(data: bytes) -> set[str]:
     """Return the names of the tables that a datagram's messages refer to."""
-    found: set[str] = set()
+    tables: set[str] = set()
     offset = 0
     while offset + _HEADER.size <= len(data):
         length, kind, *_ = _HEADER.unpack_from(data, offset)
         if length < _HEADER.size:
             break
         if kind >> 8 == _SUBSYSTEM and kind & 0xFF != _NEW_GENERATION:
-            found.add(_table(data[offset + _HEADER.size + _NETFILTER_HEADER : offset + length]))
+            tables.add(_table(data[offset + _HEADER.size + _NETFILTER_HEADER : offset + length]))
         offset += (length + 3) & ~3
-    return found
+    return tables
 
 
 def _table(body: bytes) -> str:

@@ -120,17 +120,17 @@ def read(data: bytes, changes: Changes) -> None:
 
 def _read_neighbour(body: bytes, changes: Changes) -> None:
     """Addresses of a network and their MACs end alike (cluster.dataplane.mac_for, address6_for)."""
-    found = attributes(body[12:])
-    key = found.get(_NDA_LLADDR if body[0] == socket.AF_BRIDGE else _NDA_DST, b"")
+    fields = attributes(body[12:])
+    key = fields.get(_NDA_LLADDR if body[0] == socket.AF_BRIDGE else _NDA_DST, b"")
     changes.forgotten.add((struct.unpack_from("=i", body, 4)[0], key[-4:]))
 
 
 def _read_route(body: bytes, changes: Changes) -> None:
-    found = attributes(body[12:])
-    if body[0] == socket.AF_INET6 and found.get(_RTA_DST, b"")[:8] == TUNNELS.network_address.packed[:8]:
+    fields = attributes(body[12:])
+    if body[0] == socket.AF_INET6 and fields.get(_RTA_DST, b"")[:8] == TUNNELS.network_address.packed[:8]:
         changes.tunnels = True
-    elif _RTA_OIF in found:
-        changes.stripped.add(struct.unpack("=i", found[_RTA_OIF])[0])
+    elif _RTA_OIF in fields:
+        changes.stripped.add(struct.unpack("=i", fields[_RTA_OIF])[0])
 
 
 def _filter() -> bytes:

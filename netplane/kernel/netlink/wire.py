@@ -61,15 +61,15 @@ def text(kind: int, value: str) -> bytes:
 
 def attributes(data: bytes) -> dict[int, bytes]:
     """Decode the attributes in `data` by type, without the nested flag."""
-    found: dict[int, bytes] = {}
+    by_kind: dict[int, bytes] = {}
     offset = 0
     while offset + 4 <= len(data):
         length, kind = struct.unpack_from("=HH", data, offset)
         if length < 4:
             break
-        found[kind & 0x3FFF] = data[offset + 4 : offset + length]
+        by_kind[kind & 0x3FFF] = data[offset + 4 : offset + length]
         offset += (length + 3) & ~3
-    return found
+    return by_kind
 
 
 def message(kind: int, flags: int, body: bytes) -> bytes:
@@ -153,13 +153,13 @@ class NetlinkSocket:
     def _ask(self, request: bytes, flags: int) -> list[bytes]:
         """Ask until the answer is whole: where something changed meanwhile it may lack entries."""
         for _ in range(_TRIES):
-            found, interrupted = self._asked(request, flags)
+            replies, interrupted = self._asked(request, flags)
             if not interrupted:
                 break
-        return found
+        return replies
 
     def _asked(self, request: bytes, flags: int) -> tuple[list[bytes], bool]:
-        found: list[bytes] = []
+        replies: list[bytes] = []
         interrupted = False
         with self._lock:
             self._sequence += 1
@@ -175,13 +175,13 @@ class NetlinkSocket:
                         continue
                     interrupted |= bool(marks & _INTERRUPTED)
                     if kind == _DONE:
-                        return found, interrupted
+                        return replies, interrupted
                     if kind == _ERROR:
                         errno = -struct.unpack_from("=i", body)[0]
                         if errno:
                             raise NetlinkError(errno, "asking the kernel")
-                        return found, interrupted
-                    found.append(body)
+                        return replies, interrupted
+                    replies.append(body)
 
     def _send(self, data: bytes) -> None:
         try:

@@ -46,10 +46,10 @@ class Cache:
 
     def put(self, data: bytes, end: int, answer: bytes, now: float, *, tcp: bool) -> None:
         """Cache an answer if it has a usable TTL."""
-        found = lifetime(answer, end) if len(answer) <= _SIZE else None
-        if found is None or found[0] <= 0:
+        ttl = lifetime(answer, end) if len(answer) <= _SIZE else None
+        if ttl is None or ttl[0] <= 0:
             return
-        seconds, places = found
+        seconds, places = ttl
         key = _key(data, end, tcp=tcp)
         self._kept.pop(key, None)
         while len(self._kept) >= MAX_ANSWERS:

@@ -20,10 +20,10 @@ async def serve(connection: socket.socket, respond: Callable[[bytes], Awaitable[
 
     async def answer(query: bytes) -> None:
         try:
-            found = await respond(query)
-            if found:
+            reply = await respond(query)
+            if reply:
                 async with sending, asyncio.timeout(IDLE):
-                    await loop.sock_sendall(connection, len(found).to_bytes(2, "big") + found)
+                    await loop.sock_sendall(connection, len(reply).to_bytes(2, "big") + reply)
         except OSError:  # the client is gone, or takes nothing: TimeoutError is an OSError
             with contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)

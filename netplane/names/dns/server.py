@@ -121,18 +121,18 @@ class NameServers:
         preferred: Tiers = (),
     ) -> bytes | None:
         """Return the answer from the zones, or None to forward the query. `limit` None: the UDP size."""
-        found = answers(self._zones.zone, data, networks, limit=limit, links=links, preferred=preferred)
-        return found[next(self._turn) % len(found)] if found else None
+        reply = answers(self._zones.zone, data, networks, limit=limit, links=links, preferred=preferred)
+        return reply[next(self._turn) % len(reply)] if reply else None
 
     def _servers(self, view: View) -> Upstreams:
         """Sandboxes with the same servers share what these said, if they are the same ones indeed."""
         servers = view.sight.servers()
         key = (view.sandbox_id if servers.inside else "", *servers.addresses)
-        found = self._upstreams.get(key)
-        if found is None:
-            found = self._upstreams[key] = Upstreams(servers.addresses, keep=not servers.local)
-        view.upstreams = found  # which keeps it for the next question
-        return found
+        upstreams = self._upstreams.get(key)
+        if upstreams is None:
+            upstreams = self._upstreams[key] = Upstreams(servers.addresses, keep=not servers.local)
+        view.upstreams = upstreams  # which keeps it for the next question
+        return upstreams
 
     def _drain(self, view: View) -> None:
         if view.generation != self._zones.generation:
@@ -160,12 +160,12 @@ class NameServers:
     def _prepare(self, view: View, data: bytes) -> Callable[[], bytes] | None:
         """Gives the answers from the zones in turn, without their first two bytes; None if there are none."""
         sight = view.sight
-        found = answers(
+        reply = answers(
             self._zones.zone, data, sight.networks, links=sight.links, preferred=sight.preferred()
         )
-        if found is None:
+        if reply is None:
             return None
-        choose = itertools.cycle([each[2:] for each in found]).__next__
+        choose = itertools.cycle([each[2:] for each in reply]).__next__
         if len(view.prepared) >= _PREPARED:
             view.prepared.clear()
         view.prepared[data[2:]] = choose

@@ -25,7 +25,7 @@ def build_services(
     for endpoint in endpoints:
         if endpoint.service_id in ports and takes(endpoint):
             tasks.setdefault(endpoint.service_id, []).append(f"{endpoint.task_name}.{network}")
-    found: dict[bytes, tuple[tuple[int, str], ...]] = {}
+    by_name: dict[bytes, tuple[tuple[int, str], ...]] = {}
     for service in services:
         each_task = sorted(tasks.get(service.service_id, ()))
         hosts = [f"{service.name}.{network}"] if service.vip else each_task
@@ -35,6 +35,6 @@ def build_services(
                     for full, targets in ((name, hosts), (f"tasks.{name}", each_task)):
                         question = f"_{label}._{port.protocol}.{full}".lower()
                         records = tuple((port.target, target) for target in targets)
-                        found[question.encode()] = records
-                        found[f"{question}.{network.lower()}".encode()] = records
-    return found
+                        by_name[question.encode()] = records
+                        by_name[f"{question}.{network.lower()}".encode()] = records
+    return by_name

@@ -205,7 +205,7 @@ def build_zone(
 
 def by_service(endpoints: Iterable[EndpointRecord]) -> dict[str, list[EndpointRecord]]:
     """Group endpoints by service id; those of standalone containers are under ""."""
-    found: dict[str, list[EndpointRecord]] = {}
+    grouped: dict[str, list[EndpointRecord]] = {}
     for endpoint in endpoints:
-        found.setdefault(endpoint.service_id, []).append(endpoint)
-    return found
+        grouped.setdefault(endpoint.service_id, []).append(endpoint)
+    return grouped

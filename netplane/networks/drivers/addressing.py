@@ -145,14 +145,14 @@ def check_floating(network: LocalNetwork, floating: Iterable[str]) -> None:
 
 def config_of(ipam: IPAM | None, version: int, driver: str = "bridge") -> IPAMConfig | None:
     """Return the user's IPAM configuration for one IP family. Raises Forbidden for more than one subnet."""
-    found = [
+    configs = [
         config
         for config in (ipam.config if ipam else None) or ()
         if config.subnet and ipaddress.ip_network(config.subnet).version == version
     ]
-    if len(found) > 1:
+    if len(configs) > 1:
         raise Forbidden(f"{driver} driver doesn't support multiple subnets")
-    return found[0] if found else None
+    return configs[0] if configs else None
 
 
 def name_servers(claims: Iterable[Claim]) -> set[Address]:
@@ -193,17 +193,17 @@ def _gateway(
 
 def pools(network: LocalNetwork, most: int = 0) -> tuple[AddressPool | None, AddressPool | None]:
     """Return a network's address pools by family. `most` limits the allocations of each, unless 0."""
-    found: list[AddressPool | None] = []
+    chosen: list[AddressPool | None] = []
     for subnet, gateway in ((network.subnet, network.gateway), (network.subnet6, network.gateway6)):
         if not subnet:
-            found.append(None)
+            chosen.append(None)
             continue
         parsed = ipaddress.ip_network(subnet)
         config = config_of(network.spec.ipam, parsed.version)
         others = (config.auxiliary_addresses or {}).values() if config is not None else ()
         reserved = [each for each in (gateway, *others) if each]
-        found.append(AddressPool(parsed, config.ip_range if config is not None else "", reserved, most))
-    return found[0], found[1]
+        chosen.append(AddressPool(parsed, config.ip_range if config is not None else "", reserved, most))
+    return chosen[0], chosen[1]
 
 
 def check_mtu(mtu: int, *, ipv6: bool) -> None:

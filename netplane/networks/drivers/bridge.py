@@ -27,9 +27,9 @@ class Bridges:
         device = DEFAULT_DEVICE if draft.predefined else options.device or _device(draft.id)
         if not draft.predefined and device in links.list_links():
             raise NetworkInUse(f"a link named {device} already exists on this host")
-        found = addressing.choose(draft, device=device if draft.predefined else "")
+        addresses = addressing.choose(draft, device=device if draft.predefined else "")
         asked = addressing.config_of(spec.ipam, 4)
-        pair = found.subnet and is_pair(ipaddress.ip_network(found.subnet))
+        pair = addresses.subnet and is_pair(ipaddress.ip_network(addresses.subnet))
         no_gateway = pair and not options.address_on_bridge and not (asked and asked.gateway)
         return LocalNetwork(
             id=draft.id,
@@ -37,10 +37,10 @@ class Bridges:
             driver=draft.driver,
             created_at=draft.created_at,
             spec=spec,
-            subnet=found.subnet,
-            gateway="" if no_gateway else found.gateway,
-            subnet6=found.subnet6,
-            gateway6=found.gateway6,
+            subnet=addresses.subnet,
+            gateway="" if no_gateway else addresses.gateway,
+            subnet6=addresses.subnet6,
+            gateway6=addresses.gateway6,
             bridge=device,
             mtu=options.mtu,
             predefined=draft.predefined,

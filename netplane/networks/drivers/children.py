@@ -45,17 +45,17 @@ class _Children(ABC):
         for other in draft.others:
             if other.parent == parent:
                 _check_together(other, draft.driver, passthru=_passthru(settings))
-        found = addressing.choose(draft, gateways=not (spec.internal or settings.routed), apart=False)
+        addresses = addressing.choose(draft, gateways=not (spec.internal or settings.routed), apart=False)
         return LocalNetwork(
             id=draft.id,
             name=spec.name,
             driver=draft.driver,
             created_at=draft.created_at,
             spec=spec,
-            subnet=found.subnet,
-            gateway=found.gateway,
-            subnet6=found.subnet6,
-            gateway6=found.gateway6,
+            subnet=addresses.subnet,
+            gateway=addresses.gateway,
+            subnet6=addresses.subnet6,
+            gateway6=addresses.gateway6,
             mtu=mtu,
             parent=parent,
         )

@@ -36,8 +36,8 @@ def check(parent: str) -> Link:
     base = parent
     if parent not in present and (vlan := _vlan(parent)) is not None:
         base = vlan[0]
-    found = present.get(base)
-    if found is None:
+    link = present.get(base)
+    if link is None:
         there = ", ".join(sorted(name for name in present if _users(name))) or "none"
         raise InvalidNetwork(
             f"parent device {base} does not exist on this node, which has these: {there}; name one, or a "
@@ -45,18 +45,18 @@ def check(parent: str) -> Link:
         )
     if base == "lo":
         raise InvalidNetwork("the loopback device lo can't be a parent")
-    if not found.up:
+    if not link.up:
         raise InvalidNetwork(f"parent device {base} is down: `ip link set {base} up`")
-    return found
+    return link
 
 
 def ensure(network: LocalNetwork) -> Link:
     """Return the network's parent device, after creating a missing VLAN or dummy. Raises NetworkError."""
     present = links.list_links()
-    if (found := present.get(network.parent)) is not None:
-        if not found.up and is_made_here(found):
-            links.set_up(found.name)
-        return found
+    if (link := present.get(network.parent)) is not None:
+        if not link.up and is_made_here(link):
+            links.set_up(link.name)
+        return link
     if network.parent == own_device(network.id):
         _make_own(network.parent, network.mtu)
     else:
@@ -71,8 +71,8 @@ def release(network: LocalNetwork, others: Collection[LocalNetwork]) -> None:
     """Remove the device if Shoal made it and no other network needs it."""
     if any(other.parent == network.parent for other in others):
         return
-    found = links.list_links().get(network.parent)
-    if found is not None and is_made_here(found):
+    link = links.list_links().get(network.parent)
+    if link is not None and is_made_here(link):
         links.delete_links([network.parent])
 
 
