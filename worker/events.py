@@ -79,19 +79,19 @@ def transitions(old: ContainerState | None, new: ContainerState | None) -> list[
         return [("destroy", {})]
     if old is None:
         return [("create", {})]
-    found: list[tuple[str, dict[str, str]]] = []
+    events: list[tuple[str, dict[str, str]]] = []
     if new.running and (not old.running or old.started_at != new.started_at):
-        found.append(("start", {}))
+        events.append(("start", {}))
     elif old.running and not new.running:
         if new.oom_killed:
-            found.append(("oom", {}))
+            events.append(("oom", {}))
         lasted = max(0, new.finished_at - new.started_at) // SECOND
-        found.append(("die", {"exitCode": str(new.exit_code), "execDuration": str(lasted)}))
+        events.append(("die", {"exitCode": str(new.exit_code), "execDuration": str(lasted)}))
     elif old.running and old.status is not new.status:
-        found.append(("pause" if new.status.value == "paused" else "unpause", {}))
+        events.append(("pause" if new.status.value == "paused" else "unpause", {}))
     if new.running and old.running and new.health.status is not old.health.status:
-        found.append((f"health_status: {new.health.status.value}", {}))
-    return found
+        events.append((f"health_status: {new.health.status.value}", {}))
+    return events
 
 
 def _line(kind: str, action: str, id: str, attributes: dict[str, str], at: int) -> bytes:

@@ -78,16 +78,16 @@ def warnings(support: dict[str, bool], version: str) -> list[str]:
 
 def security_options(version: str, defaults: ContainerDefaults) -> list[str]:
     """Return GET /info's SecurityOptions, which say how containers are confined by default."""
-    found = [f"name=seccomp,profile={defaults.seccomp.name}"]
+    options = [f"name=seccomp,profile={defaults.seccomp.name}"]
     if apparmor.supported():
-        found.insert(0, "name=apparmor")
+        options.insert(0, "name=apparmor")
     if defaults.ids is not None:
-        found.append("name=userns")
+        options.append("name=userns")
     if version == "2":
-        found.append("name=cgroupns")
+        options.append("name=cgroupns")
     if defaults.no_new_privileges:
-        found.append("name=no-new-privileges")
-    return found
+        options.append("name=no-new-privileges")
+    return options
 
 
 def open_files() -> int:

@@ -19,14 +19,14 @@ class InterfaceOptions(TypedDict, total=False):
 
 def interface_options(options: Mapping[str, str]) -> InterfaceOptions:
     """Parse the interface name and sysctls; ignore other driver options. Raises InvalidArgument."""
-    found = InterfaceOptions()
+    parsed = InterfaceOptions()
     if device := options.get(f"{_ENDPOINT}ifname", ""):
         if not _DEVICE.fullmatch(device) or device == "lo":
             raise InvalidArgument(f"invalid interface name {device!r}: at most 15 letters, digits, . _ -")
-        found["device"] = device
+        parsed["device"] = device
     if text := options.get(f"{_ENDPOINT}sysctls", ""):
         pairs = [part.strip().partition("=") for part in text.split(",") if part.strip()]
         if any(not equals for _, equals, _ in pairs):
             raise InvalidArgument(f"invalid value of {_ENDPOINT}sysctls: write NAME=VALUE, joined by commas")
-        found["sysctls"] = tuple((name, value) for name, _, value in pairs)
-    return found
+        parsed["sysctls"] = tuple((name, value) for name, _, value in pairs)
+    return parsed

@@ -136,5 +136,5 @@ def _os_release() -> dict[str, str]:
 def memory() -> tuple[int, int]:
     """Return the total memory and the memory available without swapping, in bytes."""
     lines = Path("/proc/meminfo").read_text().splitlines()
-    found = {line.partition(":")[0]: int(line.split()[1]) * 1024 for line in lines if len(line.split()) > 1}
-    return found["MemTotal"], found["MemAvailable"]
+    sizes = {line.partition(":")[0]: int(line.split()[1]) * 1024 for line in lines if len(line.split()) > 1}
+    return sizes["MemTotal"], sizes["MemAvailable"]

@@ -37,10 +37,10 @@ class Programs:
 
 def programs() -> Programs:
     """Find the OCI runtimes, conmon and docker-init, and return their versions."""
-    found = [_program(name, features=True) for name in RUNTIMES]
+    runtimes = [_program(name, features=True) for name in RUNTIMES]
     init = find_init()
     return Programs(
-        runtimes={each.name: each for each in found if each is not None},
+        runtimes={each.name: each for each in runtimes if each is not None},
         monitor=_program("conmon"),
         init=_described("docker-init", init) if init is not None else None,
     )

@@ -31,8 +31,8 @@ def messages(package: str, fields: Mapping[str, str]) -> Any:
             _add(package, message, name, number, kind)
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
-    found = {title: pool.FindMessageTypeByName(f"{package}.{title}") for title in fields}
-    return SimpleNamespace(**{title: message_factory.GetMessageClass(each) for title, each in found.items()})
+    types = {title: pool.FindMessageTypeByName(f"{package}.{title}") for title in fields}
+    return SimpleNamespace(**{title: message_factory.GetMessageClass(each) for title, each in types.items()})
 
 
 def _add(package: str, message: Any, name: str, number: str, kind: str) -> None:

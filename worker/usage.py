@@ -35,16 +35,16 @@ def count(engine: Engine, clock: Clock, connections: Collection[str] = ()) -> No
 
 def by_service(requests: Mapping[Requested, int]) -> dict[str, RequestUsage]:
     """Sum up HTTP requests and 5xx failures by service, for the managers."""
-    found: dict[str, RequestUsage] = {}
+    totals: dict[str, RequestUsage] = {}
     for each, count in requests.items():
-        known = found.get(each.service_id, RequestUsage())
+        known = totals.get(each.service_id, RequestUsage())
         failed = known.failed + (count if each.code == "5xx" else 0)
-        found[each.service_id] = RequestUsage(known.requests + count, failed)
-    return found
+        totals[each.service_id] = RequestUsage(known.requests + count, failed)
+    return totals
 
 
 def _tasks(engine: Engine, connections: Collection[str]) -> list[tuple[str, TaskUsage]]:
-    found = []
+    usages = []
     for config, state in engine.runtime.list():
         task_id = task_id_of(config)
         if not task_id or not state.running:
@@ -53,7 +53,7 @@ def _tasks(engine: Engine, connections: Collection[str]) -> list[tuple[str, Task
         used = stats.usage(cgroups, path, state.pid, engine.machine.cpus, engine.machine.memory)
         networks = used["networks"].values()
         read, written = stats.block_io(used["blkio_stats"])
-        found.append(
+        usages.append(
             (
                 task_id,
                 TaskUsage(
@@ -69,7 +69,7 @@ def _tasks(engine: Engine, connections: Collection[str]) -> list[tuple[str, Task
                 ),
             )
         )
-    return found
+    return usages
 
 
 def _busy() -> int:

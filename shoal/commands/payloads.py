@@ -39,19 +39,19 @@ def _content(file: str | None, command: str | None) -> str:
     return base64.b64encode(data).decode()
 
 
-def _pretty(found: Json) -> str:
-    spec = found["Spec"]
-    lines = [f"ID:          {found['ID']}", f"Name:        {spec['Name']}"]
+def _pretty(payload: Json) -> str:
+    spec = payload["Spec"]
+    lines = [f"ID:          {payload['ID']}", f"Name:        {spec['Name']}"]
     labels = [f" - {key}={value}" for key, value in sorted((spec.get("Labels") or {}).items())]
     lines += ["Labels:", *labels] if labels else ["Labels:"]
-    lines += [f"Created at:  {found['CreatedAt']}", f"Updated at:  {found['UpdatedAt']}"]
+    lines += [f"Created at:  {payload['CreatedAt']}", f"Updated at:  {payload['UpdatedAt']}"]
     lines = [plain(line) for line in lines]
     if "Data" in spec:
         lines += ["Data:", base64.b64decode(spec["Data"]).decode(errors="replace")]
     return "\n".join(lines)
 
 
-def _group(kind: str, words: str) -> click.Group:
+def _group(kind: str, summary: str) -> click.Group:
     """The commands for one kind; both work the same way."""
     path = f"/{kind}s"
     names = click.argument("names", metavar=f"{kind.upper()}…", nargs=-1, required=True)
@@ -82,11 +82,11 @@ def _group(kind: str, words: str) -> click.Group:
         print_line(session.engine.post(f"{path}/create", spec_json(spec))["ID"])
 
     def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
-        found = [session.engine.get(f"{path}/{name}") for name in names]
+        payloads = [session.engine.get(f"{path}/{name}") for name in names]
         if pretty:
-            print_data("\n\n".join(_pretty(one) for one in found) + "\n")
+            print_data("\n\n".join(_pretty(one) for one in payloads) + "\n")
         else:
-            show_objects(form, found, SecretSpec if kind == "secret" else ConfigSpec)
+            show_objects(form, payloads, SecretSpec if kind == "secret" else ConfigSpec)
 
     def rm(session: Session, names: tuple[str, ...]) -> None:
         remove_each(names, lambda name: session.engine.delete(f"{path}/{name}"))
@@ -117,7 +117,7 @@ def _group(kind: str, words: str) -> click.Group:
             services = {service: str(session.service(service)["ID"]) for service in rolled}
             wait_for_services(session.engine, services, quiet=quiet)
 
-    group = Group(kind, [lists.LISTS[kind][0]], help=words)
+    group = Group(kind, [lists.LISTS[kind][0]], help=summary)
     label = click.option("-l", "--label", "labels", multiple=True, help="A label: NAME=VALUE; repeatable.")
     name_and_file = [click.argument("name"), click.argument("file", required=kind != "secret")]
     new = [click.argument("name"), click.argument("file", required=False), label, template]

@@ -80,10 +80,10 @@ def _node(session: Session, node: str) -> str:
 @pass_session
 def list_volumes(session: Session, form: str, quiet: bool) -> None:
     """List replicated volumes: where the data is, and how old each copy is."""
-    found = session.engine.get("/shoal/volumes")
-    show_list(form, _COLUMNS, [_row(each) for each in found], found, quiet=quiet)
+    volumes = session.engine.get("/shoal/volumes")
+    show_list(form, _COLUMNS, [_row(each) for each in volumes], volumes, quiet=quiet)
     if form == "table" and not quiet:
-        for problem in (problem for each in found for problem in each["Problems"]):
+        for problem in (problem for each in volumes for problem in each["Problems"]):
             say(f"warning: {problem_text(problem)}")
 
 
@@ -92,20 +92,20 @@ def problem_text(problem: Json) -> str:
     return ". ".join(filter(None, (problem["Message"], problem["Advice"])))
 
 
-def _row(found: Json) -> Record:
+def _row(entry: Json) -> Record:
     fields = {
-        "ID": found["Name"],
-        "Name": found["Name"],
-        "Node": found["Node"],
-        "Size": size(found["Size"]) if found["Storage"] or found["Size"] else "",
-        "Storage": found["Storage"],
-        "Copies": ", ".join(map(_copy, found["Copies"])) or "none",
-        "Services": ", ".join(found["Services"]),
-        "SetAside": ", ".join(each["ID"] for each in found["SetAside"]),
-        "Status": ", ".join(dict.fromkeys(each["Kind"] for each in found["Problems"])) or "ok",
+        "ID": entry["Name"],
+        "Name": entry["Name"],
+        "Node": entry["Node"],
+        "Size": size(entry["Size"]) if entry["Storage"] or entry["Size"] else "",
+        "Storage": entry["Storage"],
+        "Copies": ", ".join(map(_copy, entry["Copies"])) or "none",
+        "Services": ", ".join(entry["Services"]),
+        "SetAside": ", ".join(each["ID"] for each in entry["SetAside"]),
+        "Status": ", ".join(dict.fromkeys(each["Kind"] for each in entry["Problems"])) or "ok",
     }
-    if sync := found.get("Sync"):
-        fields["Size"] = f"{size(found['Size'])} / {size(sync['Capacity'])}"
+    if sync := entry.get("Sync"):
+        fields["Size"] = f"{size(entry['Size'])} / {size(sync['Capacity'])}"
         fields["Copies"] = _secondary(sync)
     return Record(fields)
 
@@ -127,16 +127,16 @@ def _copy(copy: Json) -> str:
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
     """Show volumes in full: copies, failovers, data that is set aside, problems."""
-    found = []
+    volumes = []
     for name in names:
-        found.append(session.engine.get(_path(name)))
-    show_objects(form, [_readable(each) for each in found] if pretty else found, pretty=pretty)
+        volumes.append(session.engine.get(_path(name)))
+    show_objects(form, [_readable(each) for each in volumes] if pretty else volumes, pretty=pretty)
 
 
-def _readable(found: Json) -> Json:
+def _readable(entry: Json) -> Json:
     """Return the object with its durations and sizes in words."""
-    shown = dict(found)
-    for key, value in found.items():
+    shown = dict(entry)
+    for key, value in entry.items():
         if key in ("Age", "Every", "MaxAge", "Missing", "RebuildAfter") and value is not None:
             shown[key] = duration_text(value // SECOND * SECOND)
         elif key in ("Size", "Capacity", "WantedCapacity", "ToCopy", "Different"):

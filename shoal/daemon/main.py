@@ -53,8 +53,8 @@ class _Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         long = {option.flags[0]: option.flags[-1] for option in OPTIONS if option.flags}
         parts = (word.partition("=") for word in args)
-        words = [(long.get(flag, flag) if sign else flag) + sign + value for flag, sign, value in parts]
-        return super().parse_args(ctx, words)
+        spelled = [(long.get(flag, flag) if sign else flag) + sign + value for flag, sign, value in parts]
+        return super().parse_args(ctx, spelled)
 
 
 @click.command(cls=_Command, context_settings={"help_option_names": ["-h", "--help"]})

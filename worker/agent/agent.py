@@ -380,8 +380,8 @@ class Agent:
         if keys is not None and self._set_passwords is not None:
             self._set_passwords(keys.passwords)
         if keys is not None and self._certify is not None:
-            found = (self.secrets.get(id) for id in keys.secrets)
-            pems = {secret.spec.name: _text(secret) for secret in found if secret is not None}
+            secrets = (self.secrets.get(id) for id in keys.secrets)
+            pems = {secret.spec.name: _text(secret) for secret in secrets if secret is not None}
             self._certify(pems, keys.acme_account)
         if not message.dataplane.empty:
             self._peers_sure = False

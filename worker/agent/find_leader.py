@@ -203,9 +203,9 @@ class LeaderFinder:
         if (
             not task.cancelled()
             and task.exception() is None
-            and isinstance(found := task.result(), LeaderConnection)
+            and isinstance(leader := task.result(), LeaderConnection)
         ):
-            await found.channel.close()
+            await leader.channel.close()
 
     def close_soon(self, channel: Channel) -> None:
         """Close a channel without waiting for a peer that may never answer."""

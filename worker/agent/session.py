@@ -142,9 +142,9 @@ class Session:
         try:
             while True:
                 try:
-                    found = self._found or await self._next()
+                    leader = self._found or await self._next()
                     delay = RETRY_MIN
-                    await self._session(found)
+                    await self._session(leader)
                 except SessionClosed as error:
                     self.error = str(error)
                     log.info("session ended", extra={"reason": str(error)})
@@ -153,8 +153,8 @@ class Session:
                 await self._clock.sleep(delay // 2 + self._rng.randrange(max(delay, self._spread())))
                 delay = min(2 * delay, self._longest_pause)
         finally:
-            for found in filter(None, (self._found, self._kept)):
-                self._seeker.close_soon(found.channel)
+            for leader in filter(None, (self._found, self._kept)):
+                self._seeker.close_soon(leader.channel)
             await self._seeker.stop()
 
     def _spread(self) -> int:
@@ -186,32 +186,32 @@ class Session:
         start = self._rng.randrange(len(addresses)) if addresses else 0
         return [*addresses[start:], *addresses[:start]]
 
-    async def _session(self, found: LeaderConnection) -> None:
+    async def _session(self, leader: LeaderConnection) -> None:
         self._found = None
-        self._channel = found.channel
+        self._channel = leader.channel
         try:
-            if isinstance(found.first, Removed):
-                await self._handler.received(found.first)
-                raise SessionClosed(found.first.message)
-            self._learn(found.first.managers)
-            self._bound_logs(found.first.bounded_logs)
-            log.info("session opened", extra={"manager": found.address, "session": found.first.session_id})
+            if isinstance(leader.first, Removed):
+                await self._handler.received(leader.first)
+                raise SessionClosed(leader.first.message)
+            self._learn(leader.first.managers)
+            self._bound_logs(leader.first.bounded_logs)
+            log.info("session opened", extra={"manager": leader.address, "session": leader.first.session_id})
             self.error = ""
-            await self._converse(found, found.first.heartbeat_period)
+            await self._converse(leader, leader.first.heartbeat_period)
         finally:
             self._channel = None
             if self._kept is None:
-                self._seeker.close_soon(found.channel)
+                self._seeker.close_soon(leader.channel)
 
-    async def _converse(self, found: LeaderConnection, period: int) -> None:
-        channel = found.channel
+    async def _converse(self, leader: LeaderConnection, period: int) -> None:
+        channel = leader.channel
         self._longest_pause = max(RETRY_MAX, period)
         self._period = self._next_period = period
         session = SessionChannel(channel)
         await self._handler.opened(session)
         self._heard = self._clock.monotonic()
         beating = asyncio.ensure_future(self._beat(channel))
-        looking = asyncio.ensure_future(self._look_elsewhere(found.address))
+        looking = asyncio.ensure_future(self._look_elsewhere(leader.address))
         try:
             while True:
                 receiving = asyncio.ensure_future(channel.receive())
@@ -219,7 +219,7 @@ class Session:
                     await asyncio.wait((receiving, beating, looking), return_when=asyncio.FIRST_COMPLETED)
                     if looking.done():
                         looking.result()
-                        raise SessionClosed(f"manager {found.address} fell silent, and another one leads")
+                        raise SessionClosed(f"manager {leader.address} fell silent, and another one leads")
                     if beating.done():
                         beating.result()
                     if not receiving.done():
@@ -237,8 +237,8 @@ class Session:
                     self._hear_of(message.managers)
                     return
                 if isinstance(message, LeaderChanged):
-                    log.info("the leader changed: opening a new session", extra={"manager": found.address})
-                    self._kept = found
+                    log.info("the leader changed: opening a new session", extra={"manager": leader.address})
+                    self._kept = leader
                     return
                 if isinstance(message, ManagersChanged):
                     self._learn(message.managers)

@@ -60,11 +60,11 @@ class _Handlers:
         matches = matcher(self._engine, wanted, self._containers.find, self._containers.restarting)
         limit = integer(request, "limit", 0)
         everything = limit > 0 or flag(request, "all") or not wanted.keys().isdisjoint(("status", "exited"))
-        containers = sorted(self._engine.runtime.list(), key=lambda found: -found[0].created_at)
-        chosen = [found for found in containers if (everything or self._alive(found)) and matches(found)]
+        containers = sorted(self._engine.runtime.list(), key=lambda entry: -entry[0].created_at)
+        chosen = [entry for entry in containers if (everything or self._alive(entry)) and matches(entry)]
         now = SystemClock().now()
         shown = chosen[:limit] if limit > 0 else chosen
-        summaries = [await self._summary(*found, now, request) for found in shown]
+        summaries = [await self._summary(*entry, now, request) for entry in shown]
         linked = links.names(containers)
         for (config, _), summary in zip(shown, summaries, strict=True):
             summary["Names"] += linked.get(config.name, ())
@@ -74,17 +74,17 @@ class _Handlers:
         self, config: ContainerConfig, state: ContainerState, now: int, request: web.Request
     ) -> dict[str, Any]:
         restarting = self._containers.restarting(config.id)
-        found = container_summary(self._engine, config, state, now, restarting=restarting)
+        summary = container_summary(self._engine, config, state, now, restarting=restarting)
         if api_version(request) >= _HEALTH:
-            found["Health"] = health_summary(state)
-        return found | (await container_sizes(self._engine, config) if flag(request, "size") else {})
+            summary["Health"] = health_summary(state)
+        return summary | (await container_sizes(self._engine, config) if flag(request, "size") else {})
 
-    def _alive(self, found: ConfigAndState) -> bool:
-        return found[1].running or self._containers.restarting(found[0].id)
+    def _alive(self, entry: ConfigAndState) -> bool:
+        return entry[1].running or self._containers.restarting(entry[0].id)
 
     async def inspect(self, request: web.Request) -> web.Response:
         config, state = self._find(request)
-        found = inspect_json(
+        shown = inspect_json(
             self._engine,
             config,
             state,
@@ -92,9 +92,9 @@ class _Handlers:
             execs=self._containers.execs.of(config.id),
         )
         if without_old_fields(request, old_fields.SINCE):
-            found = old_fields.container_without(found)
+            shown = old_fields.container_without(shown)
         sizes = await container_sizes(self._engine, config) if flag(request, "size") else {}
-        return answer(old_clients.container(found, api_version(request)) | sizes)
+        return answer(old_clients.container(shown, api_version(request)) | sizes)
 
     async def logs(self, request: web.Request) -> web.StreamResponse:
         config, _ = self._find(request)

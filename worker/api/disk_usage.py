@@ -45,16 +45,16 @@ def routes(app: web.Application, engine: Engine, builder: Builder, clock: Clock)
             if kind not in KINDS:
                 raise InvalidArgument(f"unknown object type: {kind}")
         asked = set(kinds or KINDS)
-        found = await disk_usage(engine, builder.cache, asked, clock.now())
+        report = await disk_usage(engine, builder.cache, asked, clock.now())
         if api_version(request) < _SUMMED:
-            for container in found["Containers"] or ():
+            for container in report["Containers"] or ():
                 del container["Health"]
-            return answer(found)
+            return answer(report)
         verbose = flag(request, "verbose")  # who knows of it does without the old form
-        old = {} if verbose else found
+        old = {} if verbose else report
         if without_old_fields(request, _SUMMED):
             old = {name: value for name, value in old.items() if asked.intersection(_TOLD_OF[name])}
-        return answer({**old, **summed(found, asked)})
+        return answer({**old, **summed(report, asked)})
 
     async def prune(request: web.Request) -> web.Response:
         """Prune the build cache: all of it, entries unused since `until`, or what other filters match."""
@@ -125,14 +125,14 @@ def summed(found: dict[str, Any], kinds: set[str]) -> dict[str, Any]:
 
 
 def _sum(items: list[dict[str, Any]], active: int, reclaimable: int, total: int) -> dict[str, Any]:
-    found = {
+    totals = {
         "ActiveCount": active,
         "Items": items,
         "Reclaimable": reclaimable,
         "TotalCount": len(items),
         "TotalSize": total,
     }
-    return {name: value for name, value in found.items() if value}
+    return {name: value for name, value in totals.items() if value}
 
 
 def _images(engine: Engine) -> list[dict[str, Any]]:
@@ -145,12 +145,12 @@ def _images(engine: Engine) -> list[dict[str, Any]]:
 
 
 async def _containers(engine: Engine, now: int) -> list[dict[str, Any]]:
-    found = []
+    entries = []
     for config, state in engine.runtime.list():
         summary = container_summary(engine, config, state, now)
         summary["Health"] = health_summary(state)
-        found.append({**summary, **await container_sizes(engine, config)})
-    return found
+        entries.append({**summary, **await container_sizes(engine, config)})
+    return entries
 
 
 async def container_sizes(engine: Engine, config: ContainerConfig) -> dict[str, int]:

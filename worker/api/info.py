@@ -76,7 +76,7 @@ def info_json(
         *(f"WARNING: {text}" for text in engine.network.warnings),
         *(f"CDI: Error associated with spec file {path}: {why}" for path, why in devices.faults.items()),
     ]
-    found = [{"Source": "cdi", "ID": name} for name in devices.devices]
+    discovered = [{"Source": "cdi", "ID": name} for name in devices.devices]
     return {
         "ID": engine.id,
         "Name": machine.hostname,
@@ -132,7 +132,7 @@ def info_json(
         "RuncCommit": {"ID": _version(runtime), "Expected": _version(runtime)},
         "InitCommit": {"ID": _version(programs.init)},
         "CDISpecDirs": list(settings.cdi_folders),
-        **({"DiscoveredDevices": found} if found else {}),
+        **({"DiscoveredDevices": discovered} if discovered else {}),
         "SecurityOptions": host_support.security_options(machine.cgroup_version, engine.runtime.defaults),
         "FirewallBackend": {"Driver": "nftables"},
         **({"DefaultAddressPools": list(settings.address_pools)} if settings.address_pools else {}),

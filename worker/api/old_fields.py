@@ -50,5 +50,5 @@ def info_without(found: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _without(found: Mapping[str, Any], names: tuple[str, ...]) -> dict[str, Any]:
-    return {name: value for name, value in found.items() if name not in names}
+def _without(shown: Mapping[str, Any], names: tuple[str, ...]) -> dict[str, Any]:
+    return {name: value for name, value in shown.items() if name not in names}

@@ -37,11 +37,11 @@ def routes(app: web.Application, engine: Engine, swarm: SwarmInfo, ping_header: 
 
     async def info(request: web.Request) -> web.Response:
         devices = await asyncio.to_thread(cdi.read, engine.settings().cdi_folders)
-        found = info_json(engine, await swarm(), await asyncio.to_thread(programs), devices)
+        shown = info_json(engine, await swarm(), await asyncio.to_thread(programs), devices)
         if api_version(request) < _DEVICES:
-            found.pop("DiscoveredDevices", None)
+            shown.pop("DiscoveredDevices", None)
         return answer(
-            old_fields.info_without(found) if without_old_fields(request, old_fields.SINCE) else found
+            old_fields.info_without(shown) if without_old_fields(request, old_fields.SINCE) else shown
         )
 
     add_route(app, "GET", "/_ping", ping, PUBLIC)

@@ -83,7 +83,7 @@ class _Handlers:
         wanted = parse_filters(request, _FILTERS)
         wanted.check_patterns("name")
         dangling = wanted.boolean("dangling")
-        found = [
+        listed = [
             volume_json(volume)
             for volume in self._volumes.all()
             if wanted.labels(volume.labels)
@@ -92,12 +92,12 @@ class _Handlers:
             and dangling in (None, volume.driver != DRIVER and not self._volumes.users(volume.name))
         ]
         if not self._has_cluster(request):
-            return answer({"Volumes": found, "Warnings": None})
+            return answer({"Volumes": listed, "Warnings": None})
         try:
             clusters = await self._cluster.call("GET", f"/volumes?{request.query_string}")
         except ShoalError as error:  # the node's own are told all the same
-            return answer({"Volumes": found, "Warnings": [str(error)]})
-        return answer({"Volumes": found + clusters["Volumes"], "Warnings": None})
+            return answer({"Volumes": listed, "Warnings": [str(error)]})
+        return answer({"Volumes": listed + clusters["Volumes"], "Warnings": None})
 
     def _has_cluster(self, request: web.Request) -> bool:
         """Whether the client knows of the cluster's volumes, and this node's manager has them."""

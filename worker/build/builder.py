@@ -205,8 +205,8 @@ class _Run:
         if isinstance(given, Path):
             return Tree(given)
         assert callable(given)
-        found = await given(paths)
-        return Tree(found.path, copy_id=found.copy_id)
+        tree = await given(paths)
+        return Tree(tree.path, copy_id=tree.copy_id)
 
     def _hold(self, image: Image) -> None:
         """Nobody deletes it before the build's end."""
@@ -226,19 +226,19 @@ class _Run:
         cache = self._builder.cache
         if (owner := self.order.owner) is not None:
             key = cache_key(key, "of stack", owner.stack, owner.refreshed_at)
-        found = cache.find(key) if cached else None
-        if found is not None:
-            self._hold(found)
+        step = cache.find(key) if cached else None
+        if step is not None:
+            self._hold(step)
             report.cached()
         else:
             config = state.config
             bare = ImageConfig(architecture=config.architecture, os=config.os, created=now())
             async with make() as made:
-                found = await self._builder.engine.images.add_layer(
+                step = await self._builder.engine.images.add_layer(
                     made, bare, state.files, step=True, private_to=self.order.private_to, holding=self._stack
                 )
-            cache.put(key, state.key, found, what)
-        return replace(state, files=found, key=key)
+            cache.put(key, state.key, step, what)
+        return replace(state, files=step, key=key)
 
     def known(self, state: State) -> bool:
         """Whether an instruction that makes no layer has come to this in an earlier build."""

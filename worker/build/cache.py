@@ -66,13 +66,13 @@ class Cache:
     async def open(self) -> None:
         """Load the cache file, and remove step images that no entry refers to."""
         try:
-            found = msgspec.json.decode(self._path.read_bytes(), type=list[Entry])
+            entries = msgspec.json.decode(self._path.read_bytes(), type=list[Entry])
         except FileNotFoundError:
-            found = []
+            entries = []
         except (OSError, *UNREADABLE) as error:
             log.warning("the build cache can't be read, and starts empty", extra={"reason": str(error)})
-            found = []
-        self._entries = {entry.key: entry for entry in found if self._image(entry) is not None}
+            entries = []
+        self._entries = {entry.key: entry for entry in entries if self._image(entry) is not None}
         await self._drop(lambda entry: False)
 
     def find(self, key: str) -> Image | None:
@@ -87,7 +87,7 @@ class Cache:
 
     def chain(self, key: str) -> list[BuildStep]:
         """Return the steps that led to a key, first one first, for export as inline cache."""
-        found: list[BuildStep] = []
+        steps: list[BuildStep] = []
         while (entry := self._entries.get(key)) is not None and (image := self._image(entry)) is not None:
             step = BuildStep(
                 key=key,
@@ -96,9 +96,9 @@ class Cache:
                 what=entry.what,
                 created=image.config.created,
             )
-            found.insert(0, step)
+            steps.insert(0, step)
             key = entry.before
-        return found
+        return steps
 
     async def learn(self, image: Image) -> None:
         """Import an image's inline cache. Raises NotFound if it has none."""
@@ -138,12 +138,12 @@ class Cache:
 
     def entries(self) -> Sequence[tuple[Entry, int]]:
         """Return every entry with the size of its own layer in bytes."""
-        found = []
+        sized = []
         for entry in self._entries.values():
             if (image := self._image(entry)) is not None:
                 sizes = self._images.layer_sizes(image)
-                found.append((entry, sizes[-1] if sizes else 0))
-        return found
+                sized.append((entry, sizes[-1] if sizes else 0))
+        return sized
 
     async def trim(self, max_bytes: int) -> None:
         """Evict the least recently used entries until their layers fit the given size in bytes."""

@@ -73,17 +73,17 @@ def use(file: Dockerfile, around: CheckContext) -> Findings:
     """Yield the findings of this module's rules."""
     yield from _bases(file)
     try:
-        found = stages.read(file, around.arguments, {})
+        parsed = stages.read(file, around.arguments, {})
     except InvalidArgument:  # the build tells
         return
     scopes: list[_Scope] = []
-    for stage in found.all:
+    for stage in parsed.all:
         scope = _begin(stage, scopes, around)
         scopes.append(scope)
         for each in stage.instructions:
             asked = _Asked(scope.known)
             try:
-                _take(each, scope, Words(asked, file.escape), found.arguments, around)
+                _take(each, scope, Words(asked, file.escape), parsed.arguments, around)
                 files = list(_left_out(each, file.escape, scope, around.ignored))
             except InvalidArgument:
                 continue
@@ -128,26 +128,26 @@ def _begin(stage: Stage, before: list[_Scope], around: CheckContext) -> _Scope:
 
 
 def _take(
-    each: Instruction, scope: _Scope, words: Words, before: Mapping[str, str], around: CheckContext
+    each: Instruction, scope: _Scope, expander: Words, before: Mapping[str, str], around: CheckContext
 ) -> None:
     """Read an instruction's variables, and add those that it sets."""
     for flag, given in each.flags:
         if flag != "from":
-            words.one(given)
+            expander.one(given)
     if each.name == "ENV":
-        scope.known.update(words.pairs(each.text))
+        scope.known.update(expander.pairs(each.text))
     elif each.name == "ARG":
-        for name, default in stages.declare(each, words.escape, words.variables):
+        for name, default in stages.declare(each, expander.escape, expander.variables):
             otherwise = before.get(name) if default is None else default
             value = around.arguments.get(name, otherwise)
             scope.declared.add(name)
             if value is not None:
                 scope.known[name] = value
     elif each.name in _EXPANDED:
-        words.one(each.text)
+        expander.one(each.text)
         for heredoc in each.heredocs:
             if heredoc.expands:
-                expanded(heredoc.text, words.variables, quotes=False)
+                expanded(heredoc.text, expander.variables, quotes=False)
 
 
 def _left_out(each: Instruction, escape: str, scope: _Scope, ignored: Ignored) -> Findings:

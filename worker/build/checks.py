@@ -64,8 +64,8 @@ class Finding(msgspec.Struct, frozen=True):
     @property
     def address(self) -> str:
         """Return the URL of the rule's documentation."""
-        words = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "-", self.rule).lower()
-        return f"https://docs.docker.com/go/dockerfile/rule/{words}/"
+        slug = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "-", self.rule).lower()
+        return f"https://docs.docker.com/go/dockerfile/rule/{slug}/"
 
 
 class CheckOptions(NamedTuple):
@@ -89,12 +89,12 @@ def check(
     around = around or CheckContext()
     asked = wanted(text, around)
     rules = [*(rule(read) for rule in _CHECKS), use(read, around), _descriptions(text, read)]
-    found = [Finding(*each) for rule in rules for each in rule if asked.has(each[1])]
-    found = sorted(found, key=lambda each: each.line)
-    if found and strict and asked.fails:
-        names = ", ".join(dict.fromkeys(each.rule for each in found))
+    findings = [Finding(*each) for rule in rules for each in rule if asked.has(each[1])]
+    findings = sorted(findings, key=lambda each: each.line)
+    if findings and strict and asked.fails:
+        names = ", ".join(dict.fromkeys(each.rule for each in findings))
         raise InvalidArgument(f"lint violation found for rules: {names}")
-    return found
+    return findings
 
 
 def wanted(text: str, around: CheckContext) -> CheckOptions:
@@ -137,18 +137,18 @@ def _each(file: Dockerfile) -> Findings:
         if each.name == "MAINTAINER":
             what = "Maintainer instruction is deprecated in favor of using label"
             yield each.line, "MaintainerDeprecated", what
-        words = raw_words(each.text, file.escape)
-        if each.name in ("ENV", "LABEL") and words and "=" not in words[0]:
+        tokens = raw_words(each.text, file.escape)
+        if each.name in ("ENV", "LABEL") and tokens and "=" not in tokens[0]:
             what = f'"{each.name} key=value" should be used instead of legacy "{each.name} key value" format'
             yield each.line, "LegacyKeyValueFormat", what
         if each.name in ("ARG", "ENV"):
-            keys = [word.partition("=")[0] for word in words if "=" in words[0] or each.name == "ARG"]
-            for key in keys or words[:1]:
+            keys = [word.partition("=")[0] for word in tokens if "=" in tokens[0] or each.name == "ARG"]
+            for key in keys or tokens[:1]:
                 if _SECRET.search(key) and not _PUBLIC.search(key):
                     what = f'Do not use ARG or ENV instructions for sensitive data ({each.name} "{key}")'
                     yield each.line, "SecretsUsedInArgOrEnv", what
         if each.name == "EXPOSE":
-            for word in words:
+            for word in tokens:
                 port, slash, protocol = word.partition("/")
                 if slash and protocol != protocol.lower() and "$" not in protocol:
                     what = f"Defined protocol '{word}' in EXPOSE instruction should be lowercase"
@@ -169,8 +169,8 @@ def _stages(file: Dockerfile) -> Findings:
         for variable, otherwise in _VARIABLE.findall(f"{each.text} {each.flag('platform')}"):
             if not otherwise and variable not in declared and not _PREDEFINED.fullmatch(variable):
                 yield each.line, "UndefinedArgInFrom", f"FROM argument '{variable}' is not declared"
-        words = each.text.split()
-        name = words[2] if len(words) == 3 else ""
+        tokens = each.text.split()
+        name = tokens[2] if len(tokens) == 3 else ""
         platform = each.flag("platform")
         if platform in ("$TARGETPLATFORM", "${TARGETPLATFORM}"):
             what = f"Setting platform to predefined {platform} in FROM is redundant as this is the default"
@@ -183,8 +183,8 @@ def _stages(file: Dockerfile) -> Findings:
             continue
         if name != name.lower():
             yield each.line, "StageNameCasing", f"Stage name '{name}' should be lowercase"
-        if (written := _written(each)).isupper() != words[1].isupper():
-            what = f"'{words[1]}' and '{written}' keywords' casing do not match"
+        if (written := _written(each)).isupper() != tokens[1].isupper():
+            what = f"'{tokens[1]}' and '{written}' keywords' casing do not match"
             yield each.line, "FromAsCasing", what
         if name.lower() in names:
             what = f'Duplicate stage name "{name}", stage names should be unique'
@@ -234,11 +234,11 @@ def _descriptions(text: str, file: Dockerfile) -> Findings:
     lines, first = text.split("\n"), len(_directives(text))
     for each in file.instructions:
         above = lines[each.line - 2].strip() if each.line - 2 >= first else ""
-        words = each.text.split()
+        tokens = each.text.split()
         if each.name == "ARG":
             names = [word.partition("=")[0] for word in raw_words(each.text, file.escape)]
         else:
-            names = words[2:3] if each.name == "FROM" else []
+            names = tokens[2:3] if each.name == "FROM" else []
         if above.startswith("#") and names and above.lstrip("# ").partition(" ")[0] not in names:
             name = names[0] if len(names) == 1 else "<arg_key>"
             what = f"Comment for {each.name} should follow the format: `# {name} <description>`"

@@ -160,12 +160,12 @@ class Files:
         if lasting and asked in self._digests:
             return self._digests[asked]
         with self._opened(origin) as root:
-            found = tree.digest(root, _found(root, origin, sources, parents), excluded, dated=dated)
+            digest = tree.digest(root, _found(root, origin, sources, parents), excluded, dated=dated)
         if lasting:
-            self._digests[asked] = found
+            self._digests[asked] = digest
             if len(self._digests) > _DIGESTS:
                 self._digests.pop(next(iter(self._digests)), None)
-        return found
+        return digest
 
     @contextmanager
     def copied(self, copy: Copy, below: Sequence[Path]) -> Iterator[Upper]:
@@ -242,8 +242,8 @@ def _excluded(patterns: Sequence[str]) -> Ignored:
 
 
 def _found(root: Root, origin: Tree, sources: Sequence[str], parents: bool) -> list[str]:
-    found = [tree.find(root, source, parents=parents, where=origin.where) for source in sources]
-    return [path for paths in found for path in paths]
+    matches = [tree.find(root, source, parents=parents, where=origin.where) for source in sources]
+    return [path for paths in matches for path in paths]
 
 
 def _written(scratch: Path, name: str, text: str) -> tuple[Tree, tuple[str, ...]]:
@@ -267,5 +267,5 @@ def _owner(root: Root, text: str) -> tuple[int, int]:
     text = ":".join("0" if name == "root" else name for name in text.split(":"))
     if text.isascii() and text.isdecimal():
         text = f"{text}:{text}"
-    found = resolve_user(text, (), root.read_text("/etc/passwd"), root.read_text("/etc/group"))
-    return found.uid, found.gid
+    user = resolve_user(text, (), root.read_text("/etc/passwd"), root.read_text("/etc/group"))
+    return user.uid, user.gid

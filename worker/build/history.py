@@ -75,9 +75,9 @@ def of_command(state: State, command: Iterable[str]) -> str:
     return " ".join(("RUN", *((f"|{len(seen)}", *seen) if seen else ()), *command, "# buildkit"))
 
 
-def _listed(words: Iterable[str]) -> str:
-    return f"[{' '.join(words)}]"
+def _listed(items: Iterable[str]) -> str:
+    return f"[{' '.join(items)}]"
 
 
-def _quoted(words: Iterable[str]) -> str:
-    return _listed(json.dumps(word, ensure_ascii=False) for word in words)
+def _quoted(items: Iterable[str]) -> str:
+    return _listed(json.dumps(word, ensure_ascii=False) for word in items)

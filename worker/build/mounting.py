@@ -70,7 +70,7 @@ class MountProvider:
     ) -> AsyncIterator[Mounted]:
         """Set up a command's mounts for its user namespace, and yield them. For `emptied`, see
         `CacheMounts.lent`. Raises InvalidArgument."""
-        found = Mounted()
+        result = Mounted()
         names: dict[int, str] = {}
         uses: dict[str, CacheUse] = {}
         for number, (mount, origin) in enumerate(asked):
@@ -88,38 +88,40 @@ class MountProvider:
                     memory = await in_thread(blocking.enter_context, self._workspaces.memory())
                 match mount.kind:
                     case "secret" if memory is not None:
-                        await self._secret(mount, memory / str(number), client, namespace, found)
+                        await self._secret(mount, memory / str(number), client, namespace, result)
                     case "ssh" if memory is not None:
                         default = next(agents)
                         agent = replace(mount, target=mount.target or default)
-                        await self._agent(agent, memory / str(number), client, namespace, found, stack)
+                        await self._agent(agent, memory / str(number), client, namespace, result, stack)
                     case "tmpfs":
                         options = TmpfsOptions(size_bytes=mount.size, options=[["exec"]])
-                        found.mounts.append(replace(_mount(mount), type="tmpfs", tmpfs_options=options))
+                        result.mounts.append(replace(_mount(mount), type="tmpfs", tmpfs_options=options))
                     case "cache":
                         shown = self._workspaces.shown(caches[names[number]], namespace)
-                        found.mounts.append(_mount(mount, await in_thread(blocking.enter_context, shown)))
+                        result.mounts.append(_mount(mount, await in_thread(blocking.enter_context, shown)))
                     case _:
                         source = await in_thread(self._bound, mount, origin, namespace, blocking)
-                        found.mounts.append(_mount(mount, source))
-            found.mounts = [replace(each, target=_target(working_dir, each.target)) for each in found.mounts]
-            if found.secrets and memory is not None:
-                found.secret_env = str(memory / "env")
-                (memory / "env").write_text(json.dumps(list(map("=".join, found.secrets.items()))))
+                        result.mounts.append(_mount(mount, source))
+            result.mounts = [
+                replace(each, target=_target(working_dir, each.target)) for each in result.mounts
+            ]
+            if result.secrets and memory is not None:
+                result.secret_env = str(memory / "env")
+                (memory / "env").write_text(json.dumps(list(map("=".join, result.secrets.items()))))
             if scripts:
                 folder = await in_thread(self._scripts, scripts, blocking)
-                found.mounts.append(Mount(type="bind", source=str(folder), target=SCRIPTS, read_only=True))
-            yield found
+                result.mounts.append(Mount(type="bind", source=str(folder), target=SCRIPTS, read_only=True))
+            yield result
 
     def with_modes(self, mounts: Sequence[Mount], layers: Sequence[Path]) -> list[Mount]:
         """Give each tmpfs the mode of the directory that it covers, as with BuildKit. Blocks."""
-        found = list(mounts)
+        adjusted = list(mounts)
         with self._workspaces.view(layers) as below, opened(below) as root:
             for number, mount in enumerate(mounts):
                 if mount.tmpfs_options is not None and root.is_directory(f"{mount.target}/"):
                     mode = stat.S_IMODE(inside(below, mount.target).stat().st_mode)
-                    found[number] = replace(mount, tmpfs_options=replace(mount.tmpfs_options, mode=mode))
-        return found
+                    adjusted[number] = replace(mount, tmpfs_options=replace(mount.tmpfs_options, mode=mode))
+        return adjusted
 
     def places(self, upper: Path, layers: Sequence[Path], targets: Sequence[str]) -> list[str]:
         """Return the paths in a command's upper directory that only its mounts have made. Blocks."""
@@ -165,7 +167,7 @@ class MountProvider:
 
     @staticmethod
     async def _secret(
-        mount: RunMount, place: Path, client: BuildClient, namespace: UserNamespace | None, found: Mounted
+        mount: RunMount, place: Path, client: BuildClient, namespace: UserNamespace | None, result: Mounted
     ) -> None:
         """A secret, as a file or in a variable; in memory only."""
         name = mount.source or mount.id or basename(mount.target)
@@ -175,13 +177,13 @@ class MountProvider:
                 raise InvalidArgument(f'secret "{name}": not found')
             return
         if mount.env is not None:
-            found.secrets[mount.env or name] = _variable(name, data)
+            result.secrets[mount.env or name] = _variable(name, data)
             if not mount.target:
                 return
         place.write_bytes(data)
         _give(place, mount, 0o400, namespace)
         target = mount.target or f"{_SECRETS}/{basename(name)}"
-        found.mounts.append(Mount(type="bind", source=str(place), target=target, read_only=True))
+        result.mounts.append(Mount(type="bind", source=str(place), target=target, read_only=True))
 
     @staticmethod
     async def _agent(
@@ -189,7 +191,7 @@ class MountProvider:
         place: Path,
         client: BuildClient,
         namespace: UserNamespace | None,
-        found: Mounted,
+        result: Mounted,
         stack: AsyncExitStack,
     ) -> None:
         """The SSH agent of the client."""
@@ -199,25 +201,25 @@ class MountProvider:
                 raise InvalidArgument(f"no SSH key {name!r} forwarded from the client")
             return
         _give(place, mount, 0o600, namespace)
-        found.mounts.append(Mount(type="bind", source=str(place), target=mount.target))
-        found.environment.setdefault("SSH_AUTH_SOCK", mount.target)
+        result.mounts.append(Mount(type="bind", source=str(place), target=mount.target))
+        result.environment.setdefault("SSH_AUTH_SOCK", mount.target)
 
 
 def mounted_places(upper: Path, layers: Sequence[Path], targets: Sequence[str]) -> list[str]:
     """Return the mount targets, and the directories that are in `upper` only to hold them. Blocks."""
-    found = set(targets)
+    places = set(targets)
     for target in targets:
         for parent in map(str, PurePosixPath(target).parents[:-1]):
             inside = upper / parent[1:]
             if inside.is_symlink() or not inside.is_dir():
                 break
-            if {f"{parent}/{name}" for name in os.listdir(inside)} - found or hides_all(str(inside)):
+            if {f"{parent}/{name}" for name in os.listdir(inside)} - places or hides_all(str(inside)):
                 break
             before = [each for layer in layers if os.path.lexists(each := layer / parent[1:])]
             if before and _metadata(before[-1]) != _metadata(inside):
                 break
-            found.add(parent)
-    return sorted(found)
+            places.add(parent)
+    return sorted(places)
 
 
 def _variable(name: str, data: bytes) -> str:

@@ -184,17 +184,17 @@ class _Planner:
         return None if name == SCRATCH else await self._resolve(name, platform)
 
 
-def _reads(instruction: Instruction, words: Words) -> dict[str, list[str]]:
+def _reads(instruction: Instruction, expander: Words) -> dict[str, list[str]]:
     """Return the paths that an instruction reads, by the `from` that has them."""
-    found: dict[str, list[str]] = {}
+    reads: dict[str, list[str]] = {}
     if instruction.name in ("ADD", "COPY"):
-        paths = [clean(source) for source in local_sources(instruction, words)]
+        paths = [clean(source) for source in local_sources(instruction, expander)]
         if paths or instruction.flag("from"):
-            found[instruction.flag("from")] = paths
+            reads[instruction.flag("from")] = paths
     elif instruction.name == "RUN":
-        found = {name: [] for name in sources(instruction)}
-        for mount in mounts_of(instruction, words):
+        reads = {name: [] for name in sources(instruction)}
+        for mount in mounts_of(instruction, expander):
             if mount.kind == "bind" or mount.origin:
                 literal = "" if has_wildcards(mount.source) else clean(mount.source)
-                found.setdefault(mount.origin, []).append(literal)
-    return found
+                reads.setdefault(mount.origin, []).append(literal)
+    return reads

@@ -38,7 +38,7 @@ def by_conditions(texts: Iterable[str]) -> EntryFilter | None:
 
 
 def _condition(text: str) -> tuple[str, str]:
-    found = _CONDITION.fullmatch(text)
-    if found is None or found[1] not in _MATCHES:
+    match = _CONDITION.fullmatch(text)
+    if match is None or match[1] not in _MATCHES:
         raise InvalidArgument(f"invalid filter {text!r}: choose from {', '.join(sorted(_MATCHES))}")
-    return found[1], (found[2] or "").strip('"')
+    return match[1], (match[2] or "").strip('"')

@@ -40,7 +40,7 @@ class Settings:
         return state.remember(f"ARG {' '.join(said)}")
 
 
-def _set(state: State, instruction: Instruction, words: Words) -> State:
+def _set(state: State, instruction: Instruction, expander: Words) -> State:
     """An instruction that changes the configuration only."""
     name, text, config = instruction.name, instruction.text, state.config
     known: Mapping[str, str] = state.variables
@@ -53,21 +53,21 @@ def _set(state: State, instruction: Instruction, words: Words) -> State:
         case "MAINTAINER":
             config = changed(config, author=text)
         case "ONBUILD":
-            return replace(state, config=configured(config, name, _kept(instruction), words))
+            return replace(state, config=configured(config, name, _kept(instruction), expander))
         case "HEALTHCHECK":  # its flags are part of what it says
-            config = configured(config, name, instruction.source.split(maxsplit=1)[-1], words)
+            config = configured(config, name, instruction.source.split(maxsplit=1)[-1], expander)
         case _ if name in CHANGES:
-            config = configured(config, name, text, words)
+            config = configured(config, name, text, expander)
         case _:
             raise InvalidArgument(f"unknown instruction: {name}")
     if name == "ENTRYPOINT" and not state.has_command:
         config = changed(config, cmd=())
     if name == "ENV":
-        known = {**known, **words.pairs(text)}
+        known = {**known, **expander.pairs(text)}
     if name == "CMD":
         config = changed(config, args_escaped=True)
     state = replace(state, config=config, variables=known, has_command=state.has_command or name == "CMD")
-    return state.remember(history.of_setting(instruction, config, words))
+    return state.remember(history.of_setting(instruction, config, expander))
 
 
 def _kept(instruction: Instruction) -> str:

@@ -106,18 +106,18 @@ class StageBuild:
         self._report.made(state.files.id if state.files is not None else "")
 
     async def _do(self, state: State, instruction: Instruction, trees: Mapping[str, Tree]) -> State:
-        words = Words(state.variables, self._build.settings.escape)
+        expander = Words(state.variables, self._build.settings.escape)
         match instruction.name:
             case "RUN":
-                return await self._run(state, instruction, words, trees)
+                return await self._run(state, instruction, expander, trees)
             case "COPY" | "ADD":
-                return await self._copy(state, instruction, words, trees[instruction.flag("from")])
+                return await self._copy(state, instruction, expander, trees[instruction.flag("from")])
             case "WORKDIR":
-                return await self._work_in(state, instruction, words)
+                return await self._work_in(state, instruction, expander)
         return self._build.settings.apply(state, instruction)
 
     async def _run(
-        self, state: State, instruction: Instruction, words: Words, trees: Mapping[str, Tree]
+        self, state: State, instruction: Instruction, expander: Words, trees: Mapping[str, Tree]
     ) -> State:
         build, order = self._build, self._order
         if state.files is None:
@@ -131,7 +131,7 @@ class StageBuild:
         if instruction.flag("security") not in ("", "sandbox"):
             raise InvalidArgument("security.insecure is not allowed")
         mounts = [
-            (_in_namespace(mount, order), trees[mount.origin]) for mount in mounts_of(instruction, words)
+            (_in_namespace(mount, order), trees[mount.origin]) for mount in mounts_of(instruction, expander)
         ]
         command = replace(
             commands.read(instruction, state.config.shell),
@@ -169,11 +169,11 @@ class StageBuild:
         state = await self._layer(state, key(state.key, "RUN", *parts), said, make)
         return state.remember(said, layer=True)
 
-    async def _copy(self, state: State, instruction: Instruction, words: Words, origin: Tree) -> State:
+    async def _copy(self, state: State, instruction: Instruction, expander: Words, origin: Tree) -> State:
         build = self._build
         copy = await build.files.read(
             instruction,
-            words,
+            expander,
             origin,
             state.config.working_dir,
             build.scratch,
@@ -181,7 +181,7 @@ class StageBuild:
         )
         content = await build.files.digest(copy, dated=self._dated)
         below = state.files.layers if state.files is not None else ()
-        flags = [(name, words.one(value)) for name, value in instruction.flags if name != "from"]
+        flags = [(name, expander.one(value)) for name, value in instruction.flags if name != "from"]
         given = dict(flags)
         said = " ".join(
             (
@@ -196,10 +196,10 @@ class StageBuild:
         make = partial(in_threads, partial(build.files.copied, copy, below))
         return (await self._layer(state, what, said, make)).remember(said, layer=True)
 
-    async def _work_in(self, state: State, instruction: Instruction, words: Words) -> State:
-        config = configured(state.config, "WORKDIR", instruction.text, words)
+    async def _work_in(self, state: State, instruction: Instruction, expander: Words) -> State:
+        config = configured(state.config, "WORKDIR", instruction.text, expander)
         place, user = config.working_dir, config.user
-        if (written := words.one(instruction.text)).startswith("/"):
+        if (written := expander.one(instruction.text)).startswith("/"):
             config = changed(config, working_dir=written)  # BuildKit cleans only a relative path
         state, said = replace(state, config=config), f"WORKDIR {config.working_dir}"
         if place == "/":

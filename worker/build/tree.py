@@ -69,32 +69,32 @@ def find(root: Root, source: str, *, parents: bool = False, where: str = CONTEXT
         raise InvalidArgument(f"--parents keeps names, and {source} has none: leave it out")
     above = clean(source.partition(PIVOT)[0]) if PIVOT in source else ""
     kept = len(above.split("/")) if above else 0
-    found = [path.split("/") for path in _find(root, source, where, deep=True)]
-    return [PIVOT.join(("/".join(parts[:kept]), "/".join(parts[kept:]))) for parts in found]
+    matches = [path.split("/") for path in _find(root, source, where, deep=True)]
+    return [PIVOT.join(("/".join(parts[:kept]), "/".join(parts[kept:]))) for parts in matches]
 
 
 def _find(root: Root, source: str, where: str, *, deep: bool) -> list[str]:
     path = clean(source)
     if not has_wildcards(path):
         return [_existing(root, path, source, where)]
-    found = [""]
+    matches = [""]
     parts = path.split("/")
     fixed = "/".join(takewhile(lambda part: not has_wildcards(part), parts))
     if fixed and not deep:
         _existing(root, fixed, source, where)  # as in BuildKit, `target/*.jar` needs its directory
     for part, matching in zip(parts, components(path), strict=True):
         if deep and part == "**":
-            found = [folder for above in found for folder in _folders(root, above)]
+            matches = [folder for above in matches for folder in _folders(root, above)]
             continue
-        found = [
+        matches = [
             f"{above}/{name}".lstrip("/")
-            for above in found
+            for above in matches
             # BuildKit follows no link to a directory from the first wildcard on.
             if deep or above.count("/") < fixed.count("/") + bool(fixed) or not _is_link(root, above)
             for name in _names(root, above)
             if matching.fullmatch(name)
         ]
-    return [_existing(root, each, f"what the link {each} leads to", where) for each in found]
+    return [_existing(root, each, f"what the link {each} leads to", where) for each in matches]
 
 
 def _is_link(root: Root, path: str) -> bool:
@@ -114,16 +114,16 @@ def _existing(root: Root, path: str, name: str, where: str) -> str:
 
 def _folders(root: Root, path: str) -> list[str]:
     """A folder and all below it."""
-    found = [path]
-    for above in found:
+    folders = [path]
+    for above in folders:
         for name in _names(root, above):
             opened = root.open(f"/{above}/{name}", os.O_PATH | os.O_NOFOLLOW)
             try:
                 if stat.S_ISDIR(os.fstat(opened).st_mode):
-                    found.append(f"{above}/{name}".lstrip("/"))
+                    folders.append(f"{above}/{name}".lstrip("/"))
             finally:
                 os.close(opened)
-    return found
+    return folders
 
 
 def _names(root: Root, path: str) -> list[str]:
@@ -233,6 +233,6 @@ def _content(opened: int, info: os.stat_result) -> str:
             known = os.getxattr(opened, _KNOWN).decode()
             if known.startswith(state):
                 return known.removeprefix(state)
-        found = hashlib.file_digest(file, "sha256").hexdigest()
-    remember(opened, found)
-    return found
+        checksum = hashlib.file_digest(file, "sha256").hexdigest()
+    remember(opened, checksum)
+    return checksum

@@ -150,10 +150,10 @@ def inside(root: Path, path: str) -> Path:
     """Resolve a path inside `root`, which no symlink can leave, to a host path. Raises InvalidArgument."""
     with opened(root) as files:
         try:
-            found = files.open(f"/{path}", os.O_PATH)
+            descriptor = files.open(f"/{path}", os.O_PATH)
         except OSError as error:
             raise InvalidArgument(f"{path}: {error.strerror}") from error
         try:
-            return Path(os.readlink(f"/proc/self/fd/{found}"))
+            return Path(os.readlink(f"/proc/self/fd/{descriptor}"))
         finally:
-            os.close(found)
+            os.close(descriptor)

@@ -193,27 +193,27 @@ def _same(root: Root, info: Any) -> bool:
     except OSError:
         return False
     try:
-        found = os.stat(basename(info.path), dir_fd=parent, follow_symlinks=False)
+        status = os.stat(basename(info.path), dir_fd=parent, follow_symlinks=False)
     except OSError:
         return False
     finally:
         os.close(parent)
     return (
-        stat.S_ISREG(found.st_mode)
-        and found.st_size == info.size
-        and found.st_mtime_ns == info.modified
-        and stat.S_IMODE(found.st_mode) == filemode.permissions(info.mode)
+        stat.S_ISREG(status.st_mode)
+        and status.st_size == info.size
+        and status.st_mtime_ns == info.modified
+        and stat.S_IMODE(status.st_mode) == filemode.permissions(info.mode)
     )
 
 
 def asked(name: str, **wanted: Iterable[str]) -> list[tuple[str, str]]:
     """Return the metadata of a `DiffCopy`: the client's directory, and filters (`followpaths`,
     `exclude_patterns`). Values that are not ASCII are escaped and flagged as encoded."""
-    found = []
+    pairs = []
     for key, values in {"dir_name": (name,), **wanted}.items():
         key, values = key.replace("_", "-"), list(values)
         escape = not all(map(str.isascii, values))
-        found += [(key, quote_plus(value) if escape else value) for value in values]
+        pairs += [(key, quote_plus(value) if escape else value) for value in values]
         if escape:
-            found.append((f"{key}-encoded", "1"))
-    return found
+            pairs.append((f"{key}-encoded", "1"))
+    return pairs

@@ -142,17 +142,17 @@ class Frontend:
 
     def _caches(self) -> list[str]:
         """`--cache-from`: images only."""
-        found = msgspec.json.decode(self._options.get("cache-imports", "[]"), type=list[_Cache])
+        caches = msgspec.json.decode(self._options.get("cache-imports", "[]"), type=list[_Cache])
         refs = filter(None, self._options.get("cache-from", "").split(","))
-        found += [_Cache("registry", {"ref": ref}) for ref in refs]
-        for each in found:
+        caches += [_Cache("registry", {"ref": ref}) for ref in refs]
+        for each in caches:
             if each.type == "registry":
                 for warning in support.CACHE_OPTIONS.check(each.attrs):
                     self._progress.warn(warning)
             else:
                 vertex = self._progress.vertex(f"importing cache from {each.type}")
                 vertex.done(error=f"--cache-from type={each.type} is not served: name an image")
-        return [each.attrs.get("ref", "") for each in found if each.type == "registry"]
+        return [each.attrs.get("ref", "") for each in caches if each.type == "registry"]
 
     def keep(self) -> None:
         """Cache the build's contexts for the next build. Blocks."""
@@ -192,12 +192,12 @@ class Frontend:
     async def _download(self, name: str, url: str, _: Sequence[str]) -> CachedContext:
         """Fetch a named context: a Git repository, or one file, which is called `context` as in BuildKit."""
         vertex = self._progress.vertex(f"[context {name}] load from its URL")
-        found = await Fetcher().fetch(url, Path(tempfile.mkdtemp(dir=self._place)))
+        fetched = await Fetcher().fetch(url, Path(tempfile.mkdtemp(dir=self._place)))
         vertex.done()
         if is_git(url):
-            return CachedContext(inside(found.folder, found.name))
-        (found.folder / found.name).rename(found.folder / _CONTEXT)
-        return CachedContext(found.folder)
+            return CachedContext(inside(fetched.folder, fetched.name))
+        (fetched.folder / fetched.name).rename(fetched.folder / _CONTEXT)
+        return CachedContext(fetched.folder)
 
     async def _remote(self, url: str) -> Path:
         place = self._place / "remote"
@@ -241,9 +241,9 @@ class Frontend:
         """Fetch paths of a client's directory, without what the `rules`, or else its own, leave out."""
         vertex = self._progress.vertex(title)
         ignored = Ignored((await self._rules(name) if rules is None else rules).splitlines())
-        found = await self._files(name, paths if all(map(_can_follow, paths)) else (), ignored)
+        context = await self._files(name, paths if all(map(_can_follow, paths)) else (), ignored)
         vertex.done()
-        return found
+        return context
 
     async def _files(
         self, name: str, follow: Sequence[str] = (), ignored: Ignored = NOTHING
@@ -254,11 +254,11 @@ class Frontend:
         folder.chmod(0o755)
         # Size and time can't show every change, so a build without cache gets each file anew.
         before = None if "no-cache" in self._options else self._held.enter_context(self._sent.before(key))
-        found = await self._session.files(name, folder, before, follow=follow, leave_out=ignored.patterns)
-        if ignored and found is not before:
-            await in_thread(context.leave_out, found.path, ignored)
-        self._kept.append((key, found))
-        return found
+        files = await self._session.files(name, folder, before, follow=follow, leave_out=ignored.patterns)
+        if ignored and files is not before:
+            await in_thread(context.leave_out, files.path, ignored)
+        self._kept.append((key, files))
+        return files
 
     def _host(self) -> HostConfig:
         options = self._options

@@ -62,8 +62,8 @@ class History:
         return self._root / hashlib.sha256(reference.encode()).hexdigest()[:32]
 
     def _files(self) -> list[Path]:
-        found = self._root.iterdir() if self._root.is_dir() else ()
-        return sorted(found, key=lambda path: path.stat().st_mtime_ns, reverse=True)
+        entries = self._root.iterdir() if self._root.is_dir() else ()
+        return sorted(entries, key=lambda path: path.stat().st_mtime_ns, reverse=True)
 
     @staticmethod
     def _read(place: Path, *, only_record: bool = False) -> Iterator[Any]:

@@ -48,14 +48,14 @@ def definition(image_id: str) -> Any:
 
 def input_images(inputs: Mapping[str, bytes]) -> dict[str, str]:
     """Return the image id of each input, by name. Raises NotImplementedHere for any other definition."""
-    found = {}
+    images = {}
     for name, encoded in inputs.items():
         match [wire.Operation.FromString(each) for each in wire.Definition.FromString(encoded).operations]:
             case [first, _] if first.source.identifier.startswith(_RESULT):
-                found[name] = first.source.identifier.removeprefix(_RESULT)
+                images[name] = first.source.identifier.removeprefix(_RESULT)
             case _:
                 raise NotImplementedHere(
                     f"the input {name!r} is not the result of a build on this node: "
                     "give a directory, a URL or an image instead"
                 )
-    return found
+    return images

@@ -28,8 +28,8 @@ def answer(question: str, text: str, name: str, target: str, around: CheckContex
     if question not in _ANSWERS:
         raise NotImplementedHere(f"{question} is not served: ask for check, outline or targets")
     asked = _Asked(text, name, target, around)
-    found, status = _ANSWERS[question](asked)
-    shown = msgspec.json.format(msgspec.json.encode(found))
+    result, status = _ANSWERS[question](asked)
+    shown = msgspec.json.format(msgspec.json.encode(result))
     return {"result.json": shown, "result.txt": shown, "result.statuscode": status, "version": b"1.0.0"}
 
 
@@ -59,9 +59,9 @@ def _at(line: int) -> Json:
     return {"ranges": [{"start": {"line": line}, "end": {"line": line}}]}
 
 
-def _whole(found: Json) -> Json:
+def _whole(fields: Json) -> Json:
     """Without what is empty, as Go writes it."""
-    return {key: value for key, value in found.items() if value}
+    return {key: value for key, value in fields.items() if value}
 
 
 def _check(asked: _Asked) -> tuple[Json, bytes]:
@@ -80,7 +80,7 @@ def _check(asked: _Asked) -> tuple[Json, bytes]:
 
 
 def _targets(asked: _Asked) -> tuple[Json, bytes]:
-    found = [
+    targets = [
         _whole(
             {
                 "name": stage.name,
@@ -93,32 +93,32 @@ def _targets(asked: _Asked) -> tuple[Json, bytes]:
         )
         for stage in asked.stages.all
     ]
-    return {"targets": found, "sources": [asked.text.encode()]}, b"0"
+    return {"targets": targets, "sources": [asked.text.encode()]}, b"0"
 
 
 def _outline(asked: _Asked) -> tuple[Json, bytes]:
     target, needed = asked.target, asked.stages.needed(asked.target)
-    found = {
+    outline = {
         "name": target.name,
         "description": asked.comment(target.begins.line, target.name),
         "args": _arguments(asked, needed),
         "secrets": _mounts(asked, needed, "secret"),
         "ssh": _mounts(asked, needed, "ssh"),
     }
-    return {**_whole(found), "sources": [asked.text.encode()]}, b"0"
+    return {**_whole(outline), "sources": [asked.text.encode()]}, b"0"
 
 
 def _arguments(asked: _Asked, needed: Sequence[Stage]) -> list[Json]:
     used = {name for stage in needed for name in re.findall(r"\$\{?(\w+)", stage.begins.source)}
     first = asked.stages.all[0].begins.line
     before = [each for each in asked.file.instructions if each.line < first]
-    found: dict[str, Json] = {}
+    by_name: dict[str, Json] = {}
 
     def add(instruction: Instruction, only: set[str] | None) -> None:
         for word in raw_words(instruction.text, asked.file.escape):
             name, _, value = word.partition("=")
             if only is None or name in only:
-                found[name] = _whole(
+                by_name[name] = _whole(
                     {
                         "name": name,
                         "description": asked.comment(instruction.line, name),
@@ -133,20 +133,20 @@ def _arguments(asked: _Asked, needed: Sequence[Stage]) -> list[Json]:
         for each in stage.instructions:
             if each.name == "ARG":
                 add(each, None)
-    return list(found.values())
+    return list(by_name.values())
 
 
 def _mounts(asked: _Asked, needed: Sequence[Stage], kind: str) -> list[Json]:
-    found = {}
+    by_id = {}
     for stage in needed:
         for each in stage.instructions:
             for mount in mounts_of(each, Words({}, asked.file.escape)):
                 if mount.kind == kind:
                     name = mount.id or mount.source or mount.target.rpartition("/")[2] or "default"
-                    found[name] = _whole(
+                    by_id[name] = _whole(
                         {"name": name, "required": mount.required, "location": _at(each.line)}
                     )
-    return list(found.values())
+    return list(by_id.values())
 
 
 _ANSWERS: dict[str, Callable[[_Asked], tuple[Json, bytes]]] = {

@@ -225,11 +225,11 @@ def _member(path: str, info: os.stat_result) -> tarfile.TarInfo | None:
 
 
 def _go_mode(mode: int) -> int:
-    found = mode & 0o777 | _GO_KINDS.get(stat.S_IFMT(mode), 0)
+    bits = mode & 0o777 | _GO_KINDS.get(stat.S_IFMT(mode), 0)
     for ours, theirs in _GO_BITS:
         if mode & ours:
-            found |= theirs
-    return found
+            bits |= theirs
+    return bits
 
 
 @dataclass(frozen=True)
@@ -385,8 +385,8 @@ def _make_way(parent: int, name: str, entry: Entry, how: Extraction) -> bool:
     if is_directory and entry.kind is Kind.DIRECTORY:
         return True
     if how.keep_kinds and is_directory != (entry.kind is Kind.DIRECTORY):
-        words = ("directory", "non-directory") if is_directory else ("non-directory", "directory")
-        raise InvalidArgument(f'cannot overwrite {words[0]} "{entry.name}" with {words[1]}')
+        kinds = ("directory", "non-directory") if is_directory else ("non-directory", "directory")
+        raise InvalidArgument(f'cannot overwrite {kinds[0]} "{entry.name}" with {kinds[1]}')
     if is_directory:
         os.rmdir(name, dir_fd=parent)  # only an empty one: nobody loses a tree by a mistake
     else:

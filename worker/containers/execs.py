@@ -76,13 +76,13 @@ class Execs:
 
     def find(self, id: str) -> Exec:
         """Return an exec by id or unique id prefix. Raises NotFound."""
-        found = self._execs.get(id)
-        if found is None:
+        execution = self._execs.get(id)
+        if execution is None:
             matching = [each for each in self._execs.values() if id and each.id.startswith(id)]
             if len(matching) != 1:
                 raise NotFound(f"No such exec instance: {id}")
-            found = matching[0]
-        return found
+            execution = matching[0]
+        return execution
 
     def of(self, container_id: str) -> list[str]:
         """Return the ids of a container's execs that have not ended."""
@@ -99,16 +99,16 @@ class Execs:
     def start(self, id: str, *, stdin: bool, size: tuple[int, int] | None) -> Session:
         """Start an exec. Raises Conflict if it ran or its container is down, InvalidArgument for a bad
         user, and Unavailable if the OCI runtime is too old for it."""
-        found = self.find(id)
-        if found.session is not None:
-            word = "already running" if found.running else "has already run"
+        execution = self.find(id)
+        if execution.session is not None:
+            word = "already running" if execution.running else "has already run"
             raise Conflict(f"Error: Exec command {id} {word}")
-        config, state = self._runtime.get(found.container_id)
+        config, state = self._runtime.get(execution.container_id)
         _must_run(config, state)
-        request = found.request
+        request = execution.request
         try:
             session = self._runtime.open_exec(
-                found.container_id,
+                execution.container_id,
                 [request.cmd] if isinstance(request.cmd, str) else request.cmd or [],
                 env=request.env or (),
                 user=request.user,
@@ -118,25 +118,25 @@ class Execs:
                 privileged=request.privileged,
             )
         except (InvalidArgument, Unavailable):
-            found.exit_code, found.ended_at = FAILED, self._clock.now()
+            execution.exit_code, execution.ended_at = FAILED, self._clock.now()
             raise
         if size is not None and all(size):
             session.resize(*size)
-        found.session = session
-        found.watching = asyncio.create_task(self._watch(found, session))
+        execution.session = session
+        execution.watching = asyncio.create_task(self._watch(execution, session))
         return session
 
     def resize(self, id: str, height: int, width: int) -> None:
         """Set the terminal's size."""
-        found = self.find(id)
-        if not found.running or found.session is None:
+        execution = self.find(id)
+        if not execution.running or execution.session is None:
             raise Conflict(f"exec {id} is not running")
-        found.session.resize(height, width)
+        execution.session.resize(height, width)
 
-    async def _watch(self, found: Exec, session: Session) -> None:
-        found.exit_code = await asyncio.shield(session.exit_code)
-        found.ended_at = self._clock.now()
-        self.notice(found)
+    async def _watch(self, execution: Exec, session: Session) -> None:
+        execution.exit_code = await asyncio.shield(session.exit_code)
+        execution.ended_at = self._clock.now()
+        self.notice(execution)
 
     def _forget_old(self) -> None:
         now = self._clock.now()

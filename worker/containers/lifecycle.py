@@ -471,6 +471,6 @@ def standalone(config: ContainerConfig) -> Record:
 def _start_refusal(error: BaseException) -> BaseException:
     """The error of a failed start, in the words that the docker CLI makes its exit status of."""
     if isinstance(error, ContainerStartFailed) and error.exit_code in (126, 127):
-        words = in_dockers_words(str(error))
-        return InvalidArgument(f"failed to create task for container: {words}: unknown")
+        message = in_dockers_words(str(error))
+        return InvalidArgument(f"failed to create task for container: {message}: unknown")
     return error

@@ -37,15 +37,15 @@ def parse(text: str) -> Link:
 
 def kept(texts: Sequence[str], name: str, find: Callable[[str], ConfigAndState]) -> list[str]:
     """Return links in their stored form, as inspect shows them. Raises InvalidArgument for a bad target."""
-    found = []
+    links = []
     for text in texts:
         link = parse(text)
         try:
             other, _ = find(link.target)
         except NotFound as error:
             raise InvalidArgument(f"could not get container for {link.target}: {error}") from error
-        found.append(f"/{other.name}:/{name}/{link.alias}")
-    return found
+        links.append(f"/{other.name}:/{name}/{link.alias}")
+    return links
 
 
 def resolve(
@@ -82,7 +82,7 @@ def moved(
 
 def ports(texts: Sequence[str], find: Callable[[str], ConfigAndState]) -> tuple[LinkedPort, ...]:
     """Return the ports that the links' targets expose or publish."""
-    found = []
+    linked = []
     for link in map(parse, texts):
         with suppress(NotFound):
             other, _ = find(link.target)
@@ -90,29 +90,29 @@ def ports(texts: Sequence[str], find: Callable[[str], ConfigAndState]) -> tuple[
                 for text in (*(record.settings.exposed_ports or ()), *record.host.port_bindings):
                     with suppress(InvalidArgument):  # an image may expose any text
                         numbers, protocol = container_port(text)
-                        found += [LinkedPort(other.id, protocol, number) for number in numbers]
-    return tuple(dict.fromkeys(found))
+                        linked += [LinkedPort(other.id, protocol, number) for number in numbers]
+    return tuple(dict.fromkeys(linked))
 
 
 def host_names(texts: Sequence[str], find: Callable[[str], ConfigAndState]) -> set[str]:
     """Return the names that links put into a hosts file."""
-    found = set()
+    names = set()
     for link in map(parse, texts):
-        found |= {link.alias, link.target}
+        names |= {link.alias, link.target}
         with suppress(NotFound):
-            found.add(find(link.target)[0].id[:12])
-    return found
+            names.add(find(link.target)[0].id[:12])
+    return names
 
 
 def names(containers: Iterable[ConfigAndState]) -> dict[str, list[str]]:
     """Return the names that links give to containers (/OWNER/ALIAS), by the containers' own names."""
-    found: dict[str, list[str]] = {}
+    by_network: dict[str, list[str]] = {}
     for config, _ in containers:
         record = record_of(config)
         if record is not None and record.host.links and record.host.network_mode == "bridge":
             for link in map(parse, record.host.links):
-                found.setdefault(link.target, []).append(f"/{config.name}/{link.alias}")
-    return found
+                by_network.setdefault(link.target, []).append(f"/{config.name}/{link.alias}")
+    return by_network
 
 
 def renamed(texts: Sequence[str], owner: str, old: str, new: str) -> list[str]:

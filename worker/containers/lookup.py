@@ -18,7 +18,7 @@ def find(runtime: Runtime, name: str) -> ConfigAndState:
     for config, state in containers:
         if config.name == plain:
             return config, state
-    matching = [found for found in containers if found[0].id.startswith(name)]
+    matching = [entry for entry in containers if entry[0].id.startswith(name)]
     if len(matching) > 1:
         raise InvalidArgument(f"Multiple IDs found with provided prefix: {name}")
     if not matching or not name:

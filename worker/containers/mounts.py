@@ -20,10 +20,10 @@ _PROPAGATIONS = {"private", "rprivate", "shared", "rshared", "slave", "rslave"}
 
 def wanted_mounts(host: HostConfig) -> list[Mount]:
     """Return the mounts that a HostConfig requests. Raises InvalidArgument."""
-    found = [_bind(text, host.volume_driver) for text in host.binds or ()]
-    found += host.mounts or ()
-    found += [_tmpfs(target, options) for target, options in (host.tmpfs or {}).items()]
-    return found
+    wanted = [_bind(text, host.volume_driver) for text in host.binds or ()]
+    wanted += host.mounts or ()
+    wanted += [_tmpfs(target, options) for target, options in (host.tmpfs or {}).items()]
+    return wanted
 
 
 def resolve(
@@ -55,7 +55,7 @@ def resolve(
 
 def _lent(names: Iterable[str], find: Callable[[str], ContainerConfig]) -> list[MountPoint]:
     """The mounts of other containers, the last of a target winning."""
-    found: dict[str, MountPoint] = {}
+    by_target: dict[str, MountPoint] = {}
     for text in names:
         name, _, mode = text.partition(":")
         if mode not in ("", "ro", "rw", "z", "Z"):
@@ -67,8 +67,8 @@ def _lent(names: Iterable[str], find: Callable[[str], ContainerConfig]) -> list[
         for point in lender.mounts:
             if point.kind is not MountKind.TMPFS:
                 read_only = point.read_only or mode == "ro"
-                found[_normal(point.target)] = replace(point, read_only=read_only, copy_up=False)
-    return list(found.values())
+                by_target[_normal(point.target)] = replace(point, read_only=read_only, copy_up=False)
+    return list(by_target.values())
 
 
 def _bind(text: str, driver: str) -> Mount:

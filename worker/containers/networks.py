@@ -47,18 +47,18 @@ def asked_for(request: CreateRequest) -> dict[str, EndpointSettings]:
     if mode not in given and not (mode == "bridge" and given):  # who names networks gets no other
         given = {mode: EndpointSettings(), **given}
     first = {mode: given.pop(mode)} if mode in given else {}
-    found = {**first, **given}
-    for name, settings in found.items():
+    endpoints = {**first, **given}
+    for name, settings in endpoints.items():
         wanted = settings.ipam_config
         if name == "bridge" and wanted is not None and (wanted.ipv4_address or wanted.ipv6_address):
             raise InvalidArgument("user specified IP address is supported on user defined networks only")
         if name == "bridge" and settings.aliases:
-            found[name] = replace(settings, aliases=None)
-    if request.mac_address and found:
-        name = next(iter(found))
-        if not found[name].mac_address:
-            found[name] = replace(found[name], mac_address=request.mac_address)
-    return found
+            endpoints[name] = replace(settings, aliases=None)
+    if request.mac_address and endpoints:
+        name = next(iter(endpoints))
+        if not endpoints[name].mac_address:
+            endpoints[name] = replace(endpoints[name], mac_address=request.mac_address)
+    return endpoints
 
 
 def _check_mode(request: CreateRequest, mode: str) -> None:
@@ -133,8 +133,10 @@ class Networks:
         local = self._engine.network.networks().values()
         if name == "default" or not _SHORT_ID.match(name) or any(name in (one.name, one.id) for one in local):
             return name
-        found = [each for each in local if each.id.startswith(name)]
-        if not found or len(name) < _SHOWN_ID_LENGTH:  # a cluster network's name, such as `db`, comes first
+        matching = [each for each in local if each.id.startswith(name)]
+        if (
+            not matching or len(name) < _SHOWN_ID_LENGTH
+        ):  # a cluster network's name, such as `db`, comes first
             try:
                 id = await self._attachable.find(name)
             except NotFound:
@@ -143,9 +145,9 @@ class Networks:
                 return name
             else:
                 return id if id.startswith(name) else name
-        if len(found) != 1:
+        if len(matching) != 1:
             return name
-        return found[0].id if any(each.id == found[0].name for each in local) else found[0].name
+        return matching[0].id if any(each.id == matching[0].name for each in local) else matching[0].name
 
     def members(self, network_id: str) -> list[str]:
         """Return the standalone containers that are configured to be in a network."""
@@ -270,8 +272,8 @@ class Networks:
     def addresses(self, identifier: str) -> dict[str, str]:
         """Return a running container's IPv4 addresses, by the names of networks."""
         sandbox = self._engine.network.sandboxes().get(identifier)
-        found = sandbox.addresses if sandbox else {}
-        return {self._engine.network_name(id): address.partition("/")[0] for id, address in found.items()}
+        own = sandbox.addresses if sandbox else {}
+        return {self._engine.network_name(id): address.partition("/")[0] for id, address in own.items()}
 
     async def _private(
         self, spec: SandboxSpec, config: ContainerConfig, record: Record, before: Mapping[str, str]
@@ -321,10 +323,10 @@ class Networks:
 
     def _namespaces(self, config: ContainerConfig, record: Record) -> dict[str, str]:
         host = record.host
-        found: dict[str, str] = {}
+        modes: dict[str, str] = {}
         for kind, mode in (("pid", host.pid_mode), ("ipc", host.ipc_mode), ("uts", host.uts_mode)):
             if mode == "host":
-                found[kind] = "host"
+                modes[kind] = "host"
             elif mode.startswith(CONTAINER):
                 other, state = self._find(mode.removeprefix(CONTAINER))
                 if not state.running:
@@ -334,10 +336,10 @@ class Networks:
                 _check_ids(config, other, f"{kind.upper()} namespace")
                 if kind == "ipc" and record.needs_shareable_ipc:
                     _check_shareable(other, self._engine.runtime.defaults.ipc_mode)
-                found[kind] = str(Path("/proc") / str(state.pid) / "ns" / kind)
+                modes[kind] = str(Path("/proc") / str(state.pid) / "ns" / kind)
         if host.cgroupns_mode:
-            found["cgroup"] = "host" if host.cgroupns_mode == "host" else ""
-        return found
+            modes["cgroup"] = "host" if host.cgroupns_mode == "host" else ""
+        return modes
 
     async def close(self, identifier: str) -> None:
         """Remove a container's sandbox, if it has one."""

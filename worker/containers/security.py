@@ -42,7 +42,7 @@ class Security(msgspec.Struct, frozen=True):
 
 def parse(options: Iterable[str] | None) -> Security:
     """Parse security options; the last of a name wins. Raises InvalidArgument, in dockerd's words."""
-    found = Security()
+    security = Security()
     for text in options or ():
         name, value = _split(text)
         if SECURITY_OPTIONS.support(f"{name}={value}") is SECURITY_OPTIONS.unknown:
@@ -52,25 +52,25 @@ def parse(options: Iterable[str] | None) -> Security:
             raise InvalidArgument(f'invalid --security-opt 2: "{text}": the options are {known}')
         match name:
             case "no-new-privileges":
-                found = replace(found, no_new_privileges=_switch(text, value))
+                security = replace(security, no_new_privileges=_switch(text, value))
             case "writable-cgroups":
-                found = replace(found, writable_cgroups=_switch(text, value))
+                security = replace(security, writable_cgroups=_switch(text, value))
             case "seccomp":
-                found = _with_seccomp(found, value)
+                security = _with_seccomp(security, value)
             case "apparmor":
-                found = replace(found, apparmor=value)
+                security = replace(security, apparmor=value)
             case "systempaths" if value == "unconfined":
-                found = replace(found, unmasked=True)
-    return found
+                security = replace(security, unmasked=True)
+    return security
 
 
 def warnings(options: Iterable[str] | None, *, has_apparmor: bool) -> list[str]:
     """Return the warnings for the security options that have no effect on this node."""
-    found = SECURITY_OPTIONS.check("=".join(_split(text)) for text in options or ())
+    messages = SECURITY_OPTIONS.check("=".join(_split(text)) for text in options or ())
     profile = parse(options).apparmor
     if profile not in ("", UNCONFINED) and not has_apparmor:
-        found.append(f"security option 'apparmor={profile}' has no effect: this node has no AppArmor")
-    return found
+        messages.append(f"security option 'apparmor={profile}' has no effect: this node has no AppArmor")
+    return messages
 
 
 def _split(text: str) -> tuple[str, str]:
@@ -87,8 +87,8 @@ def _switch(text: str, value: str) -> bool:
     raise InvalidArgument(f'invalid --security-opt 2: "{text}": use true or false')
 
 
-def _with_seccomp(found: Security, value: str) -> Security:
+def _with_seccomp(security: Security, value: str) -> Security:
     if value in ("", "default"):
-        return found
+        return security
     mode = {"unconfined": SeccompMode.UNCONFINED, "builtin": SeccompMode.DEFAULT}.get(value)
-    return replace(found, seccomp=mode or SeccompMode.CUSTOM, seccomp_profile="" if mode else value)
+    return replace(security, seccomp=mode or SeccompMode.CUSTOM, seccomp_profile="" if mode else value)

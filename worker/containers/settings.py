@@ -110,8 +110,8 @@ def normalized(host: HostConfig, defaults: ContainerDefaults, *, unified_cgroups
 
 def _ulimits(host: HostConfig, defaults: ContainerDefaults) -> list[UlimitSetting] | None:
     own = tuple(Rlimit(name=each.name, soft=each.soft, hard=each.hard) for each in host.ulimits or ())
-    found = [UlimitSetting(each.name, each.hard, each.soft) for each in defaults.limits(own)]
-    return found or host.ulimits
+    ulimits = [UlimitSetting(each.name, each.hard, each.soft) for each in defaults.limits(own)]
+    return ulimits or host.ulimits
 
 
 def _log(asked: LogSettings, default: LogConfig) -> LogSettings:
@@ -129,38 +129,40 @@ def with_bounded_log(host: HostConfig) -> HostConfig:
 
 def warnings(request: CreateRequest) -> list[str]:
     """Return the warnings for a container that can be created nevertheless."""
-    found = []
+    messages = []
     if request.host_config.oom_kill_disable and not request.host_config.memory:
-        found.append("OOM killer is disabled for the container, but no memory limit is set")
+        messages.append("OOM killer is disabled for the container, but no memory limit is set")
     published = request.host_config.publish_all_ports or request.host_config.port_bindings
     if published and request.host_config.network_mode == "host":
-        found.append("Published ports are discarded when using host network mode")
+        messages.append("Published ports are discarded when using host network mode")
     ipc, network = request.host_config.ipc_mode, request.host_config.network_mode
     if request.host_config.shm_size and ipc.partition(":")[0] in ("host", "none", "container"):
-        found.append(f"ShmSize has no effect: with the IPC mode {ipc} a container has no /dev/shm of its own")
+        messages.append(
+            f"ShmSize has no effect: with the IPC mode {ipc} a container has no /dev/shm of its own"
+        )
     endpoints = (request.networking_config.endpoints_config or {}).values()
     addressed = request.mac_address or any(each and each.mac_address for each in endpoints)
     if addressed and network in ("host", "none"):
-        found.append(f"MacAddress has no effect: in the network {network} a container gets no interface")
+        messages.append(f"MacAddress has no effect: in the network {network} a container gets no interface")
     if request.host_config.storage_opt:
-        found.append("Storage options have no effect: a container's layer can't be limited in size")
+        messages.append("Storage options have no effect: a container's layer can't be limited in size")
     if request.volumes and request.host_config.volume_driver not in ("", "local"):
-        found.append("The volume driver has no effect on anonymous volumes: they are of the driver local")
-    return found
+        messages.append("The volume driver has no effect on anonymous volumes: they are of the driver local")
+    return messages
 
 
 def node_warnings(request: CreateRequest, host: HostConfig, *, unified_cgroups: bool) -> list[str]:
     """Return the warnings for the settings that have no effect on this node. `host` is normalized."""
-    found = []
+    messages = []
     if host.security_opt:
-        found += security.warnings(host.security_opt, has_apparmor=apparmor.supported())
+        messages += security.warnings(host.security_opt, has_apparmor=apparmor.supported())
     if request.runtime not in ("", host.runtime):
-        found.append(f"The runtime {request.runtime!r} is not used: name it in HostConfig.Runtime")
+        messages.append(f"The runtime {request.runtime!r} is not used: name it in HostConfig.Runtime")
     if unified_cgroups and host.oom_kill_disable:
-        found.append("OomKillDisable is discarded: cgroup v2 has no such setting")
+        messages.append("OomKillDisable is discarded: cgroup v2 has no such setting")
     if unified_cgroups and (host.memory_swappiness or 0) > 0:
-        found.append("Memory swappiness is discarded: cgroup v2 has no such setting")
-    return found
+        messages.append("Memory swappiness is discarded: cgroup v2 has no such setting")
+    return messages
 
 
 def _paths(host: HostConfig, given: list[str] | None, usual: list[str]) -> list[str] | None:

@@ -98,12 +98,12 @@ class Catalog:
     def in_repository(self, reference: Reference) -> dict[str, list[ImageRecord]]:
         """Return the images that were pulled from a reference's repository or pushed there, by digest."""
         names = (reference.name, reference.other_spelling.name)
-        found: dict[str, list[ImageRecord]] = {}
+        by_name: dict[str, list[ImageRecord]] = {}
         for record in self._records.values():
             for name, _, digest in (each.partition("@") for each in record.digests):
                 if name in names:
-                    found.setdefault(digest, []).append(record)
-        return found
+                    by_name.setdefault(digest, []).append(record)
+        return by_name
 
     def layers(self) -> set[str]:
         """Return the diff ids of all layers that images need."""
@@ -117,11 +117,11 @@ class Catalog:
             return named
         prefix = hex_of(text) if text.startswith("sha256:") else text
         if prefix and set(prefix) <= _HEX:
-            found = [record for record in self._records.values() if hex_of(record.id).startswith(prefix)]
-            if len(found) == 1:
-                return found[0]
-            if found:
-                raise InvalidArgument(f"{text} is a prefix of {len(found)} image ids; give more of it")
+            matching = [record for record in self._records.values() if hex_of(record.id).startswith(prefix)]
+            if len(matching) == 1:
+                return matching[0]
+            if matching:
+                raise InvalidArgument(f"{text} is a prefix of {len(matching)} image ids; give more of it")
         else:
             Reference.parse(text)
         raise NoSuchImage(_familiar(text))

@@ -68,8 +68,8 @@ def apply_changes(config: ImageConfig, changes: Iterable[str]) -> ImageConfig:
             instruction, _, rest = line.partition(" ")
             if instruction.upper() not in CHANGES:
                 raise InvalidArgument(f"{instruction} is not a valid change command")
-            words = Words(variables(config))
-            config = changed(config, instruction.upper(), rest.strip(), words)
+            expander = Words(variables(config))
+            config = changed(config, instruction.upper(), rest.strip(), expander)
     return config
 
 
@@ -90,10 +90,10 @@ def exec_form(text: str) -> tuple[str, ...] | None:
     if not text.startswith("["):
         return None
     try:
-        found = json.loads(text)
+        decoded = json.loads(text)
     except (ValueError, RecursionError):  # a list of words has no depth
         return None
-    return tuple(found) if all(isinstance(each, str) for each in found) else None
+    return tuple(decoded) if all(isinstance(each, str) for each in decoded) else None
 
 
 def command(config: ImageConfig, text: str) -> tuple[str, ...]:
@@ -114,18 +114,18 @@ def with_env(config: ImageConfig, pairs: Mapping[str, str]) -> ImageConfig:
 def ports(words: Iterable[str]) -> list[str]:
     """Expand EXPOSE's ports and ranges to `PORT/PROTOCOL`; the default protocol is TCP.
     Of `HOST:PORT` only the container's port counts."""
-    found = [container_port(word.rpartition(":")[2]) for word in words]
-    return [f"{port}/{protocol.value}" for numbers, protocol in found for port in numbers]
+    exposed = [container_port(word.rpartition(":")[2]) for word in words]
+    return [f"{port}/{protocol.value}" for numbers, protocol in exposed for port in numbers]
 
 
-def _expose(config: ImageConfig, text: str, words: Words) -> ImageConfig:
-    exposed = {*config.exposed_ports, *ports(words.one(text).split())}
+def _expose(config: ImageConfig, text: str, expander: Words) -> ImageConfig:
+    exposed = {*config.exposed_ports, *ports(expander.one(text).split())}
     return replace(config, exposed_ports=tuple(sorted(exposed)))
 
 
-def _volume(config: ImageConfig, text: str, words: Words) -> ImageConfig:
+def _volume(config: ImageConfig, text: str, expander: Words) -> ImageConfig:
     listed = exec_form(text)
-    places = words.split(text) if listed is None else [words.one(each.strip()) for each in listed]
+    places = expander.split(text) if listed is None else [expander.one(each.strip()) for each in listed]
     if "" in places:
         raise InvalidArgument("VOLUME specified can not be an empty string")
     return replace(config, volumes=tuple(sorted({*config.volumes, *places})))
@@ -136,13 +136,13 @@ def _text(field: str) -> Change:
     return lambda config, text, words: replace(config, **{field: words.one(text)})
 
 
-def _workdir(config: ImageConfig, text: str, words: Words) -> ImageConfig:
+def _workdir(config: ImageConfig, text: str, expander: Words) -> ImageConfig:
     """A relative one continues the one before."""
-    place = posixpath.join("/", config.working_dir, words.one(text))
+    place = posixpath.join("/", config.working_dir, expander.one(text))
     return replace(config, working_dir=posixpath.normpath(f"/{place.lstrip('/')}"))
 
 
-def _healthcheck(config: ImageConfig, text: str, words: Words) -> ImageConfig:
+def _healthcheck(config: ImageConfig, text: str, expander: Words) -> ImageConfig:
     """`[--interval=30s …] CMD command`, or `NONE`."""
     settings: dict[str, Any] = {}
     while text.startswith("--"):

@@ -137,9 +137,9 @@ class ClusterCopies:
             contents = await holder.contents()
             diff_ids = decode_config(contents.config).rootfs.diff_ids
             layers = zip(diff_ids, contents.tar_bytes, strict=False)
-            found = manifest_descriptor(digest_of(contents.config), len(contents.config), layers).digest
-            if found != digest or len(diff_ids) != len(contents.tar_bytes):
-                raise DigestMismatch("manifest", digest, found)
+            computed = manifest_descriptor(digest_of(contents.config), len(contents.config), layers).digest
+            if computed != digest or len(diff_ids) != len(contents.tar_bytes):
+                raise DigestMismatch("manifest", digest, computed)
             return contents
 
         contents = await holders.first(checked)

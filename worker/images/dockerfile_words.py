@@ -78,9 +78,9 @@ class _Words:
 
     def _next(self) -> str:
         """The next character; empty at the end."""
-        found = self._text[self._at : self._at + 1]
+        character = self._text[self._at : self._at + 1]
         self._at += 1
-        return found
+        return character
 
     def _error(self, what: str) -> InvalidArgument:
         return InvalidArgument(f"can't read {self._text!r}: {what}")
@@ -102,22 +102,22 @@ class _Words:
         end = self._text.find("'", self._at)
         if end < 0:
             raise self._error("a single quote is not closed")
-        found = self._text[self._at : end]
+        quoted = self._text[self._at : end]
         self._at = end + 1
-        return found
+        return quoted
 
     def _double_quoted(self) -> str:
-        found = ""
+        quoted = ""
         while character := self._next():
             if character == '"':
-                return found
+                return quoted
             if character == "$":
-                found += self._variable()
+                quoted += self._variable()
             elif character == self._escape:
                 escaped = self._next()
-                found += escaped if escaped in ('"', "$", self._escape) else self._escape + escaped
+                quoted += escaped if escaped in ('"', "$", self._escape) else self._escape + escaped
             else:
-                found += character
+                quoted += character
         raise self._error("a double quote is not closed")
 
     def _variable(self) -> str:
@@ -134,9 +134,9 @@ class _Words:
         self._depth += 1
         if self._depth > _MAX_DEPTH:
             raise self._error(f"more than {_MAX_DEPTH} variables are nested")
-        found = self._modified(match[0], value)
+        modified = self._modified(match[0], value)
         self._depth -= 1
-        return found
+        return modified
 
     def _modified(self, name: str, value: str | None) -> str:
         """What `${NAME…}` stands for, from behind the name on."""
@@ -184,15 +184,15 @@ def _without(value: str, pattern: str, *, at_end: bool) -> str:
 
 def _regex(pattern: str) -> str:
     """A shell pattern of `*`, `?` and escaped characters as a regular expression."""
-    found, characters = "(?s)", iter(pattern)
+    regex, characters = "(?s)", iter(pattern)
     for character in characters:
         match character:
             case "*":
-                found += ".*"
+                regex += ".*"
             case "?":
-                found += "."
+                regex += "."
             case "\\":
-                found += re.escape(next(characters, "\\"))
+                regex += re.escape(next(characters, "\\"))
             case _:
-                found += re.escape(character)
-    return found
+                regex += re.escape(character)
+    return regex

@@ -94,7 +94,7 @@ def manifest_summaries(
     in bytes; `containers` are the ids of those that use it."""
     config = image.config
     platform = Platform(config.architecture, config.os, config.variant, config.os_version)
-    found = [
+    summaries = [
         {
             **_manifest_summary(manifest, "image", content, image.size),
             "ImageData": {
@@ -106,13 +106,13 @@ def manifest_summaries(
     ]
     if image.origin is not None and (attestation := image.origin.attestation) is not None:
         kept = attestation.size + sum(each.descriptor.size for each in image.origin.statements)
-        found.append(
+        summaries.append(
             {
                 **_manifest_summary(attestation, "attestation", kept, 0),
                 "AttestationData": {"For": manifest.digest},
             }
         )
-    return found
+    return summaries
 
 
 def _manifest_summary(manifest: Descriptor, kind: str, content: int, unpacked: int) -> dict[str, Any]:
@@ -133,11 +133,11 @@ def identity(image: Image) -> dict[str, Any] | None:
 
 def statement_json(statement: Statement, text: bytes | None) -> dict[str, Any]:
     """Return an item of `GET /images/{name}/attestations`, with its text if that is given."""
-    found: dict[str, Any] = {
+    shown: dict[str, Any] = {
         "Descriptor": msgspec.to_builtins(statement.descriptor),
         "PredicateType": statement.predicate_type,
     }
-    return found if text is None else {**found, "Statement": json.loads(text)}
+    return shown if text is None else {**shown, "Statement": json.loads(text)}
 
 
 def image_history(image: Image, document: ConfigDocument, layer_sizes: Sequence[int]) -> list[dict[str, Any]]:

@@ -50,8 +50,8 @@ async def receive(
 
     def unpack() -> None:
         with (staging / "blob").open("rb") as source:
-            found = unpack_layer(source, staging / "d", expected=diff_id, limits=limits, progress=progress)
-        layer = Layer(diff_id, found.tar_bytes, found.size, f"sha256:{digest.hexdigest()}", size)
+            unpacked = unpack_layer(source, staging / "d", expected=diff_id, limits=limits, progress=progress)
+        layer = Layer(diff_id, unpacked.tar_bytes, unpacked.size, f"sha256:{digest.hexdigest()}", size)
         index.layers.commit(staging, layer)
 
     try:

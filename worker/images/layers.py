@@ -190,15 +190,15 @@ def sync(path: Path | str) -> None:
 def sync_below(path: Path) -> None:
     """Flush a directory tree to disk. A few files are synced one by one, so that they need not wait for
     others' writes; many are faster with syncfs."""
-    found: list[str] = []
+    paths: list[str] = []
     for directory, names, files in os.walk(path, topdown=False):
         there = [os.path.join(directory, name) for name in files]
         links = any(os.path.islink(os.path.join(directory, name)) for name in names)
-        if links or len(found) + len(there) > _FEW or not all(map(_regular, there)):
+        if links or len(paths) + len(there) > _FEW or not all(map(_regular, there)):
             sync_file_system(path)
             return
-        found += [*there, directory]
-    for each in found:
+        paths += [*there, directory]
+    for each in paths:
         sync(each)
 
 

@@ -30,10 +30,10 @@ from worker.images.transfer.transfers import Transfers
 async def system_resolver(domain: str) -> Sequence[str]:
     """Resolve a registry's host with the system's resolver; return no addresses if that fails."""
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(host_of(domain).strip("[]"), None)
+        answers = await asyncio.get_running_loop().getaddrinfo(host_of(domain).strip("[]"), None)
     except OSError:
         return ()
-    return [str(address[0]) for *_, address in found]
+    return [str(address[0]) for *_, address in answers]
 
 
 class ImageStore:

@@ -131,10 +131,10 @@ class LogArchive:
 
 
 def _end_of(source: Path) -> bytes:
-    found = bytearray()  # backwards, byte for byte
+    backwards = bytearray()  # backwards, byte for byte
     for file in reversed(log_files(source)):
         for line in lines_backwards(file):
-            if len(found) + len(line) >= MAX_TASK_SIZE:
-                return bytes(found[::-1])
-            found += b"\n" + line[::-1]
-    return bytes(found[::-1])
+            if len(backwards) + len(line) >= MAX_TASK_SIZE:
+                return bytes(backwards[::-1])
+            backwards += b"\n" + line[::-1]
+    return bytes(backwards[::-1])

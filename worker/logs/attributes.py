@@ -13,10 +13,10 @@ def attributes(config: ContainerConfig) -> dict[str, str]:
     """Return a container's log attributes; the tag only if it is set, as with dockerd's json-file."""
     options = config.log.options
     variables = dict(item.partition("=")[::2] for item in config.env)
-    found = _chosen(config.labels, options, "labels") | _chosen(variables, options, "env")
+    chosen = _chosen(config.labels, options, "labels") | _chosen(variables, options, "env")
     if options.get("tag"):
-        found["tag"] = tag(config)
-    return found
+        chosen["tag"] = tag(config)
+    return chosen
 
 
 def tag(config: ContainerConfig) -> str:
@@ -52,8 +52,8 @@ def in_a_line(found: Mapping[str, str]) -> str:
 
 def _chosen(values: Mapping[str, str], options: Mapping[str, str], which: str) -> dict[str, str]:
     names: Iterable[str] = filter(None, options.get(which, "").split(","))
-    found = {name: values[name] for name in names if name in values}
+    chosen = {name: values[name] for name in names if name in values}
     if pattern := options.get(f"{which}-regex"):
         expression = compiled(pattern)
-        found |= {name: value for name, value in values.items() if expression.search(name)}
-    return found
+        chosen |= {name: value for name, value in values.items() if expression.search(name)}
+    return chosen

@@ -33,8 +33,8 @@ def log_files(path: Path) -> list[Path]:
         number = suffix.removesuffix(COMPRESSED)
         if number.isdigit() and (int(number) not in numbered or suffix.endswith(COMPRESSED)):
             numbered[int(number)] = candidate
-    found = [numbered[number] for number in sorted(numbered, reverse=True)]
-    return [*found, path] if path.exists() else found
+    paths = [numbered[number] for number in sorted(numbered, reverse=True)]
+    return [*paths, path] if path.exists() else paths
 
 
 def _open_plain(file: Path) -> int:
@@ -108,7 +108,7 @@ def last_lines(path: Path, count: int, end: int | None = None) -> list[Line]:
     is read up to the offset `end`."""
     if count == 0:
         return []
-    found: list[Line] = []
+    lines: list[Line] = []
     entries, extra = 0, 0
     closed: set[int] = set()  # streams whose older lines belong to entries that are not wanted
     for age, file in enumerate(reversed(log_files(path))):
@@ -116,17 +116,17 @@ def last_lines(path: Path, count: int, end: int | None = None) -> list[Line]:
             line = parse_line(raw)
             if line is None:
                 continue
-            if line.final or (not found and entries == 0):
+            if line.final or (not lines and entries == 0):
                 entries += 1
             if entries > count:
                 extra += 1
                 if line.final:
                     closed.add(line.stream)
                 if len(closed) == 2 or extra > _MAX_SCAN:
-                    return found[::-1]
+                    return lines[::-1]
             if line.stream not in closed:
-                found.append(line)
-    return found[::-1]
+                lines.append(line)
+    return lines[::-1]
 
 
 class Tail:

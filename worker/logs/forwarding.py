@@ -69,8 +69,8 @@ class _Connection:
         family: int = socket.AF_UNIX
         address: object = self._to.path
         if self._to.network == "udp":
-            found = await loop.getaddrinfo(self._to.host, self._to.port, type=socket.SOCK_DGRAM)
-            family, address = found[0][0], found[0][4]
+            answers = await loop.getaddrinfo(self._to.host, self._to.port, type=socket.SOCK_DGRAM)
+            family, address = answers[0][0], answers[0][4]
         made = socket.socket(family, socket.SOCK_DGRAM)
         try:
             made.setblocking(False)
@@ -99,10 +99,10 @@ class _Connection:
     async def _confirm(self, reader: asyncio.StreamReader, expected: bytes) -> None:
         async with asyncio.timeout(_CONFIRM_SECONDS):
             try:
-                found = await reader.readexactly(len(expected))
+                received = await reader.readexactly(len(expected))
             except asyncio.IncompleteReadError as error:
                 raise ConnectionResetError("the server disconnected before it acknowledged a line") from error
-        if found != expected:
+        if received != expected:
             raise ConnectionError("the server's acknowledgement is not for the line that was sent")
 
     def close(self) -> None:

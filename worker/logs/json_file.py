@@ -61,8 +61,8 @@ def json_line(entry: LogEntry, attrs: str) -> bytes:
 
 
 def _escape(match: re.Match[str]) -> str:
-    found = match[0]
-    return _SHORT.get(found) or ("\\ufffd" if found >= "\udc80" else f"\\u{ord(found):04x}")
+    character = match[0]
+    return _SHORT.get(character) or ("\\ufffd" if character >= "\udc80" else f"\\u{ord(character):04x}")
 
 
 @lru_cache(maxsize=16)

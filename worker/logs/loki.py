@@ -46,14 +46,14 @@ _OF_LABELS = {
 def stream_labels(config: ContainerConfig, hostname: str, file: Path) -> dict[str, str]:
     """Return the labels that Grafana's plugin gives a container's lines, but for `source`. Those that the
     user chose win."""
-    found = {
+    labels = {
         name: text and expanded(text, config) for name, text in external_labels(config.log.options).items()
     }
     for name, value in attributes(config).items():
-        found[re.sub(r"[^a-zA-Z0-9_]|^(?=[0-9])", "_", name)] = value
+        labels[re.sub(r"[^a-zA-Z0-9_]|^(?=[0-9])", "_", name)] = value
     usual = {name: config.labels.get(label, "") for name, label in _OF_LABELS.items()}
     usual |= {"host": hostname, "filename": str(file)}
-    return {name: value for name, value in (*usual.items(), *found.items()) if name and value}
+    return {name: value for name, value in (*usual.items(), *labels.items()) if name and value}
 
 
 def push_body(labels: Mapping[str, str], entries: Sequence[LogEntry]) -> bytes:

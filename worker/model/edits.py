@@ -79,16 +79,18 @@ def with_mounts(usual: list[dict[str, object]], edits: Edits) -> list[dict[str, 
     """Return the default mounts with the edits' mounts, which replace those at the same path."""
     if not edits.mounts:
         return usual
-    found = {str(mount["destination"]): mount for mount in usual}
+    by_target = {str(mount["destination"]): mount for mount in usual}
     for each in edits.mounts:
-        found.pop(each.container_path, None)
+        by_target.pop(each.container_path, None)
         mount: dict[str, object] = {
             "destination": each.container_path,
             "source": each.host_path,
             "options": list(each.options),
         }
-        found[each.container_path] = mount | ({"type": each.type} if each.type else {})
-    return sorted(found.values(), key=lambda mount: os.path.normpath(str(mount["destination"])).count("/"))
+        by_target[each.container_path] = mount | ({"type": each.type} if each.type else {})
+    return sorted(
+        by_target.values(), key=lambda mount: os.path.normpath(str(mount["destination"])).count("/")
+    )
 
 
 def add(edits: Edits, spec: dict[str, Any]) -> None:

@@ -36,14 +36,14 @@ class IdMap(msgspec.Struct, frozen=True):
 
     def outside(self, uid: int, gid: int) -> tuple[int, int]:
         """Map a container's user and group to the host's ids. Raises InvalidArgument if unmapped."""
-        found = _outside(self.uids, uid), _outside(self.gids, gid)
-        if found[0] is None or found[1] is None:
-            what, id, ranges = ("user", uid, self.uids) if found[0] is None else ("group", gid, self.gids)
+        ids = _outside(self.uids, uid), _outside(self.gids, gid)
+        if ids[0] is None or ids[1] is None:
+            what, id, ranges = ("user", uid, self.uids) if ids[0] is None else ("group", gid, self.gids)
             last = ranges[-1].inside + ranges[-1].size - 1
             raise InvalidArgument(
                 f"{what} {id} can't be in a container with a user namespace: it has ids up to {last}"
             )
-        return found[0], found[1]
+        return ids[0], ids[1]
 
     def inside(self, uid: int, gid: int) -> tuple[int, int]:
         """Map a user and group of the host to a container's ids."""
@@ -62,8 +62,8 @@ def _outside(ranges: Sequence[Range], id: int) -> int | None:
 
 
 def _inside(ranges: Sequence[Range], id: int) -> int:
-    found = (id - each.outside + each.inside for each in ranges if 0 <= id - each.outside < each.size)
-    return next(found, _NOBODY)
+    ids = (id - each.outside + each.inside for each in ranges if 0 <= id - each.outside < each.size)
+    return next(ids, _NOBODY)
 
 
 class Subordinate(msgspec.Struct, frozen=True):
@@ -76,15 +76,15 @@ class Subordinate(msgspec.Struct, frozen=True):
 
 def parse(text: str) -> list[Subordinate]:
     """Parse /etc/subuid or /etc/subgid, skipping invalid lines as the system's tools do."""
-    found = []
+    entries = []
     for line in text.splitlines():
         owner, *numbers = (part.strip() for part in line.partition("#")[0].split(":"))
         if not owner or len(numbers) != 2 or not all(each.isascii() and each.isdigit() for each in numbers):
             continue
         start, count = (int(each) for each in numbers)
         if count and start + count <= _END:
-            found.append(Subordinate(owner, start, count))
-    return found
+            entries.append(Subordinate(owner, start, count))
+    return entries
 
 
 def ranges(lines: Iterable[Subordinate], owners: Iterable[str]) -> tuple[Range, ...]:
@@ -94,14 +94,14 @@ def ranges(lines: Iterable[Subordinate], owners: Iterable[str]) -> tuple[Range, 
     own = list(dict.fromkeys((each.start, each.count) for each in lines if each.owner in owners))
     if not own:
         raise InvalidArgument(f"no range for {owners[0]}")
-    found: list[Range] = []
+    mapped: list[Range] = []
     for start, count in own:
         if start == 0:
             raise InvalidArgument(f"the range of {owners[0]} begins with 0, which is root of this machine")
-        if any(start < each.outside + each.size and each.outside < start + count for each in found):
+        if any(start < each.outside + each.size and each.outside < start + count for each in mapped):
             raise InvalidArgument(f"ranges of {owners[0]} overlap at {start}")
-        found.append(Range(sum(each.size for each in found), start, count))
-    return tuple(found)
+        mapped.append(Range(sum(each.size for each in mapped), start, count))
+    return tuple(mapped)
 
 
 def free_start(lines: Iterable[Subordinate], size: int = DEFAULT_RANGE_SIZE) -> int:

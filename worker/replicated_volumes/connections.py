@@ -70,8 +70,8 @@ class Connections:
         spec = self._network.specs().get(id)
         if spec is None or spec.mode is not Mode.PRIVATE:
             return {}
-        found = {each.network_id: each.address for each in spec.attachments}
-        return found if all(found.values()) else {}  # some are this node's to give
+        by_network = {each.network_id: each.address for each in spec.attachments}
+        return by_network if all(by_network.values()) else {}  # some are this node's to give
 
     async def hold(self, id: str) -> None:
         """Silence a container's sandbox until `let_go`, or for good."""

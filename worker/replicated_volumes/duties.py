@@ -29,10 +29,10 @@ def next_copy(every: int, took: int, failures: int) -> int:
     return max(left, MIN_PAUSE)
 
 
-def _newer(state: State, duty: Duty) -> bool:
+def _newer(state: State, order: Duty) -> bool:
     """Tell whether a removed volume's folder is of a later time than what the user has removed. The removal
     has a generation of its own, which a move that the managers don't know of has, too."""
-    return state.generation + (state.role == "present") > duty.generation
+    return state.generation + (state.role == "present") > order.generation
 
 
 class VolumeDuties:
@@ -56,17 +56,17 @@ class VolumeDuties:
                 names = [each.name for each in self._local.all()]
                 folders = await asyncio.to_thread(self._folders, names)
                 answer = await self._managers.ask("/duties", Ask(folders, tuple(names)), Duties)
-            for duty in [each for each in self._tasks if each not in answer.duties]:
-                self._cancel(duty)
-            for duty in answer.duties:
-                if duty not in self._tasks or (self._tasks[duty].done() and duty.removed):
-                    self._tasks[duty] = asyncio.create_task(self._keep(duty), name=f"volume {duty.volume}")
-                elif self._tasks[duty].done():
-                    self._tasks[duty].result()  # one that died of an error takes the daemon with it, loudly
+            for order in [each for each in self._tasks if each not in answer.duties]:
+                self._cancel(order)
+            for order in answer.duties:
+                if order not in self._tasks or (self._tasks[order].done() and order.removed):
+                    self._tasks[order] = asyncio.create_task(self._keep(order), name=f"volume {order.volume}")
+                elif self._tasks[order].done():
+                    self._tasks[order].result()  # one that died of an error takes the daemon with it, loudly
             return answer
 
-    def _cancel(self, duty: Duty) -> None:
-        self._ending.add(task := self._tasks.pop(duty))
+    def _cancel(self, order: Duty) -> None:
+        self._ending.add(task := self._tasks.pop(order))
         task.add_done_callback(self._ending.discard)
         task.cancel()
 
@@ -80,9 +80,9 @@ class VolumeDuties:
         """Promise a volume's owner not to take over for a time. Raises Conflict."""
         name = asked.volume
         state = self._local.contents(name).state if self._local.driver(name) == DRIVER else None
-        known = [duty for duty in self._tasks if duty.volume == name]
-        given_up = any(duty.lost_at or duty.owner != owner for duty in known)
-        latest = max((duty.generation for duty in known), default=0)
+        known = [order for order in self._tasks if order.volume == name]
+        given_up = any(order.lost_at or order.owner != owner for order in known)
+        latest = max((order.generation for order in known), default=0)
         if given_up or (
             state and (state.released or (state.role == "present" and state.generation >= latest))
         ):
@@ -103,19 +103,19 @@ class VolumeDuties:
                 await blocking(contents.discard, each.id)
         async with self._asking:
             # A copy that is still due would make the folder anew, and the managers would not know of it.
-            for duty in [each for each in self._tasks if each.volume == name and each.source]:
-                self._cancel(duty)
+            for order in [each for each in self._tasks if each.volume == name and each.source]:
+                self._cancel(order)
             await self._local.remove(name)
             await self._managers.ask("/gone", Named(name), Nothing)
 
     def _folders(self, names: list[str]) -> tuple[Folder, ...]:
-        found = []
+        folders = []
         for name in names:
             try:
                 volume, contents = self._local.store.get(name), self._local.contents(name)
                 if self._local.is_sync(name):
                     aside = self._local.mirrors.set_aside(name)
-                    found.append(Folder(name, False, volume.options, volume.labels, aside))
+                    folders.append(Folder(name, False, volume.options, volume.labels, aside))
                     continue
                 if not contents.is_open:
                     continue  # what it has set aside can't be seen, and stays listed
@@ -127,101 +127,101 @@ class VolumeDuties:
                     if role in ("present", "") and not contents.state.handed_over
                     else 0
                 )
-                found.append(Folder(name, present, volume.options, volume.labels, aside, blank, owned))
+                folders.append(Folder(name, present, volume.options, volume.labels, aside, blank, owned))
             except (ShoalError, OSError) as error:  # it is being removed
                 log.debug("a volume is not reported", extra={"volume": name, "reason": str(error)})
-        return tuple(found)
+        return tuple(folders)
 
-    async def _keep(self, duty: Duty) -> None:
+    async def _keep(self, order: Duty) -> None:
         """Fulfil a duty: a copy again and again, any other until that succeeds."""
         failures = 0
         while True:
             begun = self._clock.monotonic()
             try:
-                await self._fulfil(duty)
-                self._errors.pop(duty.volume, None)
-                if not duty.source:
+                await self._fulfil(order)
+                self._errors.pop(order.volume, None)
+                if not order.source:
                     return
                 failures = 0
             except (ShoalError, OSError) as error:
                 failures += 1
                 if failures > 1:  # a task that starts, or a new leader, breaks one copy off
-                    await self._tell(duty, str(error) or type(error).__name__)
-            await self._clock.sleep(next_copy(duty.every, self._clock.monotonic() - begun, failures))
+                    await self._tell(order, str(error) or type(error).__name__)
+            await self._clock.sleep(next_copy(order.every, self._clock.monotonic() - begun, failures))
 
-    async def _fulfil(self, duty: Duty) -> None:
-        name = duty.volume
+    async def _fulfil(self, order: Duty) -> None:
+        name = order.volume
         if self._local.is_sync(name):
             raise Conflict("this node still has a sync volume of that name")
-        if duty.lost_at:
+        if order.lost_at:
             state = self._local.contents(name).state if self._local.driver(name) == DRIVER else None
-            if state and state.role == "present" and state.generation > duty.generation:
+            if state and state.role == "present" and state.generation > order.generation:
                 async with self._local.lock(name):
-                    await self._taking.show_newer(name, duty.generation)
-            await self._release(duty)
+                    await self._taking.show_newer(name, order.generation)
+            await self._release(order)
             return
         async with self._local.lock(name):
             here = self._local.driver(name) == DRIVER
             if here:
                 await self._note_released(name, released=False)
-            if duty.source:
-                await self._renew(duty)
-            elif here and duty.owner:
-                await self._tidy(duty)
-            elif here and _newer(self._local.contents(name).state, duty):
+            if order.source:
+                await self._renew(order)
+            elif here and order.owner:
+                await self._tidy(order)
+            elif here and _newer(self._local.contents(name).state, order):
                 raise Conflict("this node's data is newer than any that the managers know")
-            elif duty.removed:
+            elif order.removed:
                 await self.remove(name)
 
-    async def _renew(self, duty: Duty) -> None:
+    async def _renew(self, order: Duty) -> None:
         wanted, source = (
-            Wanted(labels=duty.labels, plain=duty.plain),
-            Source(duty.source, duty.address, duty.generation),
+            Wanted(labels=order.labels, plain=order.plain),
+            Source(order.source, order.address, order.generation),
         )
-        moment = await self._taking.copy(duty.volume, wanted, source, "renew")
+        moment = await self._taking.copy(order.volume, wanted, source, "renew")
         async with self._asking:
             age = self._clock.monotonic() - moment
-            await self._managers.ask("/copied", Copied(duty.volume, duty.generation, age), Nothing)
-        await blocking(self._local.contents(duty.volume).discard_former_copies, duty.converted_from)
+            await self._managers.ask("/copied", Copied(order.volume, order.generation, age), Nothing)
+        await blocking(self._local.contents(order.volume).discard_former_copies, order.converted_from)
 
-    async def _tidy(self, duty: Duty) -> None:
+    async def _tidy(self, order: Duty) -> None:
         """Set aside what is overtaken; if the folder is not needed, remove all but that."""
-        await self._taking.make_way(duty.volume, duty.generation)
-        contents = self._local.contents(duty.volume)
-        if not duty.removed:
+        await self._taking.make_way(order.volume, order.generation)
+        contents = self._local.contents(order.volume)
+        if not order.removed:
             return
         if not contents.is_empty():  # an ended container may keep the folder for long
-            await self._managers.ask("/vacate", Named(duty.volume), Nothing)
+            await self._managers.ask("/vacate", Named(order.volume), Nothing)
             await blocking(contents.empty)
-        await blocking(contents.discard_former_copies, duty.converted_from)
+        await blocking(contents.discard_former_copies, order.converted_from)
         if not contents.set_aside():
-            await self.remove(duty.volume)
+            await self.remove(order.volume)
 
-    async def _release(self, duty: Duty) -> None:
+    async def _release(self, order: Duty) -> None:
         """Promise the owner nothing more, and tell the managers when all earlier promises have run out. Those
         of an earlier shoald are not known, so they may have been made just before this one started."""
-        name, now = duty.volume, self._clock.monotonic()
+        name, now = order.volume, self._clock.monotonic()
         if self._local.driver(name) != DRIVER:
             return
         await self._note_released(name, released=True)
-        promised = min(self._promised.get(name, 0), now + duty.leased)
-        await self._clock.sleep(max(promised, self._started + duty.leased) - self._clock.monotonic())
+        promised = min(self._promised.get(name, 0), now + order.leased)
+        await self._clock.sleep(max(promised, self._started + order.leased) - self._clock.monotonic())
         await self._local.open(name)  # a copy that can't be mounted takes nothing over
-        await self._managers.ask("/release", Release(name, duty.lost_at), Nothing)
+        await self._managers.ask("/release", Release(name, order.lost_at), Nothing)
 
     async def _note_released(self, name: str, *, released: bool) -> None:
         contents = self._local.contents(name)
         if contents.state.released != released:
             await blocking(contents.release, released=released)
 
-    async def _tell(self, duty: Duty, reason: str) -> None:
+    async def _tell(self, order: Duty, reason: str) -> None:
         """Log an error once, and tell the managers why there is no new copy."""
-        if self._errors.get(duty.volume) != reason:
-            self._errors[duty.volume] = reason
-            if duty.source:
-                log.warning("volume %s is not copied to this node: %s", duty.volume, reason)
+        if self._errors.get(order.volume) != reason:
+            self._errors[order.volume] = reason
+            if order.source:
+                log.warning("volume %s is not copied to this node: %s", order.volume, reason)
             else:  # as long as there is an ended container that had it
-                log.info("a folder stays for now", extra={"volume": duty.volume, "reason": reason})
-        if duty.source:
+                log.info("a folder stays for now", extra={"volume": order.volume, "reason": reason})
+        if order.source:
             with suppress(ShoalError):
-                await self._managers.ask("/failed", CopyError(duty.volume, reason), Nothing, patient=False)
+                await self._managers.ask("/failed", CopyError(order.volume, reason), Nothing, patient=False)

@@ -178,11 +178,11 @@ class LocalVolumes:
 
     def running(self, name: str) -> list[str]:
         """Return the ids of the containers that run on a volume, paused ones too."""
-        found = []
+        ids = []
         for id in sorted(self.store.users(name)):
             with suppress(NotFound):  # it is being made, or removed
-                found += [id] if self.runtime.get(id)[1].running else []
-        return found
+                ids += [id] if self.runtime.get(id)[1].running else []
+        return ids
 
     def writing(self, name: str) -> list[str]:
         """Return the ids of the running containers that may write to a volume."""
@@ -192,17 +192,17 @@ class LocalVolumes:
 
     def standalone(self, name: str) -> list[str]:
         """Return the ids of the containers with a volume that belong to no task."""
-        found = []
+        ids = []
         for id in sorted(self.store.users(name)):
             with suppress(NotFound):  # it is being made, or removed
-                found += [id] if self.runtime.get(id)[0].record else []
-        return found
+                ids += [id] if self.runtime.get(id)[0].record else []
+        return ids
 
     def groups(self, ids: Collection[str]) -> list[Path]:
         """Return the control groups by which these containers are frozen."""
-        found = []
+        paths = []
         for id in sorted(ids):
             with suppress(NotFound):
                 hierarchies, path = self.runtime.cgroup(id)
-                found.append(hierarchies.freezer(path))
-        return found
+                paths.append(hierarchies.freezer(path))
+        return paths

@@ -68,13 +68,13 @@ class PointInTimeViews:
         elif self._local.running(name) and await self.cheap(name, contents):
             async with self._turn(name), snapshot.place_for(contents.data) as place:
                 async with self._frozen(name):
-                    found = await self._stamps(contents, contents.data, since) if stamped else {}
+                    stamps_now = await self._stamps(contents, contents.data, since) if stamped else {}
                     await snapshot.make(contents.data, place)
-                yield PointInTime(place, found)
+                yield PointInTime(place, stamps_now)
         else:
             async with self._frozen(name) as writers:
-                found = await self._stamps(contents, contents.data, since) if stamped else {}
-                yield PointInTime(contents.data, found, writers)
+                stamps_now = await self._stamps(contents, contents.data, since) if stamped else {}
+                yield PointInTime(contents.data, stamps_now, writers)
 
     @asynccontextmanager
     async def at_leisure(self, name: str, contents: Contents) -> AsyncIterator[Path]:
@@ -193,10 +193,10 @@ class PointInTimeViews:
             ):
                 yield writers
         except TimeoutError as error:
-            cure = f"in a disk image they are not, see `shoal volume convert {name}`"
+            advice = f"in a disk image they are not, see `shoal volume convert {name}`"
             if self._local.store.get(name).path.is_mount():
-                cure = _BY_DUMP
-            raise CopyFailed(_too_long(seconds or freezer.MAX_FREEZE_SECONDS, cure)) from error
+                advice = _BY_DUMP
+            raise CopyFailed(_too_long(seconds or freezer.MAX_FREEZE_SECONDS, advice)) from error
         await writers.check()
         if self._local.starts[name] != starts:
             raise CopyFailed("a container began to use it while it was copied")
@@ -220,5 +220,5 @@ class PointInTimeViews:
         return await asyncio.to_thread(stamps.of, folder, since, contents.state.generation)
 
 
-def _too_long(seconds: float, cure: str) -> str:
-    return f"its containers would be frozen for more than {seconds:.0f} s: {cure}"
+def _too_long(seconds: float, advice: str) -> str:
+    return f"its containers would be frozen for more than {seconds:.0f} s: {advice}"

@@ -115,7 +115,7 @@ class CopyReceiver:
                 await link.say(order)
                 offer = await link.hear(Offer)
                 link.watch = minding_room(contents)
-                found = await (_receive if offer.snapshot else _rsync)(link, contents, offer)
+                received = await (_receive if offer.snapshot else _rsync)(link, contents, offer)
         finished = offer.whole and order.purpose != "prepare"
         if offer.snapshot:
             await blocking(contents.mark_whole, offer.snapshot)
@@ -123,7 +123,7 @@ class CopyReceiver:
                 await blocking(contents.adopt, offer.snapshot, state)
             await blocking(contents.keep_snapshots, (offer.snapshot,))
         else:
-            await blocking(contents.passed, found)
+            await blocking(contents.passed, received)
             if finished:
                 await blocking(contents.finish, state)
         return offer.whole
@@ -161,17 +161,17 @@ async def _receive(link: Link, contents: Contents, offer: Offer) -> Stamps:
 async def _rsync(link: Link, contents: Contents, offer: Offer) -> Stamps:
     encoded = b"".join([piece async for piece in _pieces(link)])
     try:
-        found = msgspec.msgpack.decode(encoded, type=Stamps)
+        received = msgspec.msgpack.decode(encoded, type=Stamps)
     except msgspec.DecodeError as error:
         raise CopyFailed(f"the other node's list of files can't be read: {error}") from error
-    target, like = await blocking(contents.begin, found)
+    target, like = await blocking(contents.begin, received)
     try:
         await rsync.take(link, target, like, changing=not offer.whole)
     except CopyFailed:
         link.check()
         raise
     await link.ended()
-    return found
+    return received
 
 
 async def _pieces(link: Link) -> AsyncIterator[bytes]:

@@ -209,13 +209,13 @@ class Storage:
 
     def set_aside(self) -> tuple[SetAside, ...]:
         """Return what was set aside, the oldest first."""
-        found = []
+        entries = []
         for data in self._root.glob(f"{ASIDE}/*/{DATA}"):
             try:
-                found.append(msgspec.json.decode(data.with_name("record.json").read_bytes(), type=SetAside))
+                entries.append(msgspec.json.decode(data.with_name("record.json").read_bytes(), type=SetAside))
             except (FileNotFoundError, *UNREADABLE):  # data without a record is still somebody's data
-                found.append(SetAside(id=data.parent.name, reason="found"))
-        return tuple(sorted(found, key=lambda each: (each.at, each.id)))
+                entries.append(SetAside(id=data.parent.name, reason="found"))
+        return tuple(sorted(entries, key=lambda each: (each.at, each.id)))
 
     def size(self) -> int:
         """Return the bytes that the content takes; in an image, with its snapshots."""

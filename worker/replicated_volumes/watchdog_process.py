@@ -75,17 +75,17 @@ def _written(path: str) -> int:
 
 def look(folder: str) -> bool:
     """Carry out the orders that are due, each time anew; tell whether there are any orders."""
-    found = False
+    acted = False
     with suppress(FileNotFoundError):
         for name in os.listdir(folder):
             if name.endswith(".order") and name != ROLL_CALL:
-                found = True
+                acted = True
                 with suppress(OSError, ValueError), open(os.path.join(folder, name)) as order:
                     action, deadline = order.readline().split()
                     if int(deadline) <= time.clock_gettime_ns(time.CLOCK_BOOTTIME):
                         for group in order.read().splitlines():
                             _act(action, group)
-    return found
+    return acted
 
 
 def _act(action: str, group: str) -> None:

@@ -22,12 +22,12 @@ class Writers:
 
     def _look(self) -> dict[str, tuple[int, bool]]:
         """Of each, when it started last, and whether it runs."""
-        found = {}
+        by_id = {}
         for id in sorted(self._store.users(self._name)):
             with suppress(NotFound):  # it is being made, or removed
                 state = self._runtime.get(id)[1]
-                found[id] = state.started_at, state.running and state.status is not ContainerStatus.PAUSED
-        return found
+                by_id[id] = state.started_at, state.running and state.status is not ContainerStatus.PAUSED
+        return by_id
 
     @property
     def running(self) -> list[str]:

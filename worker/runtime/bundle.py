@@ -212,14 +212,14 @@ def _namespaces(config: ContainerConfig, host: Host, user_namespace: Path | None
     kinds = ["pid", "ipc", "uts", "mount", "network"]
     if has_cgroup_namespace(config, unified=host.unified_cgroups):
         kinds.append("cgroup")
-    found = []
+    namespaces = []
     for kind in kinds:
         path = paths.get(kind, "")
         if path != "host":
-            found.append({"type": kind, "path": path} if path else {"type": kind})
+            namespaces.append({"type": kind, "path": path} if path else {"type": kind})
     if user_namespace is not None:
-        found.append({"type": "user", "path": str(user_namespace)})
-    return found
+        namespaces.append({"type": "user", "path": str(user_namespace)})
+    return namespaces
 
 
 def masked_paths(config: ContainerConfig) -> Sequence[str]:
@@ -239,9 +239,9 @@ def readonly_paths(config: ContainerConfig) -> Sequence[str]:
 def changed_resources(config: ContainerConfig, before: ResourceLimits, host: Host) -> bytes:
     """Return the limits for the OCI runtime's `update`. Those that only `before` has are left out, and are
     lifted by `limits.lift`."""
-    found = _resources(config, host)
-    del found["devices"]
-    return msgspec.json.encode(found)
+    resources = _resources(config, host)
+    del resources["devices"]
+    return msgspec.json.encode(resources)
 
 
 def _rlimits(config: ContainerConfig, host: Host) -> list[dict[str, object]]:
@@ -281,7 +281,7 @@ def _oom_score_adj(config: ContainerConfig, host: Host) -> int:
 
 def _resources(config: ContainerConfig, host: Host) -> dict[str, Any]:
     wanted = config.resources
-    found: dict[str, Any] = {"devices": devices.rules(config, _DEVICES)}
+    resources: dict[str, Any] = {"devices": devices.rules(config, _DEVICES)}
     memory: dict[str, int] = {}
     if wanted.memory:
         memory["limit"] = wanted.memory
@@ -294,7 +294,7 @@ def _resources(config: ContainerConfig, host: Host) -> dict[str, Any]:
     if wanted.oom_kill_disable and not host.unified_cgroups:
         memory["disableOOMKiller"] = True
     if memory:
-        found["memory"] = memory
+        resources["memory"] = memory
     cpu: dict[str, object] = {}
     if wanted.nano_cpus:
         cpu |= {"quota": wanted.nano_cpus * CPU_PERIOD // 1_000_000_000, "period": CPU_PERIOD}
@@ -309,12 +309,12 @@ def _resources(config: ContainerConfig, host: Host) -> dict[str, Any]:
     if wanted.cpuset_mems:
         cpu["mems"] = wanted.cpuset_mems
     if cpu:
-        found["cpu"] = cpu
+        resources["cpu"] = cpu
     if wanted.blkio_weight:
-        found["blockIO"] = {"weight": wanted.blkio_weight}
+        resources["blockIO"] = {"weight": wanted.blkio_weight}
     if wanted.pids > 0:
-        found["pids"] = {"limit": wanted.pids}
-    return found
+        resources["pids"] = {"limit": wanted.pids}
+    return resources
 
 
 def _sysctls(config: ContainerConfig) -> dict[str, str]:
@@ -336,7 +336,7 @@ def _mounts(config: ContainerConfig, host: Host, sources: Sources) -> list[dict[
     quiet = ("nosuid", "noexec", "nodev")
     kernel = ("rw",) if config.privileged else ("ro",)
     writable = config.privileged if config.writable_cgroups is None else config.writable_cgroups
-    found = [
+    mounts = [
         mount("/proc", "proc", *quiet),
         mount("/dev", "tmpfs", "nosuid", "strictatime", "mode=755", "size=65536k"),
         mount("/dev/pts", "devpts", "nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
@@ -348,10 +348,10 @@ def _mounts(config: ContainerConfig, host: Host, sources: Sources) -> list[dict[
         else mount(_SHM, "tmpfs", *quiet, "mode=1777", f"size={config.shm_size}", source="shm"),
     ]
     if not config.has_shm:
-        found = [entry for entry in found if entry["destination"] != _SHM]
-    found = edits.with_mounts(found, config.edits)
+        mounts = [entry for entry in mounts if entry["destination"] != _SHM]
+    mounts = edits.with_mounts(mounts, config.edits)
     wanted = {point.target.rstrip("/") or "/" for point in config.mounts}
-    found = [entry for entry in found if entry["destination"] not in wanted]
+    mounts = [entry for entry in mounts if entry["destination"] not in wanted]
     ours = []
     for target, path in (
         ("/etc/resolv.conf", sources.resolv_conf),
@@ -362,14 +362,14 @@ def _mounts(config: ContainerConfig, host: Host, sources: Sources) -> list[dict[
             ours.append(mount(target, "bind", "bind", "rprivate", source=str(path)))
     # Parents before what is mounted inside them: a volume on /etc has its hosts file, too.
     ours += [_mount_point(point) for point in config.mounts]
-    found += sorted(ours, key=lambda item: str(item["destination"]).rstrip("/").count("/"))
+    mounts += sorted(ours, key=lambda item: str(item["destination"]).rstrip("/").count("/"))
     for index, file in enumerate(config.files):
-        found.append(
+        mounts.append(
             mount(file.target, "bind", "bind", "ro", "rprivate", source=str(sources.files / str(index)))
         )
     if config.init and host.init is not None:
-        found.append(mount(INIT_TARGET, "bind", "bind", "ro", "rprivate", source=str(host.init)))
-    return found
+        mounts.append(mount(INIT_TARGET, "bind", "bind", "ro", "rprivate", source=str(host.init)))
+    return mounts
 
 
 def _message_queues(config: ContainerConfig, usual: dict[str, object]) -> list[dict[str, object]]:

@@ -233,11 +233,11 @@ def interrupted_config(paths: ContainerPaths) -> ContainerConfig | None:
     """Return, and delete, the config that a killed daemon was about to store; the caller handles it."""
     path = _new(paths.home / CONFIG)
     try:
-        found = decode_config(path.read_bytes())
+        config = decode_config(path.read_bytes())
     except (FileNotFoundError, *UNREADABLE):
-        found = None
+        config = None
     path.unlink(missing_ok=True)
-    return found
+    return config
 
 
 def note_config(paths: ContainerPaths, config: ContainerConfig) -> None:

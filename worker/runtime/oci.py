@@ -89,10 +89,10 @@ class OCIRuntime(Execs):
         programs = Programs(
             find(conmon) or find_program(conmon), self.defaults.program(""), layout.run / "oci"
         )
-        found = cgroups or detect()
+        detected = cgroups or detect()
         parent = "/" + cgroup_parent.strip("/")
-        host = launch.inspect_host(found, open_files, init)
-        super().__init__(layout, Launcher(layout, programs, host, found, parent), clock)
+        host = launch.inspect_host(detected, open_files, init)
+        super().__init__(layout, Launcher(layout, programs, host, detected, parent), clock)
         self._pool = thread_pool(workers)
         self._recording = Recorder(layout, self._table, self._launcher, self._pool)
         self._mounting = ThreadPoolExecutor(_MOUNTING, "mount")
@@ -135,12 +135,14 @@ class OCIRuntime(Execs):
 
     def _prepare_cgroup(self) -> Controllers:
         try:
-            found = self._launcher.cgroups.prepare(self._launcher.cgroup_parent)
+            controllers = self._launcher.cgroups.prepare(self._launcher.cgroup_parent)
         except OSError as error:
-            found = Controllers(frozenset(), dict.fromkeys(LIMITS, f"control groups can't be made: {error}"))
-        for name, reason in found.refused.items():
+            controllers = Controllers(
+                frozenset(), dict.fromkeys(LIMITS, f"control groups can't be made: {error}")
+            )
+        for name, reason in controllers.refused.items():
             log.warning("containers can't have %s limits: %s", name, reason)
-        return found
+        return controllers
 
     async def _adopt(self, config: ContainerConfig, state: ContainerState | None) -> None:
         if state is None:

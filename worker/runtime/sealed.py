@@ -26,10 +26,10 @@ def runnable(program: str) -> str:
     if os.path.basename(program) != _NAME or selinux.supported():
         return program
     try:
-        found = os.stat(program)
+        status = os.stat(program)
     except OSError:
         return program  # its start will say so
-    copy = _copy(program, (found.st_dev, found.st_ino, found.st_size, found.st_ctime_ns))
+    copy = _copy(program, (status.st_dev, status.st_ino, status.st_size, status.st_ctime_ns))
     return program if copy is None else f"/proc/{os.getpid()}/fd/{copy}"
 
 

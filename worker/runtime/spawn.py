@@ -183,7 +183,7 @@ def start_exit_code(message: str) -> int:
     message = message.lower()
     if "executable file" in message or "no such file or directory" in message:
         return 127
-    if any(words in message for words in ("permission denied", "is a directory", "open executable")):
+    if any(phrase in message for phrase in ("permission denied", "is a directory", "open executable")):
         return 126
     return 128
 

@@ -28,10 +28,10 @@ def _records(text: str, fields: int) -> Iterator[list[str]]:
 def _number(text: str) -> int | None:
     if not text.isascii() or not text.isdigit():
         return None
-    found = whole(text, _MAX_ID)
-    if found is None:
+    number = whole(text, _MAX_ID)
+    if number is None:
         raise InvalidArgument(f"user and group ids must be in range 0-{_MAX_ID}: {text}")
-    return found
+    return number
 
 
 def resolve_user(user: str, groups: Sequence[str], passwd: str, group: str) -> User:

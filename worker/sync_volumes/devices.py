@@ -95,11 +95,11 @@ class Files:
     def fill_holes(self) -> None:
         """Reserve again what a discard has given back to the node's disk, as far as that has room."""
         with suppress(OSError):
-            found = self.data.stat()
-            if found.st_blocks * _SECTOR < found.st_size:
+            status = self.data.stat()
+            if status.st_blocks * _SECTOR < status.st_size:
                 with self.data.open("r+b", buffering=0) as file:
                     # posix_fallocate may fall back to writing zeros, which would race with the device.
-                    span = ctypes.c_int64(0), ctypes.c_int64(found.st_size)
+                    span = ctypes.c_int64(0), ctypes.c_int64(status.st_size)
                     check(libc.fallocate64(file.fileno(), 0, *span), "fallocate")
 
     def set_aside(self, record: SetAside) -> None:
@@ -111,9 +111,9 @@ class Files:
         place.mkdir(mode=0o700, parents=True, exist_ok=True)
         if (place / DATA).exists():
             raise FileExistsError(f"{place / DATA} exists, and is not overwritten")
-        found = self.data.stat()
+        status = self.data.stat()
         record = msgspec.structs.replace(
-            record, size=found.st_size, modified=found.st_mtime_ns, incomplete=self._inconsistent()
+            record, size=status.st_size, modified=status.st_mtime_ns, incomplete=self._inconsistent()
         )
         write_durably(place / _RECORD, msgspec.json.encode(record))
         self.data.rename(place / DATA)
@@ -132,13 +132,13 @@ class Files:
 
     def asides(self) -> tuple[SetAside, ...]:
         """Return what was set aside, the oldest first."""
-        found = []
+        entries = []
         for data in self.folder.glob(f"{ASIDE}/*/{DATA}"):
             try:
-                found.append(msgspec.json.decode(data.with_name(_RECORD).read_bytes(), type=SetAside))
+                entries.append(msgspec.json.decode(data.with_name(_RECORD).read_bytes(), type=SetAside))
             except (FileNotFoundError, *UNREADABLE):  # data without a record is still somebody's data
-                found.append(SetAside(id=data.parent.name, reason="found"))
-        return tuple(sorted(found, key=lambda each: (each.at, each.id)))
+                entries.append(SetAside(id=data.parent.name, reason="found"))
+        return tuple(sorted(entries, key=lambda each: (each.at, each.id)))
 
     def remove(self) -> None:
         """Delete the copy. What was set aside stays."""

@@ -187,10 +187,10 @@ class Drbd:
 
         Half a copy will do only for an `unformatted` volume, which nobody has written to.
         """
-        found = (await self._state()).disk if force else "unknown"
-        if found == "inconsistent" and not unformatted:
+        disk = (await self._state()).disk if force else "unknown"
+        if disk == "inconsistent" and not unformatted:
             raise DrbdFailed("this copy is inconsistent: a resync has not ended, or its disk has failed")
-        if found == "consistent":
+        if disk == "consistent":
             await self._outdate_peer()
         await setup("primary", self._minor, *(("--force",) if force else ()))
 

@@ -28,15 +28,15 @@ def size_for(folder: Path) -> int:
     below = [os.fspath(folder)]
     while below:
         for entry in list(os.scandir(below.pop())):
-            found = entry.stat(follow_symlinks=False)
-            own = -(-found.st_blocks * 512 // _BLOCK)
+            status = entry.stat(follow_symlinks=False)
+            own = -(-status.st_blocks * 512 // _BLOCK)
             if entry.is_dir(follow_symlinks=False):
                 below.append(entry.path)
                 own = max(own, 1)
-            elif found.st_nlink > 1:
-                if found.st_ino in linked:
+            elif status.st_nlink > 1:
+                if status.st_ino in linked:
                     continue
-                linked.add(found.st_ino)
+                linked.add(status.st_ino)
             blocks, inodes = blocks + own, inodes + 1
     for_inodes = (inodes + _OWN_INODES) * _BYTES_PER_INODE
     # ext4 leaves out a last block group that is too small for its own tables, and so that group's inodes.

@@ -26,8 +26,8 @@ def incomplete(image: Path) -> bool:
 
 def packed(home: Path, id: str) -> Path | None:
     """Return the image of set-aside data that is not unpacked; None if there is no such."""
-    found = (each for each in images(home) if each.parent.name == id)
-    return next((each for each in found if not each.with_name(DATA).exists()), None)
+    matching = (each for each in images(home) if each.parent.name == id)
+    return next((each for each in matching if not each.with_name(DATA).exists()), None)
 
 
 def discard(image: Path) -> None:

@@ -53,13 +53,13 @@ def write(path: Path, record: bytes) -> None:
 
 
 def _newest(content: bytes) -> _Slot | None:
-    found = []
+    slots = []
     for start in (0, SLOT):
         with suppress(*UNREADABLE):
             slot = msgspec.json.decode(content[start : start + SLOT], type=_Slot)
             if slot.checksum == _checksum(slot.count, bytes(slot.record)):
-                found.append(slot)
-    return max(found, key=lambda slot: slot.count, default=None)
+                slots.append(slot)
+    return max(slots, key=lambda slot: slot.count, default=None)
 
 
 def _checksum(count: int, record: bytes) -> int:

@@ -94,9 +94,11 @@ def by_resource(events: str) -> dict[str, str]:
 def parse(events: str) -> Observed:
     """Read one resource's lines of `drbdsetup events2 --now --statistics`. Unknown words promise nothing."""
     objects: dict[str, dict[str, str]] = {}
-    for words in map(str.split, events.splitlines()):
-        if len(words) > 2 and words[0] == "exists":
-            objects[words[1]] = {key: value for key, _, value in (word.partition(":") for word in words[2:])}
+    for tokens in map(str.split, events.splitlines()):
+        if len(tokens) > 2 and tokens[0] == "exists":
+            objects[tokens[1]] = {
+                key: value for key, _, value in (word.partition(":") for word in tokens[2:])
+            }
     if "resource" not in objects:
         return Observed(disk="unknown")
     resource, link, device, peer = (
@@ -122,8 +124,8 @@ def parse(events: str) -> Observed:
 
 def parse_ends(shown: str) -> tuple[Endpoint, Endpoint] | None:
     """Read this node's and its peer's endpoints from the output of `drbdsetup show RESOURCE`."""
-    found = {side: (address, int(port)) for side, address, port in _ADDRESS.findall(shown)}
-    return (found["this"], found["remote"]) if len(found) == 2 else None
+    by_side = {side: (address, int(port)) for side, address, port in _ADDRESS.findall(shown)}
+    return (by_side["this"], by_side["remote"]) if len(by_side) == 2 else None
 
 
 def parse_loops(shown: str) -> list[str]:

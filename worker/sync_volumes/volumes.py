@@ -129,8 +129,8 @@ class SyncVolumes:
     def set_aside(self, name: str) -> tuple[SetAside, ...]:
         """Return what this node has set aside of a volume, unpacked or not. This blocks."""
         contents = self._local.contents(name)
-        found = {each.id: each for each in (*Files(contents.data.parent).asides(), *contents.set_aside())}
-        return tuple(found[id] for id in sorted(found))
+        by_id = {each.id: each for each in (*Files(contents.data.parent).asides(), *contents.set_aside())}
+        return tuple(by_id[id] for id in sorted(by_id))
 
     async def remove(self, name: str) -> None:
         """Stop a volume's device and delete its files, for a user. Raises ShoalError, OSError."""

@@ -104,8 +104,8 @@ async def _end(session: Session) -> None:
 def _session_id(session: Session) -> int:
     """Return the session that the OCI runtime has made for a command, which need not lead it; or 0."""
     with suppress(ProcessLookupError):
-        if (pid := session.pid) and (found := os.getsid(pid)) != os.getsid(0):
-            return found
+        if (pid := session.pid) and (sid := os.getsid(pid)) != os.getsid(0):
+            return sid
     return 0
 
 

@@ -19,13 +19,13 @@ def with_content(volumes: Iterable[Volume], known: Mapping[str, int]) -> dict[st
     A volume that is `known` from the last call stays until it is removed, so that one that is emptied now
     and then causes no writes. Reads directories: call it in a thread.
     """
-    found: dict[str, int] = {}
+    sizes: dict[str, int] = {}
     for volume in _in_folders(volumes):
         if known.get(volume.name) == volume.created_at or _holds_anything(volume.path):
-            found[volume.name] = volume.created_at
-        if len(found) == MAX_REPORTED:
+            sizes[volume.name] = volume.created_at
+        if len(sizes) == MAX_REPORTED:
             break
-    return found
+    return sizes
 
 
 def without_content(volumes: Iterable[Volume], filled: Mapping[str, int]) -> dict[str, int]:

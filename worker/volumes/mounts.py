@@ -30,30 +30,30 @@ def resolve_mounts(
     mounts name, by the names that they use; `owner` has the host's directories that must be made.
     """
     try:
-        found = [
+        points = [
             _image(mount, images or {})
             if mount.type == "image"
             else _resolve(container, mount, volumes, owner)
             for mount in mounts
         ]
-        taken = {_normal(point.target) for point in found}
+        taken = {_normal(point.target) for point in points}
         for target in sorted(set(image_volumes)):
             if _normal(target) not in taken:
-                found.append(_resolve(container, Mount(type="volume", target=target), volumes, owner))
+                points.append(_resolve(container, Mount(type="volume", target=target), volumes, owner))
     except BaseException:
         volumes.release(container, remove_own=True)
         raise
-    return tuple(found)
+    return tuple(points)
 
 
 def anonymous_targets(points: Iterable[MountPoint], volumes: VolumeStore) -> tuple[str, ...]:
     """Return the paths at which a container has anonymous volumes."""
-    found = []
+    targets = []
     for point in points:
         with suppress(NotFound):
             if point.volume_name and volumes.get(point.volume_name).anonymous:
-                found.append(point.target)
-    return tuple(found)
+                targets.append(point.target)
+    return tuple(targets)
 
 
 def _normal(target: str) -> str:

@@ -424,9 +424,9 @@ def _check_vacant(home: Path) -> None:
         raise Conflict(f"create {home.name}: {home} is a link to {os.readlink(home)}, which does not exist")
     if not home.is_dir() or (home / "_data").is_dir():
         return
-    if found := set(os.listdir(home)) - _BOOKKEEPING - {"lost+found"}:
+    if strays := set(os.listdir(home)) - _BOOKKEEPING - {"lost+found"}:
         raise Conflict(
-            f"create {home.name}: {home} has {min(found)!r}, but no folder _data: "
+            f"create {home.name}: {home} has {min(strays)!r}, but no folder _data: "
             "put _data back, or move the whole folder away"
         )
 

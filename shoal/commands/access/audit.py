@@ -41,11 +41,13 @@ def audit(
     session: Session, form: str, filters: tuple[str, ...], since: str | None, until: str | None, tail: int
 ) -> None:
     """Show the audit log: who changed what in the cluster, the latest change last."""
-    found = session.engine.get(
+    records = session.engine.get(
         "/shoal/audit", filters=filters_of(filters) or None, since=since, until=until, limit=tail
     )
-    show_list(form, _COLUMNS, [_row(each) for each in found], found)
+    show_list(form, _COLUMNS, [_row(each) for each in records], records)
 
 
-def _row(found: Json) -> Record:
-    return Record({**found, "Time": found["Time"][:19] + "Z", "Differences": "; ".join(found["Differences"])})
+def _row(record: Json) -> Record:
+    return Record(
+        {**record, "Time": record["Time"][:19] + "Z", "Differences": "; ".join(record["Differences"])}
+    )

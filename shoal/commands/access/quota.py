@@ -55,9 +55,9 @@ _COLUMNS = Columns(_HEADINGS, "\t".join(f"{{{{.{name}}}}}" for name in _HEADINGS
 
 
 def _number(text: str) -> int:
-    if (found := whole(text)) is None:
+    if (number := whole(text)) is None:
         raise InvalidArgument(f"{text!r} is no whole number: write for example 20, or none")
-    return found
+    return number
 
 
 def _flag(name: str, help: str, kind: str = "number", read: Callable[[str], int] = _number) -> Option:
@@ -96,9 +96,9 @@ def set_quota(session: Session, /, stack: str, **flags: int | None) -> None:
         "Priority": max(0, given["priority"] if "priority" in given else known.get("Priority", 0)),
         "DefaultLimits": known.get("DefaultLimits", {}) | defaults,
     }
-    found = session.engine.post(f"/shoal/quotas/{stack}", wanted)
+    stored = session.engine.post(f"/shoal/quotas/{stack}", wanted)
     click.echo(stack)
-    _warn(found)
+    _warn(stored)
 
 
 @quota.command(name="ls")
@@ -106,9 +106,9 @@ def set_quota(session: Session, /, stack: str, **flags: int | None) -> None:
 @pass_session
 def list_quotas(session: Session, form: str) -> None:
     """List quotas, with each stack's usage and limits."""
-    found = session.engine.get("/shoal/quotas")
-    show_list(form, _COLUMNS, [_row(each) for each in found], found)
-    for each in found:
+    quotas = session.engine.get("/shoal/quotas")
+    show_list(form, _COLUMNS, [_row(each) for each in quotas], quotas)
+    for each in quotas:
         _warn(each)
 
 
@@ -120,22 +120,22 @@ def remove(session: Session, stacks: tuple[str, ...]) -> None:
     remove_each(stacks, lambda stack: session.engine.delete(f"/shoal/quotas/{stack}"))
 
 
-def _share(found: Json, measure: Measure) -> str:
-    used, bound = measure.text(found["Used"][measure.key]), found["Bounds"].get(measure.key)
+def _share(quota: Json, measure: Measure) -> str:
+    used, bound = measure.text(quota["Used"][measure.key]), quota["Bounds"].get(measure.key)
     return used if bound is None else f"{used}/{measure.text(bound)}"
 
 
-def _row(found: Json) -> Record:
-    limits = found["DefaultLimits"]
+def _row(quota: Json) -> Record:
+    limits = quota["DefaultLimits"]
     kinds = (("cpu", "NanoCPUs", cpus_text), ("memory", "MemoryBytes", size_text), ("pids", "Pids", str))
     defaults = ",".join(f"{name}={text(limits[key])}" for name, key, text in kinds if limits[key])
-    cells = (found["Stack"], *(_share(found, each) for each in MEASURES), str(found["Priority"]), defaults)
+    cells = (quota["Stack"], *(_share(quota, each) for each in MEASURES), str(quota["Priority"]), defaults)
     return Record(dict(zip(_HEADINGS, cells, strict=True)))
 
 
-def _warn(found: Json) -> None:
-    used, bounds = found["Used"], found["Bounds"]
+def _warn(quota: Json) -> None:
+    used, bounds = quota["Used"], quota["Bounds"]
     over = [each for each in MEASURES if each.key in bounds and used[each.key] > bounds[each.key]]
     if over:
-        shares = ", ".join(f"{each.noun} {_share(found, each)}" for each in over)
-        say(f"stack {found['Stack']} is over its quota ({shares}): what runs goes on, and it gets no more")
+        shares = ", ".join(f"{each.noun} {_share(quota, each)}" for each in over)
+        say(f"stack {quota['Stack']} is over its quota ({shares}): what runs goes on, and it gets no more")

@@ -49,14 +49,14 @@ _expires = click.option(
 )
 
 
-def _row(found: Json) -> Record:
-    stacks, token = ", ".join(found["Stacks"]) or "all", "yes" if found["Token"] else "no"
-    now, used = time.time_ns(), found.get("LastUsedAt")
-    expires = _expiry(found.get("ExpiresAt"), now) if found["Token"] else ""
+def _row(user: Json) -> Record:
+    stacks, token = ", ".join(user["Stacks"]) or "all", "yes" if user["Token"] else "no"
+    now, used = time.time_ns(), user.get("LastUsedAt")
+    expires = _expiry(user.get("ExpiresAt"), now) if user["Token"] else ""
     last_used = f"{in_words(now - parse_timestamp(used))} ago" if used else ""
-    allow = ",".join(RIGHTS if found["Role"] == UserRole.ADMIN.word else found.get("Allow", ()))
+    allow = ",".join(RIGHTS if user["Role"] == UserRole.ADMIN.word else user.get("Allow", ()))
     shown = {"Stacks": stacks, "Allow": allow, "Token": token, "Expires": expires, "LastUsed": last_used}
-    return Record({**found, **shown})
+    return Record({**user, **shown})
 
 
 def _expiry(at: str | None, now: int) -> str:
@@ -75,8 +75,8 @@ def _rights(session: Session, allow: tuple[str, ...]) -> Json:
     """Return the field for `--allow`. Raises InvalidArgument; Unavailable if a manager would pass over it."""
     if not allow:
         return {}
-    words = [word for each in allow for word in each.replace(",", " ").split()]
-    rights = () if [word.lower() for word in words] == ["none"] else rights_named(words)
+    names = [word for each in allow for word in each.replace(",", " ").split()]
+    rights = () if [word.lower() for word in names] == ["none"] else rights_named(names)
     if rights and (older := session.engine.get("/shoal/cluster/format")["OlderManagers"]):
         raise Unavailable(
             f"manager {', '.join(older)} is an older Shoal and knows no rights: upgrade it first"
@@ -138,8 +138,8 @@ def create(
 @pass_session
 def list_users(session: Session, form: str) -> None:
     """List users."""
-    found = session.engine.get("/shoal/users")
-    show_list(form, _COLUMNS, [_row(each) for each in found], found)
+    users = session.engine.get("/shoal/users")
+    show_list(form, _COLUMNS, [_row(each) for each in users], users)
 
 
 @user.command()

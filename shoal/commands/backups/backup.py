@@ -74,8 +74,8 @@ def setup(session: Session, /, repository: str | None, **given: Any) -> None:
 @pass_session
 def status(session: Session, form: str) -> None:
     """Show the settings, and the results of the last backup and check."""
-    found = session.engine.get("/shoal/backup")
-    print_json(found) if form == "json" else _show(found)
+    state = session.engine.get("/shoal/backup")
+    print_json(state) if form == "json" else _show(state)
 
 
 @backup.command()
@@ -120,11 +120,11 @@ def list_backups(
     session: Session, /, id: str | None, repository: str | None, form: str, **files: Any
 ) -> None:
     """List the backups, newest first, or the parts of one."""
-    found = _slowly(session, "/shoal/backup/list", {"Store": store_request(repository, **files)})
+    listing = _slowly(session, "/shoal/backup/list", {"Store": store_request(repository, **files)})
     if id is None:
-        show_list(form, _BACKUPS, [_row(each) for each in found], found)
+        show_list(form, _BACKUPS, [_row(each) for each in listing], listing)
         return
-    if (one_backup := next((each for each in found if each["ID"] == id), None)) is None:
+    if (one_backup := next((each for each in listing if each["ID"] == id), None)) is None:
         raise NotFound(f"the repository has no backup {id}: `shoal backup ls` lists them")
     parts = one_backup["Parts"]
     rows = [Record(part | {"Size": size(part["Size"]), "Snapshot": part["Snapshot"][:8]}) for part in parts]
@@ -176,28 +176,28 @@ def _wait(session: Session, id: str, last: str) -> Json:
     while True:
         time.sleep(_POLL_SECONDS)
         try:
-            found = session.engine.get("/shoal/backup")
+            state = session.engine.get("/shoal/backup")
         except EngineError as error:
             if error.status != Unavailable.status or time.monotonic() - answered > _ELECTION_SECONDS:
                 raise
             continue
         answered = time.monotonic()
-        if not any(run and run["ID"] == id for run in (found["Running"], *found["Waiting"])):
-            if not found[last]:
+        if not any(run and run["ID"] == id for run in (state["Running"], *state["Waiting"])):
+            if not state[last]:
                 raise Unavailable("the repository was changed meanwhile: try again")
-            return dict(found[last])
+            return dict(state[last])
 
 
-def _row(found: Json) -> Record:
-    kinds = [part["Kind"] for part in found["Parts"]]
+def _row(entry: Json) -> Record:
+    kinds = [part["Kind"] for part in entry["Parts"]]
     cells = (
-        found["ID"],
-        _time(found["Time"]),
-        found["ClusterID"][:12],
+        entry["ID"],
+        _time(entry["Time"]),
+        entry["ClusterID"][:12],
         str(sum(kind not in ("state", "image", "dump") for kind in kinds)),
         str(kinds.count("image")),
-        size(sum(part["Size"] for part in found["Parts"])),
-        backup_status(found),
+        size(sum(part["Size"] for part in entry["Parts"])),
+        backup_status(entry),
     )
     return Record(dict(zip(_BACKUPS.headings, cells, strict=True)))
 
@@ -211,23 +211,23 @@ def _time(text: str) -> str:
     return f"{text[:19].replace('T', ' ')} UTC"
 
 
-def _show(found: Json) -> None:
+def _show(entry: Json) -> None:
     def schedule(times: str, following: str | None) -> str:
-        return f"{times} ({found['Timezone']}), " + (f"next at {_time(following)}" if following else "paused")
+        return f"{times} ({entry['Timezone']}), " + (f"next at {_time(following)}" if following else "paused")
 
     lines = [
-        ("Repository", found["Repository"] + (f" on {found['Node']}" if found["Node"] else "")),
-        ("Backups", schedule(found["Schedule"], found["NextBackupAt"])),
-        ("Checks", schedule(found["CheckSchedule"], found["NextCheckAt"])),
-        ("Keep", ", ".join(f"{name.lower()} {count}" for name, count in found["Keep"].items())),
+        ("Repository", entry["Repository"] + (f" on {entry['Node']}" if entry["Node"] else "")),
+        ("Backups", schedule(entry["Schedule"], entry["NextBackupAt"])),
+        ("Checks", schedule(entry["CheckSchedule"], entry["NextCheckAt"])),
+        ("Keep", ", ".join(f"{name.lower()} {count}" for name, count in entry["Keep"].items())),
     ]
-    if damage := found.get("Damage"):
+    if damage := entry.get("Damage"):
         lines.append(("Damaged", f"{damage}. New backups may be damaged too, and none expires."))
-    if run := found["Running"]:
+    if run := entry["Running"]:
         lines.append(
             ("Running", f"{run['Kind']} on {run['Node']}, begun {ago(parse_time(run['StartedAt']))}")
         )
-    for name, run in (("Last backup", found["LastBackup"]), ("Last check", found["LastCheck"])):
+    for name, run in (("Last backup", entry["LastBackup"]), ("Last check", entry["LastCheck"])):
         if run:
             outcome = (
                 f"failed: {run['Error']}" if run["Error"] else "with errors" if run["Warnings"] else "ok"

@@ -117,15 +117,15 @@ def resume(session: Session, /, detach: bool, **given: Any) -> None:
 @pass_session
 def status(session: Session) -> None:
     """Show the steps of an unfinished restore."""
-    if (found := session.engine.get(_PATH)) is None:
+    if (current := session.engine.get(_PATH)) is None:
         print_line("No restore is under way.")
         return
-    print_line(f"Restoring {found['Subject']} from backup {found['Backup']}.")
-    rows = [[s["Kind"], s["Name"], s["Node"], "done" if s["Done"] else "pending"] for s in found["Steps"]]
+    print_line(f"Restoring {current['Subject']} from backup {current['Backup']}.")
+    rows = [[s["Kind"], s["Name"], s["Node"], "done" if s["Done"] else "pending"] for s in current["Steps"]]
     table(["STEP", "NAME", "FROM NODE", "STATE"], rows)
-    print_line(f"Waiting services: {', '.join(found['WaitingServices']) or 'none'}")
-    if found["StoppedBecause"]:
-        print_line(f"Stopped: {found['StoppedBecause']}")
+    print_line(f"Waiting services: {', '.join(current['WaitingServices']) or 'none'}")
+    if current["StoppedBecause"]:
+        print_line(f"Stopped: {current['StoppedBecause']}")
 
 
 @restore.command()

@@ -57,10 +57,10 @@ def read_passphrase(file: Path | None, confirm: bool) -> str:
         return given
     if not sys.stdin.isatty():
         raise InvalidArgument(f"there is no passphrase: use --passphrase-file or the variable {PASSPHRASE}")
-    found = getpass.getpass("Passphrase of the backup: ")
-    if confirm and getpass.getpass("Once more: ") != found:
+    passphrase = getpass.getpass("Passphrase of the backup: ")
+    if confirm and getpass.getpass("Once more: ") != passphrase:
         raise InvalidArgument("the two passphrases differ")
-    return found
+    return passphrase
 
 
 def _variables(file: Path | None) -> dict[str, str]:
@@ -68,5 +68,5 @@ def _variables(file: Path | None) -> dict[str, str]:
     if file is None:
         return {}
     lines = (line.strip().removeprefix("export ") for line in text_file.read(file).splitlines())
-    found = env_file.parse("\n".join(lines), str(file), os.environ)
-    return {name: value.strip().strip("\"'") for name, value in found.items()}
+    variables = env_file.parse("\n".join(lines), str(file), os.environ)
+    return {name: value.strip().strip("\"'") for name, value in variables.items()}

@@ -36,27 +36,27 @@ def health(session: Session, form: str) -> int:
     Ends with 0 when all is well, 3 when something needs attention (degraded), 4 when the cluster accepts no
     changes or would not after one more failure (danger).
     """
-    found = session.engine.get("/shoal/cluster/health")
+    report = session.engine.get("/shoal/cluster/health")
     if form == "json":
-        print_json(found)
-        return EXIT[found["Status"]]
+        print_json(report)
+        return EXIT[report["Status"]]
     header = ["ID", "HOSTNAME", "ADDRESS", "ROLE", "TERM", "CONTACT", "LAG", "APPLIED", "SYNC P50/P99"]
     table(
-        [*header, "SNAPSHOT", "LOG", "FREE", "CERTIFICATE"], [_row(manager) for manager in found["Managers"]]
+        [*header, "SNAPSHOT", "LOG", "FREE", "CERTIFICATE"], [_row(manager) for manager in report["Managers"]]
     )
-    quorum = found["Quorum"]
+    quorum = report["Quorum"]
     may_fail = quorum["MayFail"]
     standing = "writes have stopped" if may_fail < 0 else f"{may_fail} more may fail"
     print_line(
         "",
-        f"{found['Status']}: {quorum['Answering']} of {quorum['Managers']} managers take part, "
+        f"{report['Status']}: {quorum['Answering']} of {quorum['Managers']} managers take part, "
         f"{quorum['Needed']} are needed; {standing}",
     )
-    for problem in found["Problems"]:
+    for problem in report["Problems"]:
         print_line(f"- {problem}")
-    for advice in found["Advice"]:
+    for advice in report["Advice"]:
         print_line(f"(advice: {advice})")
-    return EXIT[found["Status"]]
+    return EXIT[report["Status"]]
 
 
 def _row(manager: Json) -> list[str]:
@@ -103,24 +103,24 @@ def finalize(session: Session, dry_run: bool, allow_privileges: bool, form: str)
     """
     before = session.engine.get("/shoal/cluster/format")
     query = {"allowPrivileges": allow_privileges}
-    found = before if dry_run else session.engine.post("/shoal/cluster/finalize", **query)
+    after = before if dry_run else session.engine.post("/shoal/cluster/finalize", **query)
     waiting = ", ".join(before["Waiting"])
     if form == "json":
-        print_json(found)
+        print_json(after)
         return
     if dry_run:
-        rows = [[node["Hostname"], node["Role"], node["Release"] or "unknown"] for node in found["Nodes"]]
+        rows = [[node["Hostname"], node["Role"], node["Release"] or "unknown"] for node in after["Nodes"]]
         table(["HOSTNAME", "ROLE", "RELEASE"], sorted(rows))
     if before["Finalized"]:
-        print_line(f"Nothing to finalize: the cluster has format {found['Format']}.")
+        print_line(f"Nothing to finalize: the cluster has format {after['Format']}.")
     elif dry_run:
-        print_line(f"Finalizing would turn on {waiting}, and end the way back to {found['OldestRelease']}.")
-        for service, labels in found["Privileges"].items():
+        print_line(f"Finalizing would turn on {waiting}, and end the way back to {after['OldestRelease']}.")
+        for service, labels in after["Privileges"].items():
             print_line(f"New tasks of {service} would get access to their nodes by {', '.join(labels)}.")
-        if older := found["OlderManagers"]:
+        if older := after["OlderManagers"]:
             print_line(f"First upgrade or demote {', '.join(older)}.")
     else:
-        print_line(f"The upgrade is finalized: format {found['Format']}. Turned on: {waiting}.")
+        print_line(f"The upgrade is finalized: format {after['Format']}. Turned on: {waiting}.")
 
 
 @cluster.command()
@@ -228,8 +228,10 @@ def restore(
         body = _Body(json.dumps(options).encode() + b"\n", source)
         headers = {"Content-Type": "application/octet-stream"}
         with session.engine.stream("POST", "/shoal/cluster/restore", body=body, headers=headers) as response:
-            found = json.loads(response.read())
-    print_line(f"Cluster {found['ClusterID']} restored: this node ({found['NodeID']}) is its only manager.")
+            restored = json.loads(response.read())
+    print_line(
+        f"Cluster {restored['ClusterID']} restored: this node ({restored['NodeID']}) is its only manager."
+    )
     try:
         nodes = session.engine.get("/nodes")
     except EngineError as error:

@@ -12,16 +12,16 @@ def warnings(engine: Engine) -> list[str]:
     """Return the problems of the node's paths, with their cures. A loss counts if it is there twice: tunnels
     and packet rules for a new node take a moment."""
     try:
-        found = _probe(engine)
-        lost = losses(found)
+        report = _probe(engine)
+        lost = losses(report)
         if any(lost):
-            found = _probe(engine)
-            lost = lost.also_in(losses(found))
+            report = _probe(engine)
+            lost = lost.also_in(losses(report))
     except ShoalError as error:
         return [f"the paths to the other nodes were not probed ({error}): try `shoal doctor --cluster`"]
-    names = {node.id: node.hostname or node.id for node in found.nodes}
-    public = {node.id: node.public_address for node in found.nodes}
-    return list(sentences(lost, names.__getitem__, public.__getitem__, found.data_port))
+    names = {node.id: node.hostname or node.id for node in report.nodes}
+    public = {node.id: node.public_address for node in report.nodes}
+    return list(sentences(lost, names.__getitem__, public.__getitem__, report.data_port))
 
 
 def _probe(engine: Engine) -> ClusterDiagnosis:

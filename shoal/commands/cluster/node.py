@@ -53,14 +53,14 @@ def add(
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
     """Show details of nodes, as JSON; `self` is the engine's own node."""
-    found = [session.engine.get(f"/nodes/{session.node_id(name)}") for name in names]
-    show_objects(form, found, NodeSpec, pretty=pretty)
+    nodes = [session.engine.get(f"/nodes/{session.node_id(name)}") for name in names]
+    show_objects(form, nodes, NodeSpec, pretty=pretty)
 
 
-def _post(session: Session, found: Json, spec: NodeSpec) -> None:
+def _post(session: Session, node: Json, spec: NodeSpec) -> None:
     """Change a node that was read before."""
-    path = f"/nodes/{found['ID']}/update"
-    session.engine.post(path, spec_json(spec), version=found["Version"]["Index"])
+    path = f"/nodes/{node['ID']}/update"
+    session.engine.post(path, spec_json(spec), version=node["Version"]["Index"])
 
 
 @node.command()
@@ -86,14 +86,16 @@ def update(
 ) -> None:
     """Update NODE."""
 
-    found = session.engine.get(f"/nodes/{session.node_id(name)}")
-    spec = typed(found["Spec"], NodeSpec)
+    current = session.engine.get(f"/nodes/{session.node_id(name)}")
+    spec = typed(current["Spec"], NodeSpec)
     there = (spec.labels or {}) | labels(label_add, "--label-add")
     for key in label_rm:
         if there.pop(key, None) is None:
             warn(f"--label-rm {key}: node {name} has no such label")
     wanted = Availability(availability) if availability else None
-    _post(session, found, changed(spec, availability=wanted, role=Role(role) if role else None, labels=there))
+    _post(
+        session, current, changed(spec, availability=wanted, role=Role(role) if role else None, labels=there)
+    )
     print_line(name)
 
 
@@ -116,12 +118,12 @@ def demote(session: Session, names: tuple[str, ...]) -> None:
 
 
 def _set_role(session: Session, name: str, role: str, done: str) -> None:
-    found = session.engine.get(f"/nodes/{session.node_id(name)}")
-    spec = typed(found["Spec"], NodeSpec)
+    current = session.engine.get(f"/nodes/{session.node_id(name)}")
+    spec = typed(current["Spec"], NodeSpec)
     if spec.role == role:
         print_line(f"Node {name} is already a {role}.")
         return
-    _post(session, found, changed(spec, role=Role(role)))
+    _post(session, current, changed(spec, role=Role(role)))
     print_line(done)
 
 

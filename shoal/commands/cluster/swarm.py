@@ -118,17 +118,17 @@ def update(
     **flags: Any,
 ) -> None:
     """Change the cluster's settings."""
-    found = session.engine.get("/swarm")
-    before = _autolock(found)
-    spec = with_settings(found["Spec"], flags)
+    current = session.engine.get("/swarm")
+    before = _autolock(current)
+    spec = with_settings(current["Spec"], flags)
     if autolock is not None:
         spec["EncryptionConfig"] = {"AutoLockManagers": autolock}
     query: Json = {"defaultAddrPool": ",".join(pools)} if pools else {}
     if mask_length is not None:
         query["subnetSize"] = mask_length
-    if spec == found["Spec"] and autolock is None and not query:
+    if spec == current["Spec"] and autolock is None and not query:
         raise InvalidArgument("nothing to change: `shoal swarm update --help` shows what can be")
-    session.engine.post("/swarm/update", spec, version=found["Version"]["Index"], **query)
+    session.engine.post("/swarm/update", spec, version=current["Version"]["Index"], **query)
     print_line("Swarm updated.")
     if autolock and not before:
         _print_unlock_key(session)
@@ -152,11 +152,11 @@ def unlock(session: Session) -> None:
 def unlock_key(session: Session, rotate: bool, quiet: bool) -> None:
     """Show the key that unlocks managers."""
     if rotate:
-        found = session.engine.get("/swarm")
-        if not _autolock(found):
+        current = session.engine.get("/swarm")
+        if not _autolock(current):
             raise InvalidArgument("autolock is off: `shoal swarm update --autolock true` turns it on")
-        query = {"rotateManagerUnlockKey": True, "version": found["Version"]["Index"]}
-        session.engine.post("/swarm/update", found["Spec"], **query)
+        query = {"rotateManagerUnlockKey": True, "version": current["Version"]["Index"]}
+        session.engine.post("/swarm/update", current["Spec"], **query)
     if quiet:
         print_line(_unlock_key(session))
     else:
@@ -243,9 +243,9 @@ def leave(session: Session, force: bool) -> None:
 def join_token(session: Session, role: str, rotate: bool, quiet: bool) -> None:
     """Show the command by which a worker or manager joins."""
     if rotate:
-        found = session.engine.get("/swarm")
-        query = {f"rotate{role.capitalize()}Token": True, "version": found["Version"]["Index"]}
-        session.engine.post("/swarm/update", found["Spec"], **query)
+        current = session.engine.get("/swarm")
+        query = {f"rotate{role.capitalize()}Token": True, "version": current["Version"]["Index"]}
+        session.engine.post("/swarm/update", current["Spec"], **query)
     if quiet:
         print_line(session.engine.get("/swarm")["JoinTokens"][role.capitalize()])
     else:

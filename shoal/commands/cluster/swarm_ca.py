@@ -36,13 +36,13 @@ def ca(
     **flags: Any,
 ) -> None:
     """Show the root CA's certificate, or rotate the root CA."""
-    found = session.engine.get("/swarm")
+    current = session.engine.get("/swarm")
     if not rotate:
         if ca_cert or ca_key or detach or any(flags.values()):
             raise InvalidArgument("these options are about replacing the root CA: add --rotate")
-        print_data(found["TLSInfo"]["TrustRoot"])
+        print_data(current["TLSInfo"]["TrustRoot"])
         return
-    spec = with_settings(found["Spec"], flags)
+    spec = with_settings(current["Spec"], flags)
     config = spec.setdefault("CAConfig", {})
     for field, file in (("SigningCACert", ca_cert), ("SigningCAKey", ca_key)):
         config.pop(field, None)
@@ -50,7 +50,7 @@ def ca(
             config[field] = text_file.read(file)
     if ca_cert is None and ca_key is None:
         config["ForceRotate"] = config.get("ForceRotate", 0) + 1
-    session.engine.post("/swarm/update", spec, version=found["Version"]["Index"])
+    session.engine.post("/swarm/update", spec, version=current["Version"]["Index"])
     if not detach:
         print_data(_wait(session.engine, quiet)["TLSInfo"]["TrustRoot"])
 
@@ -59,15 +59,15 @@ def _wait(engine: Engine, quiet: bool) -> Json:
     """Until every node has a certificate of the new root, and trusts it alone."""
     told = ""
     while True:
-        found: Json = engine.get("/swarm")
+        current: Json = engine.get("/swarm")
         nodes = engine.get("/nodes")
         waiting = [
             node["Description"]["Hostname"]
             for node in nodes
-            if node["Description"].get("TLSInfo") != found["TLSInfo"]
+            if node["Description"].get("TLSInfo") != current["TLSInfo"]
         ]
-        if not waiting and not found["RootRotationInProgress"]:
-            return found
+        if not waiting and not current["RootRotationInProgress"]:
+            return current
         news = f"{len(nodes) - len(waiting)} of {len(nodes)} nodes; waiting for {', '.join(sorted(waiting))}"
         if waiting and news != told and not quiet:
             say(news)

@@ -78,14 +78,14 @@ def external_ca(text: str) -> Json:
         if value is None:
             raise InvalidArgument(f"--external-ca: {key!r} is not KEY=VALUE")
         given[key] = value.strip()
-    found: Json = {"Protocol": given.pop("protocol", ""), "URL": given.pop("url", "")}
-    if not found["Protocol"] or not found["URL"]:
+    authority: Json = {"Protocol": given.pop("protocol", ""), "URL": given.pop("url", "")}
+    if not authority["Protocol"] or not authority["URL"]:
         raise InvalidArgument("--external-ca needs protocol=cfssl and url=https://…")
     if file := given.pop("cacert", ""):
-        found["CACert"] = text_file.read(file)
+        authority["CACert"] = text_file.read(file)
     if given:
-        found["Options"] = given
-    return found
+        authority["Options"] = given
+    return authority
 
 
 def _nanoseconds(text: str | None) -> int | None:

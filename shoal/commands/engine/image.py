@@ -35,32 +35,32 @@ def list_images(session: Session, form: str, quiet: bool, cluster: bool, no_trun
         return
     images = session.engine.get("/images/json")
     if quiet:
-        for found in images:
-            print_line(found["Id"])
+        for entry in images:
+            print_line(entry["Id"])
     elif form == "json":
         print_json(images)
     else:
-        rows = [row for found in images for row in _rows(found, no_trunc)]
+        rows = [row for entry in images for row in _rows(entry, no_trunc)]
         table(["REPOSITORY", "TAG", "IMAGE ID", "CREATED", "SIZE"], sorted(rows))
 
 
 def _list_of_cluster(images: list[Json], form: str, quiet: bool, whole: bool) -> None:
     if quiet:
-        for found in images:
-            print_line(found["Reference"])
+        for image in images:
+            print_line(image["Reference"])
     elif form == "json":
         print_json(images)
     else:
         rows = [
             [
-                found["Reference"] if whole else short(found["Reference"]),
-                f"{found['Platform']['OS']}/{found['Platform']['Architecture'] or 'arm'}",
-                ago(datetime.fromisoformat(found["PublishedAt"])),
-                size(found["Size"]),
-                holders(found),
-                ", ".join(found["Services"]),
+                image["Reference"] if whole else short(image["Reference"]),
+                f"{image['Platform']['OS']}/{image['Platform']['Architecture'] or 'arm'}",
+                ago(datetime.fromisoformat(image["PublishedAt"])),
+                size(image["Size"]),
+                holders(image),
+                ", ".join(image["Services"]),
             ]
-            for found in images
+            for image in images
         ]
         table(["IMAGE", "PLATFORM", "PUBLISHED", "SIZE", "HOLDERS", "SERVICES"], rows)
 
@@ -71,14 +71,14 @@ def holders(found: Json) -> str:
     return ", ".join(found["Holders"]) or (f"none (a copy is on {copies})" if copies else "none")
 
 
-def _rows(found: Json, whole: bool) -> list[list[str]]:
-    created = ago(datetime.fromtimestamp(found["Created"], UTC)) if found.get("Created", 0) > 0 else ""
+def _rows(image: Json, whole: bool) -> list[list[str]]:
+    created = ago(datetime.fromtimestamp(image["Created"], UTC)) if image.get("Created", 0) > 0 else ""
     rest = [
-        found["Id"] if whole else found["Id"].removeprefix("sha256:")[:ID_WIDTH],
+        image["Id"] if whole else image["Id"].removeprefix("sha256:")[:ID_WIDTH],
         created,
-        size(found.get("Size", 0)),
+        size(image.get("Size", 0)),
     ]
-    names = [tag.rpartition(":") for tag in found.get("RepoTags") or ()]
+    names = [tag.rpartition(":") for tag in image.get("RepoTags") or ()]
     return [[repository, tag, *rest] for repository, _, tag in names] or [["<none>", "<none>", *rest]]
 
 

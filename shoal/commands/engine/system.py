@@ -31,21 +31,21 @@ def _with_own_version(answer: Json, field: str) -> Json:
 def info(session: Session, form: str) -> None:
     """Show the engine's settings and its role in the cluster."""
     session.engine.newest_version = _WITH_ALL_FIELDS
-    found = _with_own_version(session.engine.get("/info"), "ServerVersion")
+    facts = _with_own_version(session.engine.get("/info"), "ServerVersion")
     if form == "json":
-        print_json(found)
+        print_json(facts)
         return
-    swarm = found.get("Swarm") or {}
+    swarm = facts.get("Swarm") or {}
     rows = [
-        ("Name", found.get("Name", "")),
-        ("Server version", found.get("ServerVersion", "")),
-        ("Kernel", f"{found.get('KernelVersion', '')} ({found.get('Architecture', '')})"),
-        ("System", found.get("OperatingSystem", "")),
-        ("CPUs, memory", f"{found.get('NCPU', 0)}, {size(found.get('MemTotal', 0))}"),
-        ("Cgroups", f"v{found.get('CgroupVersion', '?')} ({found.get('CgroupDriver', '')})"),
-        ("Data", found.get("DockerRootDir", "")),
-        ("Containers", f"{found.get('ContainersRunning', 0)} running of {found.get('Containers', 0)}"),
-        ("Images", str(found.get("Images", 0))),
+        ("Name", facts.get("Name", "")),
+        ("Server version", facts.get("ServerVersion", "")),
+        ("Kernel", f"{facts.get('KernelVersion', '')} ({facts.get('Architecture', '')})"),
+        ("System", facts.get("OperatingSystem", "")),
+        ("CPUs, memory", f"{facts.get('NCPU', 0)}, {size(facts.get('MemTotal', 0))}"),
+        ("Cgroups", f"v{facts.get('CgroupVersion', '?')} ({facts.get('CgroupDriver', '')})"),
+        ("Data", facts.get("DockerRootDir", "")),
+        ("Containers", f"{facts.get('ContainersRunning', 0)} running of {facts.get('Containers', 0)}"),
+        ("Images", str(facts.get("Images", 0))),
         ("Swarm", swarm.get("LocalNodeState", "inactive")),
     ]
     if swarm.get("LocalNodeState") == "active":
@@ -57,7 +57,7 @@ def info(session: Session, form: str) -> None:
         rows.append(("Swarm error", swarm["Error"]))
     for name, value in rows:
         print_line(f"{name + ':':<18}{value}")
-    for warning in found.get("Warnings") or ():
+    for warning in facts.get("Warnings") or ():
         say(f"WARNING: {warning}")
 
 
@@ -93,24 +93,24 @@ def ps(session: Session, form: str, everything: bool, quiet: bool, no_trunc: boo
     """List the containers on this node."""
     containers = session.engine.get("/containers/json", all=everything)
     if quiet:
-        for found in containers:
-            print_line(found["Id"] if no_trunc else found["Id"][:ID_WIDTH])
+        for container in containers:
+            print_line(container["Id"] if no_trunc else container["Id"][:ID_WIDTH])
     elif form == "json":
         print_json(containers)
     else:
         header = ["CONTAINER ID", "IMAGE", "COMMAND", "CREATED", "STATUS", "NAMES"]
-        table(header, [_container_row(found, no_trunc) for found in containers])
+        table(header, [_container_row(container, no_trunc) for container in containers])
 
 
-def _container_row(found: Json, whole: bool) -> list[str]:
-    command = found.get("Command", "")
+def _container_row(container: Json, whole: bool) -> list[str]:
+    command = container.get("Command", "")
     if not whole and len(command) > _COMMAND_WIDTH:
         command = command[: _COMMAND_WIDTH - 1] + "…"
-    names = ", ".join(name.removeprefix("/") for name in found.get("Names") or ())
-    created = ago(datetime.fromtimestamp(found["Created"], UTC))
-    image = found["Image"].partition("@")[0]
-    id = found["Id"] if whole else found["Id"][:ID_WIDTH]
-    return [id, image, f'"{command}"', created, found.get("Status", ""), names]
+    names = ", ".join(name.removeprefix("/") for name in container.get("Names") or ())
+    created = ago(datetime.fromtimestamp(container["Created"], UTC))
+    image = container["Image"].partition("@")[0]
+    id = container["Id"] if whole else container["Id"][:ID_WIDTH]
+    return [id, image, f'"{command}"', created, container.get("Status", ""), names]
 
 
 @click.command()

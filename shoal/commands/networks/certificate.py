@@ -30,8 +30,8 @@ def certificate() -> None:
 @pass_session
 def list_certificates(session: Session, form: str) -> None:
     """List host names, each with its certificate's issuer and end, and its last failure."""
-    found = session.engine.get("/shoal/certificates")
-    show_list(form, _COLUMNS, [_row(each) for each in found], found)
+    certificates = session.engine.get("/shoal/certificates")
+    show_list(form, _COLUMNS, [_row(each) for each in certificates], certificates)
 
 
 @certificate.command()
@@ -39,10 +39,10 @@ def list_certificates(session: Session, form: str) -> None:
 @pass_session
 def retry(session: Session, names: tuple[str, ...]) -> None:
     """Ask the ACME authority again now, for these host names or for all that have failed."""
-    found = session.engine.post("/shoal/certificates/retry", {"Names": list(names)})
-    if not found:
+    answer = session.engine.post("/shoal/certificates/retry", {"Names": list(names)})
+    if not answer:
         say("no certificate has failed")
-    for each in found:
+    for each in answer:
         if each["State"] == "valid":
             say(f"{each['Name']} has a valid certificate, and no failure")
         elif each["NextAttempt"]:
@@ -52,22 +52,22 @@ def retry(session: Session, names: tuple[str, ...]) -> None:
 
 
 def _time(text: str | None) -> str:
-    found = parse_time(text or "")
-    return f"{found:%Y-%m-%d %H:%M} UTC" if found else ""
+    moment = parse_time(text or "")
+    return f"{moment:%Y-%m-%d %H:%M} UTC" if moment else ""
 
 
-def _row(found: Json) -> Record:
-    failure = found["LastFailure"]
-    if found["FailedAt"]:
-        failure = f"{ago(parse_time(found['FailedAt']))}: {failure}"
-    if found["NextAttempt"]:
-        failure = f"{failure} (next attempt: {_time(found['NextAttempt'])})".strip()
+def _row(entry: Json) -> Record:
+    failure = entry["LastFailure"]
+    if entry["FailedAt"]:
+        failure = f"{ago(parse_time(entry['FailedAt']))}: {failure}"
+    if entry["NextAttempt"]:
+        failure = f"{failure} (next attempt: {_time(entry['NextAttempt'])})".strip()
     cells = (
-        found["Name"],
-        found["State"],
-        found["Issuer"],
-        _time(found["NotAfter"]),
-        found["Secret"],
+        entry["Name"],
+        entry["State"],
+        entry["Issuer"],
+        _time(entry["NotAfter"]),
+        entry["Secret"],
         failure,
     )
     return Record(dict(zip(_HEADINGS, cells, strict=True)))

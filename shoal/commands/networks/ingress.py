@@ -57,8 +57,8 @@ ingress.add_command(address)
 @pass_session
 def enable(session: Session, /, detach: bool, **flags: Any) -> None:
     """Switch the ingress on. Settings that you leave out stay as they were."""
-    found = _change(session, {"Enabled": True, **_fields(flags)}, detach=detach)
-    if not detach and not any(node["State"] in ("serving", "blocked") for node in found["Nodes"]):
+    state = _change(session, {"Enabled": True, **_fields(flags)}, detach=detach)
+    if not detach and not any(node["State"] in ("serving", "blocked") for node in state["Nodes"]):
         raise click.ClickException("the ingress is enabled, but no node serves yet")
 
 
@@ -86,30 +86,30 @@ def disable(session: Session, detach: bool) -> None:
 @pass_session
 def status(session: Session, format: str | None) -> None:
     """Show the settings, and for each node whether it serves, or why not."""
-    found = session.engine.get(_PATH)
+    state = session.engine.get(_PATH)
     if format:
-        print_json(found)
+        print_json(state)
         return
-    proxies = ", ".join(found["TrustedProxies"]) + (" (PROXY protocol)" if found["ProxyProtocol"] else "")
+    proxies = ", ".join(state["TrustedProxies"]) + (" (PROXY protocol)" if state["ProxyProtocol"] else "")
     lines = {
-        "Ingress": "enabled" if found["Enabled"] else "disabled",
-        "Ports": f"HTTP {found['HttpPort'] or 'none'}, HTTPS {found['HttpsPort'] or 'none'}",
-        "Constraints": ", ".join(found["Constraints"]),
+        "Ingress": "enabled" if state["Enabled"] else "disabled",
+        "Ports": f"HTTP {state['HttpPort'] or 'none'}, HTTPS {state['HttpsPort'] or 'none'}",
+        "Constraints": ", ".join(state["Constraints"]),
         "Trusted proxies": proxies,
-        "Access log": "on" if found["AccessLog"] else "off",
-        "ACME directory": found["AcmeDirectory"],
-        "ACME email": found["AcmeEmail"],
-        "ACME CA": "set" if found["AcmeCaSet"] else "",
-        "ACME profile": found["AcmeProfile"],
-        "ACME EAB id": found["AcmeEabId"],
-        "DNS-01 server": found["AcmeDnsServer"],
-        "DNS-01 TSIG key": "set" if found["AcmeDnsKeySet"] else "",
-        "DNS-01 command": "set" if found["AcmeDnsCommandSet"] else "",
-        "DNS-01 domains": ", ".join(found["AcmeDnsDomains"]),
-        "DNS-01 wait": found["AcmeDnsWait"] if found["AcmeDnsServer"] or found["AcmeDnsCommandSet"] else "",
+        "Access log": "on" if state["AccessLog"] else "off",
+        "ACME directory": state["AcmeDirectory"],
+        "ACME email": state["AcmeEmail"],
+        "ACME CA": "set" if state["AcmeCaSet"] else "",
+        "ACME profile": state["AcmeProfile"],
+        "ACME EAB id": state["AcmeEabId"],
+        "DNS-01 server": state["AcmeDnsServer"],
+        "DNS-01 TSIG key": "set" if state["AcmeDnsKeySet"] else "",
+        "DNS-01 command": "set" if state["AcmeDnsCommandSet"] else "",
+        "DNS-01 domains": ", ".join(state["AcmeDnsDomains"]),
+        "DNS-01 wait": state["AcmeDnsWait"] if state["AcmeDnsServer"] or state["AcmeDnsCommandSet"] else "",
     }
     print_line(*(f"{name + ':':<17}{text}" for name, text in lines.items() if text), "")
-    _print_nodes(found)
+    _print_nodes(state)
 
 
 @ingress.command()
@@ -118,10 +118,10 @@ def status(session: Session, format: str | None) -> None:
 @pass_session
 def logs(session: Session, tail: int, node: str | None) -> None:
     """Print the latest requests of the nodes' access logs, each as a line of JSON."""
-    found = session.engine.get(f"{_PATH}/logs", tail=tail, node=node or "")
-    for entry in found["Entries"]:
+    answer = session.engine.get(f"{_PATH}/logs", tail=tail, node=node or "")
+    for entry in answer["Entries"]:
         print_line(json.dumps(entry, separators=(",", ":")))  # an escape stands for a byte, not for a letter
-    for host, why in found["Unread"].items():
+    for host, why in answer["Unread"].items():
         say(f"the requests of node {host} are missing: {why}")
     if not session.engine.get(_PATH)["AccessLog"]:
         say("the access log is off: `shoal ingress update --access-log` switches it on")
@@ -150,21 +150,21 @@ def _content(path: str) -> str:
 
 
 def _change(session: Session, fields: Json, *, detach: bool) -> Json:
-    found: Json = session.engine.post(f"{_PATH}/update", fields)
+    state: Json = session.engine.post(f"{_PATH}/update", fields)
     if detach:
-        return found
+        return state
     deadline = time.monotonic() + _WAIT_SECONDS
-    while any(node["State"] in ("starting", "stopping") for node in found["Nodes"]):
+    while any(node["State"] in ("starting", "stopping") for node in state["Nodes"]):
         if time.monotonic() > deadline:
             say("not all nodes have followed yet: `shoal ingress status` shows when they have")
             break
         time.sleep(_POLL_SECONDS)
-        found = session.engine.get(_PATH)
-    _print_nodes(found)
-    return found
+        state = session.engine.get(_PATH)
+    _print_nodes(state)
+    return state
 
 
-def _print_nodes(found: Json) -> None:
+def _print_nodes(state: Json) -> None:
     rows = [
         (
             node["Hostname"] or node["ID"],
@@ -173,6 +173,6 @@ def _print_nodes(found: Json) -> None:
             node["State"],
             node["Message"],
         )
-        for node in found["Nodes"]
+        for node in state["Nodes"]
     ]
     table(("NODE", "HTTP", "HTTPS", "STATE", "MESSAGE"), rows)

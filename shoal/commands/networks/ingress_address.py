@@ -54,9 +54,9 @@ def add(
 @pass_session
 def list_addresses(session: Session, form: str) -> None:
     """List floating addresses, with their holders and problems."""
-    found = session.engine.get(_PATH)
-    show_list(form, _COLUMNS, [_row(each) for each in found], found)
-    for each in found:
+    addresses = session.engine.get(_PATH)
+    show_list(form, _COLUMNS, [_row(each) for each in addresses], addresses)
+    for each in addresses:
         for problem in each["Problems"]:
             say(f"{each['Address']}: {problem}")
 
@@ -69,5 +69,5 @@ def remove(session: Session, ips: tuple[str, ...]) -> None:
     remove_each(ips, lambda ip: session.engine.delete(f"{_PATH}/{ip}"))
 
 
-def _row(found: Json) -> Record:
-    return Record({name: found[name] for name in _HEADINGS} | {"Standbys": ",".join(found["Standbys"])})
+def _row(entry: Json) -> Record:
+    return Record({name: entry[name] for name in _HEADINGS} | {"Standbys": ",".join(entry["Standbys"])})

@@ -218,8 +218,8 @@ def trace(
     Nothing is changed. Exits with 1 if the packet does not reach DST.
     """
     session = context.find_object(Session) or Session()
-    words = {"from": source, "to": destination, "protocol": protocol, "probe": probe}
-    told = session.engine.get("/shoal/network/trace", **words)
+    query = {"from": source, "to": destination, "protocol": protocol, "probe": probe}
+    told = session.engine.get("/shoal/network/trace", **query)
     if form == "json":
         print_json(told)
     else:

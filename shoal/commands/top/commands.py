@@ -50,5 +50,5 @@ def top(session: Session, once: bool) -> None:
 
 
 def _ask(session: Session, choice: Choice) -> Json:
-    found: Json = session.engine.get("/shoal/overview", service=choice.service or None)
-    return found
+    overview: Json = session.engine.get("/shoal/overview", service=choice.service or None)
+    return overview

@@ -144,32 +144,33 @@ def draw(found: Json, choice: Choice, width: int, height: int) -> list[Line]:
     chosen = next((each for each in found["Services"] if each["ID"] == choice.service), None)
     if choice.table == TASKS and chosen is not None:
         head += [Line(f"service {chosen['Name']}  {chosen['Image']}", Style.HEAD)]
-        for words in (*chosen["Why"], *chosen["Advice"]):
-            head += [Line(line) for line in _wrapped(words, width, "  ")]
+        for text in (*chosen["Why"], *chosen["Advice"]):
+            head += [Line(line) for line in _wrapped(text, width, "  ")]
     foot = [Line(_help(choice), Style.FAINT)]
     body = _table(found, choice, width, height - len(head) - len(foot))
     space = [Line("")] * (height - len(head) - len(body) - len(foot))
     return [replace(line, text=plain(line.text)[:width]) for line in (*head, *body, *space, *foot)][:height]
 
 
-def _summary(found: Json, width: int) -> Iterable[Line]:
-    nodes, services = found["Nodes"], found["Services"]
+def _summary(overview: Json, width: int) -> Iterable[Line]:
+    nodes, services = overview["Nodes"], overview["Services"]
     down = sum(node["State"] != "ready" for node in nodes)
     tasks = sum(service["Running"] for service in services)
     away = f" ({down} not ready)" if down else ""
     yield Line(f"{len(nodes)} nodes{away} · {len(services)} services · {tasks} tasks run", Style.HEAD)
     held = (
-        f"{each['Address']} on {each['Holder'] or 'no node'}" for each in found.get("FloatingAddresses", ())
+        f"{each['Address']} on {each['Holder'] or 'no node'}"
+        for each in overview.get("FloatingAddresses", ())
     )
     if floating := ", ".join(held):
-        yield from (Line(words) for words in _wrapped(f"floating: {floating}", width))
-    yield from (Line(words) for words in _wrapped(found.get("Note", ""), width))
+        yield from (Line(text) for text in _wrapped(f"floating: {floating}", width))
+    yield from (Line(text) for text in _wrapped(overview.get("Note", ""), width))
 
 
 def _problems(problems: Sequence[str], width: int, room: int) -> Iterable[Line]:
     """Each in full, as its end may be what counts; as many as there is room for."""
-    for number, words in enumerate(problems):
-        lines = _wrapped(words, width)
+    for number, text in enumerate(problems):
+        lines = _wrapped(text, width)
         room -= len(lines)
         if room < 0 and number:
             yield Line(f"and {len(problems) - number} more", Style.BAD)
@@ -177,12 +178,12 @@ def _problems(problems: Sequence[str], width: int, room: int) -> Iterable[Line]:
         yield from (Line(line, Style.BAD) for line in lines)
 
 
-def _wrapped(words: str, width: int, indent: str = "") -> list[str]:
-    return textwrap.wrap(plain(words), max(width, 20), initial_indent=indent, subsequent_indent="  ")
+def _wrapped(text: str, width: int, indent: str = "") -> list[str]:
+    return textwrap.wrap(plain(text), max(width, 20), initial_indent=indent, subsequent_indent="  ")
 
 
-def _table(found: Json, choice: Choice, width: int, height: int) -> list[Line]:
-    columns, shown = COLUMNS[choice.table], rows(found, choice)
+def _table(overview: Json, choice: Choice, width: int, height: int) -> list[Line]:
+    columns, shown = COLUMNS[choice.table], rows(overview, choice)
     lines = [Line(_cells((column.name for column in columns), columns), Style.HEAD)]
     first = max(0, min(choice.row - height // 2, len(shown) - (height - 1)))
     for number, row in enumerate(shown[first : first + height - 1], first):

@@ -69,13 +69,13 @@ class Attachments:
         if self._membership() is None:
             raise NetworkNotFound(name)
         try:
-            found = await self._ask("/find", FindRequest(name), Attached)
+            attached = await self._ask("/find", FindRequest(name), Attached)
         except RemoteError as error:
             if error.status == 404:
                 raise NetworkNotFound(name) from error
             raise
-        self._known.add(found.network_id)
-        return found.network_id
+        self._known.add(attached.network_id)
+        return attached.network_id
 
     async def attach(
         self, container_id: str, network_id: str, settings: EndpointSettings
@@ -151,7 +151,7 @@ class Attachments:
     def _held(self) -> tuple[Held, ...]:
         """The places of running containers, with their addresses."""
         sandboxes = self._engine.network.sandboxes()
-        found = []
+        held = []
         for container_id, network_id in sorted(self._used()):
             config = self._engine.runtime.get(container_id)[0]
             record = record_of(config)
@@ -159,8 +159,8 @@ class Attachments:
             settings = endpoints.get(network_id) or endpoints.get(self._engine.network_name(network_id))
             aliases = (settings.aliases if settings is not None else None) or ()
             address = sandboxes[container_id].addresses[network_id]
-            found.append(Held(container_id, network_id, address, config.name, aliases))
-        return tuple(found)
+            held.append(Held(container_id, network_id, address, config.name, aliases))
+        return tuple(held)
 
     @contextlib.asynccontextmanager
     async def _alone(self, container_id: str) -> AsyncGenerator[None]:

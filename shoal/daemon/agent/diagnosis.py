@@ -77,12 +77,12 @@ class NodeExaminer:
 
     async def _trace(self, asked: TraceQuery) -> NodeReport:
         try:
-            found = await self._network.trace(
+            trace = await self._network.trace(
                 asked.source, asked.destination, asked.protocol, probe=asked.probe
             )
         except ShoalError as error:
             return NodeReport(refused=str(error))
-        return NodeReport(trace=msgspec.to_builtins(found))
+        return NodeReport(trace=msgspec.to_builtins(trace))
 
     async def _access_log(self, count: int) -> NodeReport:
         try:
@@ -118,14 +118,14 @@ async def changed(network: NetPlane) -> list[NodeFinding]:
     cost = "traffic of this node's networks may break off until shoald has put it back"
     remedy = "docs/how-to/host-network.md says which programs do such things, and how each is told to stop"
     try:
-        found = dict.fromkeys((await network.flaws()).values())
+        flaws = dict.fromkeys((await network.flaws()).values())
     except NetworkError as error:
         return [_unknown(f"Shoal's devices could not be looked at: {error}")]
     return [
         NodeFinding(
             area="other software", subject="network", level="note", detail=how, cost=cost, remedy=remedy
         )
-        for how in found
+        for how in flaws
     ]
 
 
@@ -136,8 +136,8 @@ def _unknown(why: str) -> NodeFinding:
 
 async def _connect_all(managers: tuple[ManagerAddress, ...]) -> dict[str, str]:
     """Of each manager why its port can't be connected to, or ""."""
-    found = await asyncio.gather(*(_connect(each.address) for each in managers))
-    return dict(zip((each.node_id for each in managers), found, strict=True))
+    results = await asyncio.gather(*(_connect(each.address) for each in managers))
+    return dict(zip((each.node_id for each in managers), results, strict=True))
 
 
 async def _connect(address: str) -> str:

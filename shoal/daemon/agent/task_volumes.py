@@ -56,15 +56,15 @@ class TaskVolumes:
         """The path; or None, and what went wrong if anything did."""
         try:
             async with asyncio.timeout(ASK_SECONDS):
-                found = await self._managers.ask("volumes", "", wanted, Attachment)
+                attachment = await self._managers.ask("volumes", "", wanted, Attachment)
         except (Unavailable, TimeoutError) as error:
             log.info("no manager says where a volume is", extra={"reason": str(error) or "no answer"})
             return None, ""
         except ShoalError as error:
             raise TaskRejected(str(error)) from error
-        if not found.ready:
-            return None, found.error
+        if not attachment.ready:
+            return None, attachment.error
         try:
-            return await self._csi.hold(found), ""
+            return await self._csi.hold(attachment), ""
         except (ShoalError, OSError) as error:
             return None, str(error)

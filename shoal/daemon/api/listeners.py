@@ -126,8 +126,8 @@ def _bind_unix(path: str, group: str) -> socket.socket:
 
 
 def _check_free(path: str) -> None:
-    if found := holder(path):
-        raise Unavailable(f"{found.who}. To have shoald there: {found.remedy}; or pass another --host")
+    if owner := holder(path):
+        raise Unavailable(f"{owner.who}. To have shoald there: {owner.remedy}; or pass another --host")
     if _answers(path):
         raise Unavailable(f"another daemon serves on {path}: stop it, or pass another --host")
 

@@ -166,10 +166,10 @@ class NetworksAPI:
     async def _named_in_cluster(self, name: str) -> bool:
         """As far as this node's manager knows: a node goes on by itself while the cluster has no leader."""
         try:
-            found, _ = await self._proxy.ask("GET", "/networks", headers={CONSISTENCY: STALE})
+            networks, _ = await self._proxy.ask("GET", "/networks", headers={CONSISTENCY: STALE})
         except ShoalError:
             return False
-        return any(network["Name"] == name for network in found)
+        return any(network["Name"] == name for network in networks)
 
     async def inspect(self, request: web.Request) -> web.StreamResponse:
         """Serve GET /networks/{id}. A local network comes first, unless the scope says otherwise."""
@@ -177,16 +177,16 @@ class NetworksAPI:
         verbose = flag(request, "verbose")
         local = self._local(name) if scope in ("", "local") else None
         if local is None and scope in ("", "swarm"):
-            found, headers = await self._cluster_network(request, name)
-            if found is not None:
-                tasks, services = self._own(found["Id"])
-                found["Containers"] = {
-                    **containers_json(self._engine, found["Id"], tasks),
-                    **balancer_json(self._engine, found["Id"], found["Name"]),
+            shown, headers = await self._cluster_network(request, name)
+            if shown is not None:
+                tasks, services = self._own(shown["Id"])
+                shown["Containers"] = {
+                    **containers_json(self._engine, shown["Id"], tasks),
+                    **balancer_json(self._engine, shown["Id"], shown["Name"]),
                 }
-                own = await details_json(self._engine, found["Id"], verbose=verbose, services=services)
-                found = {**own, **found}  # a manager knows more
-                response = answer(found)
+                own = await details_json(self._engine, shown["Id"], verbose=verbose, services=services)
+                shown = {**own, **shown}  # a manager knows more
+                response = answer(shown)
                 if READ in headers:
                     response.headers[READ] = headers[READ]
                 return response
@@ -267,15 +267,15 @@ class NetworksAPI:
     async def _prune_cluster(self, wanted: Filters, before: int | None) -> list[str]:
         query = quote(json.dumps({"dangling": ["true"]}))
         removed: list[str] = []
-        for found in await self._proxy.call("GET", f"/networks?filters={query}"):
-            young = before is not None and parse_timestamp(found["Created"]) >= before
-            if found["Ingress"] or young or not kept(found, wanted, in_use=False):
+        for entry in await self._proxy.call("GET", f"/networks?filters={query}"):
+            young = before is not None and parse_timestamp(entry["Created"]) >= before
+            if entry["Ingress"] or young or not kept(entry, wanted, in_use=False):
                 continue
             try:
-                await self._proxy.call("DELETE", f"/networks/{found['Id']}")
+                await self._proxy.call("DELETE", f"/networks/{entry['Id']}")
             except RemoteError:  # used meanwhile, or gone
                 continue
-            removed.append(found["Name"])
+            removed.append(entry["Name"])
         return removed
 
     async def connect(self, request: web.Request) -> web.Response:
@@ -323,9 +323,9 @@ class NetworksAPI:
         name = request.match_info["id"]
         local = self._local(name)
         if local is None:
-            found, _ = await self._cluster_network(request, name, f"/networks/{quote(name, safe='')}")
-            if found is not None:
-                return found["Id"], None
+            shown, _ = await self._cluster_network(request, name, f"/networks/{quote(name, safe='')}")
+            if shown is not None:
+                return shown["Id"], None
             local = self._local(name, prefix=True)
         if local is None:
             raise NetworkNotFound(name)
@@ -338,16 +338,16 @@ class NetworksAPI:
             except NotFound:
                 return None
             return network if _seen(network) else None
-        found = [
+        matching = [
             each
             for each in self._engine.network.networks().values()
             if name and each.id.startswith(name) and _seen(each)
         ]
-        if len(found) > 1:
+        if len(matching) > 1:
             raise InvalidArgument(
-                f"network {name} is ambiguous ({len(found)} matches found based on ID prefix)"
+                f"network {name} is ambiguous ({len(matching)} matches found based on ID prefix)"
             )
-        return found[0] if found else None
+        return matching[0] if matching else None
 
     async def _cluster_network(
         self, request: web.Request, name: str, path: str = ""

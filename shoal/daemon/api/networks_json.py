@@ -90,7 +90,7 @@ def record_json(record: NetworkRecord) -> dict[str, Any]:
 
 def containers_json(engine: Engine, network_id: str, tasks: Collection[str] | None = None) -> dict[str, Any]:
     """Render this node's containers in a network, by id. `tasks` limits them to those of these tasks."""
-    found: dict[str, Any] = {}
+    by_id: dict[str, Any] = {}
     sandboxes: Mapping[str, Any] = engine.network.sandboxes()
     specs = engine.network.specs() if tasks is not None else {}
     for id, address in engine.network.residents(network_id).items():
@@ -100,14 +100,14 @@ def containers_json(engine: Engine, network_id: str, tasks: Collection[str] | No
             name = engine.runtime.get(id)[0].name
         except NotFound:  # it is being made, or taken down
             continue
-        found[id] = {
+        by_id[id] = {
             "Name": name,
             "EndpointID": endpoint_id(id, network_id),
             "MacAddress": sandboxes[id].macs.get(network_id, ""),
             "IPv4Address": address,
             "IPv6Address": sandboxes[id].addresses6.get(network_id, ""),
         }
-    return found
+    return by_id
 
 
 def balancer_json(engine: Engine, network_id: str, name: str) -> dict[str, Any]:
@@ -135,22 +135,22 @@ async def details_json(
 
     `services`: the only ones to be named, by id."""
     known = engine.network.known(network_id)
-    found: dict[str, Any] = {}
+    details: dict[str, Any] = {}
     if known is not None and known.peers:
-        found["Peers"] = [
+        details["Peers"] = [
             {"Name": node_id, "IP": address} for node_id, address in sorted(known.peers.items())
         ]
     if known is not None and verbose:
         tasks = {sandbox.task_id: id for id, sandbox in engine.network.specs().items() if sandbox.task_id}
-        found["Services"] = services_json(
+        details["Services"] = services_json(
             [each for each in known.services if services is None or each.service_id in services],
             [each for each in known.endpoints if services is None or each.service_id in services],
             lambda node_id: known.addresses.get(node_id, ""),
             lambda task_id: tasks.get(task_id, ""),
         )
     if verbose:
-        found["Dropped"] = await dropped_json(engine, network_id)
-    return found
+        details["Dropped"] = await dropped_json(engine, network_id)
+    return details
 
 
 async def dropped_json(engine: Engine, network_id: str) -> dict[str, int]:
@@ -170,12 +170,12 @@ def _subnets(network: LocalNetwork, ipam: IPAM) -> list[dict[str, Any]] | None:
     asked = [config for config in ipam.config or () if config.subnet]
     if network.spec.config_only:
         return [_subnet(config, config.subnet, config.gateway) for config in asked]
-    found = []
+    subnets = []
     for subnet, gateway in ((network.subnet, network.gateway), (network.subnet6, network.gateway6)):
         if subnet:
             config = next((each for each in asked if _same(each.subnet, subnet)), IPAMConfig())
-            found.append(_subnet(config, config.subnet or subnet, config.gateway or gateway))
-    return found
+            subnets.append(_subnet(config, config.subnet or subnet, config.gateway or gateway))
+    return subnets
 
 
 def _same(text: str, subnet: str) -> bool:
@@ -183,11 +183,11 @@ def _same(text: str, subnet: str) -> bool:
 
 
 def _subnet(config: IPAMConfig, subnet: str, gateway: str) -> dict[str, Any]:
-    found: dict[str, Any] = {"Subnet": subnet}
+    shown: dict[str, Any] = {"Subnet": subnet}
     if config.ip_range:
-        found["IPRange"] = config.ip_range
+        shown["IPRange"] = config.ip_range
     if gateway:
-        found["Gateway"] = gateway
+        shown["Gateway"] = gateway
     if config.auxiliary_addresses:
-        found["AuxiliaryAddresses"] = dict(config.auxiliary_addresses)
-    return found
+        shown["AuxiliaryAddresses"] = dict(config.auxiliary_addresses)
+    return shown

@@ -51,8 +51,8 @@ class OwnOverview:
         view = own_view(node, tasks)
         observed = Observed(connected=() if silence else (node.id,), used=self._usages.look({}))
         chosen = find_service(view, service).id if service else ""
-        found = await Overviews().make(view, view, observed, "", self._clock.now(), self._logs, (), chosen)
-        return _as_told_here(with_managers(found, membership, silence), tasks)
+        overview = await Overviews().make(view, view, observed, "", self._clock.now(), self._logs, (), chosen)
+        return _as_told_here(with_managers(overview, membership, silence), tasks)
 
     async def _logs(self, request: LogRequest) -> AsyncIterator[LogChunk]:
         logs = TaskLogs(self._engine.logs)
@@ -95,9 +95,9 @@ def with_managers(found: Overview, membership: Membership, silence: str) -> Over
     return replace(found, note=note, problems=(*lost, *found.problems))
 
 
-def _as_told_here(found: Overview, tasks: Sequence[tuple[Task, TaskStatus]]) -> bytes:
+def _as_told_here(overview: Overview, tasks: Sequence[tuple[Task, TaskStatus]]) -> bytes:
     """A worker's docker knows the containers of tasks, and not their services."""
-    text = msgspec.json.encode(found).decode()
+    text = msgspec.json.encode(overview).decode()
     for task, _ in tasks:
         text = text.replace(f"`docker service logs {task.id}`", f"`docker logs {task.name}`")
     return text.encode()
@@ -118,7 +118,7 @@ def routes(
         if proxy.attached or node is None or node.role is not Role.WORKER:
             return await proxy.forward(request)
         ASKS.get().require(UserRole.VIEWER, everywhere=True)
-        found = await own.make(node, request.query.get("service", ""))
-        return web.Response(body=found, content_type="application/json")
+        body = await own.make(node, request.query.get("service", ""))
+        return web.Response(body=body, content_type="application/json")
 
     add_route(app, "GET", "/shoal/overview", overview, VIEWER)

@@ -63,25 +63,25 @@ def holder(path: str, proc: Path = _PROC) -> Holder | None:
 
 def _listening(proc: Path) -> list[tuple[str, str]]:
     """Inode and path of each listening socket that has a path."""
-    found = []
+    sockets = []
     for line in _text(proc / "net" / "unix").splitlines()[1:]:
-        words = line.split(maxsplit=7)
-        if len(words) == 8 and words[7].startswith("/") and int(words[3], 16) & _ACCEPTS:
-            found.append((words[6], words[7]))
-    return found
+        fields = line.split(maxsplit=7)
+        if len(fields) == 8 and fields[7].startswith("/") and int(fields[3], 16) & _ACCEPTS:
+            sockets.append((fields[6], fields[7]))
+    return sockets
 
 
 def processes(inodes: set[str], proc: Path) -> list[int]:
     """Return the processes that have one of these sockets open, in the order of their ids."""
     links = {f"socket:[{inode}]" for inode in inodes}
-    found = []
+    pids = []
     for process in sorted(int(entry.name) for entry in proc.iterdir() if entry.name.isdigit()):
         try:
             if any(os.readlink(each) in links for each in (proc / str(process) / "fd").iterdir()):
-                found.append(process)
+                pids.append(process)
         except OSError:  # it has ended, or is another user's
             continue
-    return found
+    return pids
 
 
 def _service(process: Path) -> str:
@@ -103,9 +103,9 @@ def _socket_units(path: str) -> tuple[str, ...]:
     except (OSError, subprocess.TimeoutExpired):
         return ()
     for line in done.stdout.splitlines():
-        words = line.rsplit(maxsplit=2)
-        if len(words) == 3 and os.path.realpath(words[0].strip()) == path:
-            return tuple(word for word in words[1:] if word != "-")
+        fields = line.rsplit(maxsplit=2)
+        if len(fields) == 3 and os.path.realpath(fields[0].strip()) == path:
+            return tuple(word for word in fields[1:] if word != "-")
     return ()
 
 

@@ -45,18 +45,18 @@ def routes(app: web.Application, network: NetPlane, proxy: ManagerProxy) -> None
         if flag(request, "probe"):
             _check_probe(destination)
         try:
-            found = await network.trace(source, destination, protocol, probe=flag(request, "probe"))
+            traced = await network.trace(source, destination, protocol, probe=flag(request, "probe"))
         except NotFound as error:
             try:
-                found = await _by_its_node(proxy, request.query_string)
+                traced = await _by_its_node(proxy, request.query_string)
             except NotFound:  # the managers don't know it either
                 raise NotFound(f"{error}{await _of_service(proxy, source)}") from error
         else:
-            if not found.steps[0].checked:  # it runs elsewhere
+            if not traced.steps[0].checked:  # it runs elsewhere
                 with suppress(ShoalError):
-                    found = await _by_its_node(proxy, request.query_string)
-        told: dict[str, Any] = msgspec.to_builtins(found)
-        return answer(await _named(proxy, await _completed(proxy, found, destination, told)))
+                    traced = await _by_its_node(proxy, request.query_string)
+        told: dict[str, Any] = msgspec.to_builtins(traced)
+        return answer(await _named(proxy, await _completed(proxy, traced, destination, told)))
 
     add_route(app, "GET", "/shoal/network/trace", trace, NODE_VIEWER)
 
@@ -83,10 +83,10 @@ async def _by_its_node(proxy: ManagerProxy, query: str) -> Trace:
 
 
 async def _completed(
-    proxy: ManagerProxy, found: Trace, destination: str, told: dict[str, Any]
+    proxy: ManagerProxy, traced: Trace, destination: str, told: dict[str, Any]
 ) -> dict[str, Any]:
     """A name that this node does not know may be a service in networks that are not here."""
-    last = found.steps[-1]
+    last = traced.steps[-1]
     if last.stage != "name" or last.good:
         return told
     remark = await _of_service(proxy, destination.partition(":")[0].removeprefix("tasks."))

@@ -151,8 +151,8 @@ class Callers:
         uid = _CREDENTIALS.unpack(data)[1]
         if uid not in self._names:
             try:  # a directory service may take its time
-                found = await asyncio.wait_for(asyncio.to_thread(pwd.getpwuid, uid), _NAMING_SECONDS)
-                self._names[uid] = found.pw_name
+                account = await asyncio.wait_for(asyncio.to_thread(pwd.getpwuid, uid), _NAMING_SECONDS)
+                self._names[uid] = account.pw_name
             except (KeyError, OSError, TimeoutError):
                 return f"uid {uid}"
         return self._names[uid]

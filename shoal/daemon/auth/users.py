@@ -146,8 +146,8 @@ class KnownUsers:
 
     async def _own_manager(self, since: int) -> tuple[User, ...]:
         query = f"?since={since}" if since else ""
-        found = await self._proxy.call("GET", f"/internal/users{query}", timeout=_TIMEOUT_SECONDS)
-        return msgspec.convert(found, tuple[User, ...])
+        users = await self._proxy.call("GET", f"/internal/users{query}", timeout=_TIMEOUT_SECONDS)
+        return msgspec.convert(users, tuple[User, ...])
 
     async def _others(self, node: Membership, since: int) -> tuple[User, ...]:
         why = "this node knows none"

@@ -26,30 +26,30 @@ class ClusterContents:
 
     async def inventory(self) -> Inventory:
         """Return what a backup has beside the state, and what it lacks."""
-        found = await list_images(self._swarm)
+        images = await list_images(self._swarm)
         for volume in await list_volumes(self._swarm):
             part = _part(volume)
             what = f"volume {volume.name}" + (f" on {volume.hostname}" if volume.hostname else "")
             if volume.left_out:
-                found.left_out.append(Missing(part.key, what, volume.left_out))
+                images.left_out.append(Missing(part.key, what, volume.left_out))
             elif volume.problem:
-                found.failed.append(Missing(part.key, what, volume.problem))
+                images.failed.append(Missing(part.key, what, volume.problem))
             else:
                 read = partial(read_volume, self._swarm, volume)
-                found.sources.append(Source(part, what, f"{volume.name}.tar", read))
-        await self._add_services(found)
-        found.sources.sort(key=lambda each: isinstance(each.part, ImagePart))  # images don't age
-        return found
+                images.sources.append(Source(part, what, f"{volume.name}.tar", read))
+        await self._add_services(images)
+        images.sources.sort(key=lambda each: isinstance(each.part, ImagePart))  # images don't age
+        return images
 
-    async def _add_services(self, found: Inventory) -> None:
+    async def _add_services(self, inventory: Inventory) -> None:
         proxy = self._swarm.proxy
         for service in sorted(await proxy.call("GET", "/services"), key=lambda each: each["Spec"]["Name"]):
-            found.left_out.extend(mounts_left_out(service))
+            inventory.left_out.extend(mounts_left_out(service))
             if command := dump_command(service):
                 name, stack = service["Spec"]["Name"], service["Spec"]["Labels"].get(STACK, "")
                 part = DumpPart(service=name, stack=stack, stored=Stored("", 0, ""))
                 read = partial(read_dump, proxy, service["ID"], command)
-                found.sources.append(Source(part, f"dump of {name}", f"{name}.dump", read))
+                inventory.sources.append(Source(part, f"dump of {name}", f"{name}.dump", read))
 
 
 def _part(volume: VolumeSource) -> VolumePart:

@@ -58,25 +58,25 @@ class DumpLoader:
             f"To load it, run `shoal backup dump {manifest.id} {name} FILE`, "
             f"then `shoal exec {name} COMMAND < FILE`"
         )
-        found = self._found.get(name) or await self._why_not(step)
-        if found is None:
+        target = self._found.get(name) or await self._why_not(step)
+        if target is None:
             raise Unavailable(
                 f"the restore was interrupted, so it may not be loaded, or only in part. {by_hand}"
             )
-        if isinstance(found, NotLoaded):
-            self._say(f"the dump of {name} was not loaded: {found}. {by_hand}")
+        if isinstance(target, NotLoaded):
+            self._say(f"the dump of {name} was not loaded: {target}. {by_hand}")
             return
         stored = next(part.stored for part in manifest.dumps if part.service == name)
         try:
-            await self._load(name, found, repository, stored)
+            await self._load(name, target, repository, stored)
         except (ShoalError, OSError) as error:
             raise Unavailable(f"it was not loaded, or only in part: {error}. {by_hand}") from error
 
     async def _service(self, name: str) -> Json:
         services: list[Json] = await self._proxy.call("GET", "/services")
-        if (found := next((each for each in services if each["Spec"]["Name"] == name), None)) is None:
+        if (service := next((each for each in services if each["Spec"]["Name"] == name), None)) is None:
             raise NotLoaded("the service is gone")
-        return found
+        return service
 
     async def _why_not(self, step: RestoreStep) -> NotLoaded | None:
         """Return why a resumed restore goes on without the dump, or None if the user has yet to be told."""

@@ -44,21 +44,21 @@ def inventory_of(
     served = {*map(pinned, names), *(image["Reference"] for image in images if image["Services"])}
     previous = {pinned(name) for service in services for name in _names(service.get("PreviousSpec") or {})}
     stacks = {image["Reference"]: image["Stack"] for image in images if image["Copies"]}
-    found = Inventory(sources=[], failed=[], left_out=[])
+    inventory = Inventory(sources=[], failed=[], left_out=[])
     for reference in sorted((served | previous) - {""}):
         part = ImagePart(id=reference, stored=Stored("", 0, ""), stack=stacks.get(reference, ""))
         what = f"image {short(reference)}"
         if reference in stacks:
             file = "-".join(short(reference).replace("@sha256:", "/").split("/")[1:])
-            found.sources.append(Source(part, what, f"{file}.image.tar", partial(read, reference)))
+            inventory.sources.append(Source(part, what, f"{file}.image.tar", partial(read, reference)))
         elif reference in served:
-            found.failed.append(Missing(part.key, what, _LOST))
+            inventory.failed.append(Missing(part.key, what, _LOST))
         else:
-            found.left_out.append(Missing(part.key, what, _LOST_PREVIOUS))
+            inventory.left_out.append(Missing(part.key, what, _LOST_PREVIOUS))
     for name in sorted(names):
         if "@" not in name and not is_cluster_image(name) and not is_pulled(name):
-            found.left_out.append(Missing(f"image {name}", f"image {name}", _UNPINNED))
-    return found
+            inventory.left_out.append(Missing(f"image {name}", f"image {name}", _UNPINNED))
+    return inventory
 
 
 def _names(spec: Json) -> Iterator[str]:

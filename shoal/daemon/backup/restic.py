@@ -98,10 +98,10 @@ class Repository:
     async def read(self, snapshot: str, name: str = "") -> AsyncGenerator[bytes, None]:
         """Yield a snapshot's file. restic 0.14 gives ids of eight digits, which serve, too."""
         if not name:
-            found = [each for each in await self.snapshots() if each.id.startswith(snapshot)]
-            if len(found) != 1:
+            matching = [each for each in await self.snapshots() if each.id.startswith(snapshot)]
+            if len(matching) != 1:
                 raise ResticError(f"the repository has no snapshot {snapshot}")
-            name = found[0].paths[0].lstrip("/")
+            name = matching[0].paths[0].lstrip("/")
         async with restic(self._store, self._cache, ["dump", "--no-lock", "--", snapshot, f"/{name}"]) as run:
             while piece := await self._within(run, STALL_SECONDS, run.stdout.read(PIECE)):
                 yield piece
@@ -126,10 +126,10 @@ class Repository:
     async def every_snapshot(self) -> list[Snapshot]:
         """Return all snapshots, oldest first. Raises Damaged for one that `snapshots` would pass over."""
         files = (await self._run(STALL_SECONDS, "list", "snapshots", "--no-lock", "--quiet")).decode().split()
-        found = await self.snapshots()
-        if unread := set(files) - {each.id for each in found}:
+        snapshots = await self.snapshots()
+        if unread := set(files) - {each.id for each in snapshots}:
             raise Damaged(f"the file of snapshot {min(unread)[:8]} can't be read")
-        return found
+        return snapshots
 
     async def forget(self, ids: Sequence[str]) -> None:
         """Remove snapshots. Their data stays until `prune`."""

@@ -184,15 +184,15 @@ def _ssh_option(store: BackupStore, files: contextlib.ExitStack) -> tuple[str, .
     server = sftp_server(store.repository)
     if server is None:
         return ()
-    words = ["ssh", "-oBatchMode=yes", "-oStrictHostKeyChecking=yes", "-oServerAliveInterval=30"]
+    command = ["ssh", "-oBatchMode=yes", "-oStrictHostKeyChecking=yes", "-oServerAliveInterval=30"]
     if store.ssh_key:
-        words += ["-oIdentitiesOnly=yes", "-i", files.enter_context(_in_memory(store.ssh_key))]
+        command += ["-oIdentitiesOnly=yes", "-i", files.enter_context(_in_memory(store.ssh_key))]
     if store.known_hosts:
         known = files.enter_context(_in_memory(store.known_hosts))
-        words += ["-oUpdateHostKeys=no", f"-oUserKnownHostsFile={known}"]
-    words += ["-l", server.user] if server.user else []
-    words += ["-p", server.port] if server.port else []
-    return ("--option", f"sftp.command={' '.join(words)} {server.host} -s sftp")
+        command += ["-oUpdateHostKeys=no", f"-oUserKnownHostsFile={known}"]
+    command += ["-l", server.user] if server.user else []
+    command += ["-p", server.port] if server.port else []
+    return ("--option", f"sftp.command={' '.join(command)} {server.host} -s sftp")
 
 
 @contextlib.contextmanager

@@ -90,8 +90,8 @@ def _volumes(backups: Sequence[Manifest]) -> Iterator[tuple[str, VolumePart]]:
     yield from ((backups[0].id, part) for part in backups[0].volumes)
     failed = {missing.key for missing in backups[0].failed}  # a lost node and its successor share keys
     for key in sorted(failed - {part.key for part in backups[0].volumes}):
-        found = [(each.id, part) for each in backups for part in each.volumes if part.key == key]
-        yield from found[:1]
+        parts = [(each.id, part) for each in backups for part in each.volumes if part.key == key]
+        yield from parts[:1]
 
 
 def _images(backups: Sequence[Manifest], state: View, stack: str | None) -> Iterator[RestoreStep]:

@@ -29,8 +29,8 @@ class AbsentNode(ShoalError):
 
 async def read_restore(proxy: ManagerProxy) -> Restore | None:
     """Return the record of the unfinished restore, if there is one."""
-    found = await proxy.call("GET", RECORD)
-    return None if found is None else msgspec.convert(found, Restore)
+    record = await proxy.call("GET", RECORD)
+    return None if record is None else msgspec.convert(record, Restore)
 
 
 async def write_restore(proxy: ManagerProxy, expected: str, restore: Restore | None) -> list[str]:

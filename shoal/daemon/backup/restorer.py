@@ -224,31 +224,33 @@ class Restorer:
                 raise InvalidArgument(
                     "the repository has backups of several clusters: choose one with --backup"
                 )
-        found: list[Manifest] = []
+        manifests: list[Manifest] = []
         lacking: set[str] = set()
         for snapshot in reversed(snapshots):
-            if found and not lacking:
+            if manifests and not lacking:
                 break
-            name, wanted = ("cluster", found[0].cluster_id) if found else ("backup", asked.backup or "")
+            name, wanted = (
+                ("cluster", manifests[0].cluster_id) if manifests else ("backup", asked.backup or "")
+            )
             if wanted in ("", tag_of(snapshot, name)) and (
                 each := await read_manifest(self._repository, snapshot.id)
             ):
                 keys = {part.key for part in each.volumes} | {part.key for part in each.images}
                 keys |= {part.key for part in each.dumps}
-                lacking = lacking - keys if found else {part.key for part in each.failed}
-                found.append(each)
+                lacking = lacking - keys if manifests else {part.key for part in each.failed}
+                manifests.append(each)
                 self._manifests[each.id] = each
-        if not found:
+        if not manifests:
             raise NotFound(f"the repository has no backup {asked.backup or ''}".strip())
-        self._say(f"restoring from backup {found[0].id}")
-        for missing in found[0].failed:
+        self._say(f"restoring from backup {manifests[0].id}")
+        for missing in manifests[0].failed:
             instead = "no backup has it" if missing.key in lacking else "an earlier one has it"
-            if any(part.key == missing.key for part in found[0].volumes):
+            if any(part.key == missing.key for part in manifests[0].volumes):
                 instead = "that of another node with this hostname stands for it"
             self._say(f"{missing.what} failed in this backup, and {instead}")
-        for missing in found[0].left_out:
+        for missing in manifests[0].left_out:
             self._say(f"{missing.what} is not in the backup: {missing.reason}")
-        return found
+        return manifests
 
     async def _manifest(self, backup: str) -> Manifest:
         if backup not in self._manifests:

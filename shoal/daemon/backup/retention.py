@@ -17,7 +17,7 @@ def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
     newest backup also keeps the newest backup that has it.
     """
     newest_first = sorted(backups, key=lambda each: each.time, reverse=True)
-    found = {each.id for each in newest_first[: max(1, keep.last)]}
+    ids = {each.id for each in newest_first[: max(1, keep.last)]}
     periods: list[tuple[int, Callable[[datetime], object]]] = [
         (keep.daily, datetime.date),
         (keep.weekly, lambda time: time.isocalendar()[:2]),
@@ -27,10 +27,10 @@ def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
         newest: dict[object, str] = {}
         for each in newest_first:
             newest.setdefault(period(datetime.fromtimestamp(each.time // SECOND, zone)), each.id)
-        found.update(list(newest.values())[:count])
+        ids.update(list(newest.values())[:count])
     for failed in newest_first[0].failed if newest_first else ():
-        found.update([each.id for each in newest_first if each.has(failed.key)][:1])
-    return found
+        ids.update([each.id for each in newest_first if each.has(failed.key)][:1])
+    return ids
 
 
 def expired(snapshots: Sequence[Snapshot], cluster_id: str, keep: set[str]) -> list[Snapshot]:

@@ -28,8 +28,8 @@ class Opened(NamedTuple):
 
 async def read_record(proxy: ManagerProxy) -> Backups | None:
     """Return the cluster's confirmed record of backups, with its secrets. Raises ShoalError."""
-    found = await proxy.call("GET", "/internal/backup")
-    return None if found is None else msgspec.convert(found, Backups)
+    record = await proxy.call("GET", "/internal/backup")
+    return None if record is None else msgspec.convert(record, Backups)
 
 
 async def open_store(store: BackupStore, data_root: Path, expected_id: str = "") -> Opened:

@@ -37,32 +37,32 @@ async def list_volumes(node: SwarmParts) -> list[VolumeSource]:
                 held = await link.hear(Held)
         except ShoalError as error:
             return [replace(each, problem=str(error)) for each in known.values()]
-        found = []
+        sources = []
         for each in held.volumes:
             source = replace(each, node_id=host.node_id, hostname=host.hostname)
             if (named := known.get(each.name)) is not None:
                 stack, left_out = named.stack or each.stack, named.left_out or each.left_out
-                found.append(replace(source, stack=stack, services=named.services, left_out=left_out))
+                sources.append(replace(source, stack=stack, services=named.services, left_out=left_out))
             elif each.name in held.used:
-                found.append(source)
-        return found
+                sources.append(source)
+        return sources
 
-    local = [each for found in await asyncio.gather(*map(of, survey.hosts)) for each in found]
+    local = [each for of_node in await asyncio.gather(*map(of, survey.hosts)) for each in of_node]
     others = [each for each in survey.volumes if each.driver == DRIVER or not each.node_id]
     return sorted([*local, *others], key=lambda each: (each.name, each.hostname))
 
 
 async def held_volumes(node: SwarmParts) -> dict[str, Held]:
     """Return all named local volumes of the nodes that answer, by node id. Raises ShoalError."""
-    found = {}
+    held = {}
     for host in (await _survey(node)).hosts:
         if not host.problem:
             with suppress(ShoalError):
                 async with _ordered(
                     node, Located(host.node_id, host.hostname), "", Order("list-local")
                 ) as link:
-                    found[host.node_id] = await link.hear(Held)
-    return found
+                    held[host.node_id] = await link.hear(Held)
+    return held
 
 
 async def read_volume(node: SwarmParts, source: VolumeSource) -> AsyncGenerator[bytes, None]:

@@ -32,10 +32,12 @@ def _size(top: str, device: int, stop: Event, inodes: bool) -> int:
     total, paths = 0.0, [top]
     while paths and not stop.is_set():
         with suppress(OSError):  # it was removed meanwhile, or is no folder
-            found = os.lstat(path := paths.pop())
-            if found.st_dev == device:
-                folder = S_ISDIR(found.st_mode)
-                total += (1 if inodes else found.st_blocks * 512) / (1 if folder else max(1, found.st_nlink))
+            status = os.lstat(path := paths.pop())
+            if status.st_dev == device:
+                folder = S_ISDIR(status.st_mode)
+                total += (1 if inodes else status.st_blocks * 512) / (
+                    1 if folder else max(1, status.st_nlink)
+                )
                 paths += [f"{path}/{name}" for name in os.listdir(path)] if folder else ()
     return round(total)
 

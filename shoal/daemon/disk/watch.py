@@ -119,14 +119,14 @@ class DiskWatch:
 
 def space_of(folder: Path) -> tuple[int, int]:
     """Return the free and total bytes of a folder's file system, without what it reserves for root."""
-    found = shutil.disk_usage(folder)
-    return found.free, found.used + found.free
+    usage = shutil.disk_usage(folder)
+    return usage.free, usage.used + usage.free
 
 
 def inodes_of(folder: Path) -> tuple[int, int]:
     """Return the free and total inodes of a folder's file system; the total is 0 if it has no limit."""
-    found = os.statvfs(folder)
-    return found.f_favail, found.f_files
+    status = os.statvfs(folder)
+    return status.f_favail, status.f_files
 
 
 def scarcer(space: tuple[int, int], inodes: tuple[int, int]) -> tuple[int, int]:

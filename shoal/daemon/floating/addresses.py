@@ -132,12 +132,12 @@ class FloatingAddresses:
         membership, loop = self._membership(), asyncio.get_running_loop()
         own = membership.address if membership else ""
         try:
-            found = await loop.run_in_executor(self._threads, host_addresses)
-            steps = [partial(each.release, found) for each in dropped]
+            present = await loop.run_in_executor(self._threads, host_addresses)
+            steps = [partial(each.release, present) for each in dropped]
             if membership and not leaderless:  # an earlier run may have left some that the leader omits
-                steps.append(partial(release_others, tuple(self._holdings), found))
+                steps.append(partial(release_others, tuple(self._holdings), present))
             steps += [
-                partial(each.apply, found, own, seconds, leaderless=leaderless)
+                partial(each.apply, present, own, seconds, leaderless=leaderless)
                 for each in self._holdings.values()
             ]
             await asyncio.gather(*(loop.run_in_executor(self._threads, step) for step in steps))

@@ -69,13 +69,13 @@ class Holding:
             log.info("floating address %s is %s", wanted.address, "held" if self.held else "given up")
         self._redirect_flows()
 
-    def _hold(self, index: int, seconds: int, found: Sequence[HostAddress], *, probe: bool) -> None:
+    def _hold(self, index: int, seconds: int, present: Sequence[HostAddress], *, probe: bool) -> None:
         address, on_lan = self.lease.wanted.address, not self.lease.wanted.command
         if on_lan and probe and (other := announcing.other_holder(address, index)):
             self._waiting = f"another machine ({other}) answers for the address"
-            self.release(found)
+            self.release(present)
             return
-        leased_addresses.hold(address, index, seconds, found)
+        leased_addresses.hold(address, index, seconds, present)
         now = self._clock.monotonic()
         if not self.held:
             self.held, self._since = True, now

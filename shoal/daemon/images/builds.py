@@ -126,10 +126,10 @@ class StackBuilds:
             refreshed_at=owner.refreshed_at,
         )
         search = Search(stack, order.services, inputs, order.pull)
-        found = {} if order.no_cache else await self._publisher.built_before(search)
-        if not (left := [service for service in order.services if service not in found]):
+        built = {} if order.no_cache else await self._publisher.built_before(search)
+        if not (left := [service for service in order.services if service not in built]):
             lines.tell(f"unchanged, for {options.platform}")
-            return found
+            return built
         files = self._builder.stack_files
         entries = [entry for each in order.listings.values() for entry in each]
         if missing := await in_thread(files.missing, stack, entries):
@@ -138,7 +138,7 @@ class StackBuilds:
         async with self._builder.queue.turn(stack, cache_mounts=owner.dated):
             image = await self._build(owner, order, order.listings, lines)
         with self._builder.engine.images.held(image):
-            return found | {
+            return built | {
                 service: await self._publisher.publish(caller, stack, service, image.id, lines.tell, inputs)
                 for service in left
             }

@@ -60,13 +60,13 @@ class Publisher:
         try:
             reference = await self._record(stack, service, image_id, inputs)
             pause = _FIRST_PAUSE
-            while (found := await self._inspect(reference))["Pending"]:
+            while (image := await self._inspect(reference))["Pending"]:
                 await self._clock.sleep(pause)
                 pause = min(pause * 5 // 4, _MAX_PAUSE)
         finally:
             ASKS.reset(asks)
-        if found["Copies"] < COPIES:
-            tell(found["Problem"])
+        if image["Copies"] < COPIES:
+            tell(image["Problem"])
         return reference
 
     async def baseline(self, stack: str, services: list[str]) -> Baseline:
@@ -76,8 +76,8 @@ class Publisher:
 
     async def built_before(self, search: Search) -> dict[str, str]:
         """Return the references of the images that the cluster has of these inputs, by service."""
-        found: dict[str, str] = await self._call("POST", "/shoal/images/find", msgspec.to_builtins(search))
-        return found
+        built: dict[str, str] = await self._call("POST", "/shoal/images/find", msgspec.to_builtins(search))
+        return built
 
     async def _record(self, stack: str, service: str, image_id: str, inputs: BuildInputs) -> str:
         if (membership := self._membership()) is None or not self._proxy.attached:
@@ -112,13 +112,13 @@ class Publisher:
 
     async def resolve(self, name: str) -> ResolvedDescriptor:
         """Describe a cluster image to the present caller, as a registry would. Raises ShoalError."""
-        found = await self._inspect(name)
-        digest, platform = found["Reference"].partition("@")[2], found["Platform"]
+        image = await self._inspect(name)
+        digest, platform = image["Reference"].partition("@")[2], image["Platform"]
         return ResolvedDescriptor(
             name,
-            manifest.Descriptor(manifest.OCI_MANIFEST, digest, found["ManifestSize"]),
+            manifest.Descriptor(manifest.OCI_MANIFEST, digest, image["ManifestSize"]),
             (manifest.Platform(platform["Architecture"] or "arm", platform["OS"]),),
-            None if found.get("Volumes") is None else tuple(found["Volumes"]),
+            None if image.get("Volumes") is None else tuple(image["Volumes"]),
         )
 
     async def _inspect(self, reference: str) -> Any:

@@ -48,9 +48,9 @@ async def serve_dns_command(ours: socket.socket) -> None:
 
 async def _answer(request: bytes, descriptor: int) -> None:
     try:
-        found = _REQUEST.fullmatch(request)
-        words = [word.decode(errors="replace") for word in found.groups()] if found else []
-        answer = await _run(*words) if words else "was asked for something else than a challenge"
+        match = _REQUEST.fullmatch(request)
+        arguments = [word.decode(errors="replace") for word in match.groups()] if match else []
+        answer = await _run(*arguments) if arguments else "was asked for something else than a challenge"
         with contextlib.suppress(OSError):  # the manager no longer leads, and has hung up
             os.set_blocking(descriptor, False)
             os.write(descriptor, answer.encode())

@@ -82,12 +82,12 @@ def _give(path: Path, account: Account, mode: int) -> None:
     """Neither a link nor a file with a second name is followed: its owner may be about to trick root."""
     descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
-        found = os.fstat(descriptor)
-        if not stat.S_ISDIR(found.st_mode) and not (stat.S_ISREG(found.st_mode) and found.st_nlink == 1):
+        status = os.fstat(descriptor)
+        if not stat.S_ISDIR(status.st_mode) and not (stat.S_ISREG(status.st_mode) and status.st_nlink == 1):
             raise PermissionError(f"{path} is neither a directory nor a plain file: remove it")
-        if (found.st_uid, found.st_gid) != account:
+        if (status.st_uid, status.st_gid) != account:
             os.fchown(descriptor, *account)
-        if stat.S_IMODE(found.st_mode) != mode:
+        if stat.S_IMODE(status.st_mode) != mode:
             os.fchmod(descriptor, mode)
     finally:
         os.close(descriptor)

@@ -104,10 +104,10 @@ def cadvisor_metrics(
 def container_labels(config: ContainerConfig, patterns: Sequence[str]) -> dict[str, str]:
     """Return the labels of a container's samples. No other label can take the name of a usual one."""
     asked = (key for key in sorted(config.labels) if any(fnmatchcase(key, each) for each in patterns))
-    found = {_label(key): config.labels[key] for key in asked}
-    found |= {_label(key): config.labels.get(key, "") for key in USUAL_LABELS}
-    found |= {"id": f"/docker/{config.id}", "name": config.name, "image": config.image_name}
-    return {name: value for name, value in found.items() if value}
+    labels = {_label(key): config.labels[key] for key in asked}
+    labels |= {_label(key): config.labels.get(key, "") for key in USUAL_LABELS}
+    labels |= {"id": f"/docker/{config.id}", "name": config.name, "image": config.image_name}
+    return {name: value for name, value in labels.items() if value}
 
 
 def _label(key: str) -> str:
@@ -141,7 +141,7 @@ def _samples(used: Used) -> Iterator[_Sample]:
 def _memory(memory: Mapping[str, Any]) -> dict[str, float]:
     """Return the memory metrics that the kernel has figures for; cgroup v1 and v2 name them differently."""
     kinds = memory["stats"]
-    found = {
+    values = {
         "usage_bytes": memory["usage"],
         "working_set_bytes": stats.own_memory(memory),
         "rss": kinds.get("total_rss", kinds.get("anon")),
@@ -150,12 +150,12 @@ def _memory(memory: Mapping[str, Any]) -> dict[str, float]:
         "swap": kinds.get("total_swap"),
         "max_usage_bytes": memory.get("max_usage"),
     }
-    return {f"container_memory_{name}": value for name, value in found.items() if value is not None}
+    return {f"container_memory_{name}": value for name, value in values.items() if value is not None}
 
 
 def _limits(limits: ResourceLimits) -> dict[str, float]:
     period = limits.cpu_period or _CPU_PERIOD
-    found = {
+    values = {
         "cpu_period": period,
         "cpu_shares": limits.cpu_shares or _CPU_SHARES,
         "memory_limit_bytes": limits.memory,
@@ -163,8 +163,8 @@ def _limits(limits: ResourceLimits) -> dict[str, float]:
         "memory_swap_limit_bytes": max(0, limits.memory_swap),
     }
     if (quota := limits.nano_cpus * period // SECOND or limits.cpu_quota) > 0:
-        found["cpu_quota"] = quota
-    return {f"container_spec_{name}": value for name, value in found.items()}
+        values["cpu_quota"] = quota
+    return {f"container_spec_{name}": value for name, value in values.items()}
 
 
 @lru_cache(maxsize=256)

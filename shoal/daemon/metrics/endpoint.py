@@ -82,10 +82,10 @@ class Metrics:
 
     async def _own(self) -> bytes:
         engine = self._engine
-        found = list(engine.runtime.list())
-        layers = {config.id: engine.runtime.upper(config.id) for config, state in found if state.running}
+        containers = list(engine.runtime.list())
+        layers = {config.id: engine.runtime.upper(config.id) for config, state in containers if state.running}
         sizes = await self._sizes.of(layers)
-        metrics = [*engine_metrics(engine, [state for _, state in found])]
+        metrics = [*engine_metrics(engine, [state for _, state in containers])]
         metrics += names_metrics(engine.network.asked())
         metrics += http_metrics(await engine.network.http_requests())
         try:
@@ -99,8 +99,8 @@ class Metrics:
 
         def rest() -> Iterator[Metric]:
             yield from metrics
-            samples = used(engine, found)
-            yield from container_metrics(found, samples)
+            samples = used(engine, containers)
+            yield from container_metrics(containers, samples)
             yield from cadvisor_metrics(engine, samples, sizes, self._container_labels, self._clock.now())
             yield from self._counts.registry.collect()
             for process in self._processes:

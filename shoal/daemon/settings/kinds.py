@@ -66,8 +66,8 @@ class Switch:
 
 def number(text: str) -> int | str:
     """Parse a flag's integer, which may be negative; return the text if it is none."""
-    found = whole(text.removeprefix("-"))
-    return text if found is None else -found if text[0] == "-" else found
+    amount = whole(text.removeprefix("-"))
+    return text if amount is None else -amount if text[0] == "-" else amount
 
 
 @dataclass(frozen=True)
@@ -258,12 +258,12 @@ class Entries:
         return self.folded and isinstance(entry, dict)
 
 
-def one_of(*words: str) -> Callable[[str], str]:
+def one_of(*choices: str) -> Callable[[str], str]:
     """Return a check that accepts only these strings."""
 
     def take(text: str) -> str:
-        if text.lower() not in words:
-            raise InvalidArgument(f"found {shown(text)}, expected one of {', '.join(words)}")
+        if text.lower() not in choices:
+            raise InvalidArgument(f"found {shown(text)}, expected one of {', '.join(choices)}")
         return text.lower()
 
     return take

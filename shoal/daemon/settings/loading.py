@@ -123,10 +123,10 @@ class _Reading:
     def _take(self, option: Option, given: Any, place: Place, where: Callable[[Place], str]) -> None:
         if given in (None, "", [], {}) or (given == 0 and _needs_more(option.kind)):  # as in dockerd: not set
             return
-        found: list[Fault] = []
-        value = option.kind.read(given, place, found)
-        self.faults += [f"{where(fault.place)}: {fault.text}" for fault in found]
-        if found:
+        faults: list[Fault] = []
+        value = option.kind.read(given, place, faults)
+        self.faults += [f"{where(fault.place)}: {fault.text}" for fault in faults]
+        if faults:
             self._wrong.add(option.key)
             return
         if option.refused:

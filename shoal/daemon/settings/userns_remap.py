@@ -45,11 +45,11 @@ def id_map(setting: str) -> IdMap | None:
     if names[0] == "root":
         log.warning("userns-remap names root, so containers get no user namespace")
         return None
-    found = IdMap(_ranges("u", names), _ranges("g", names))
-    for kind, own in (("user", found.uids), ("group", found.gids)):
+    mapping = IdMap(_ranges("u", names), _ranges("g", names))
+    for kind, own in (("user", mapping.uids), ("group", mapping.gids)):
         if (size := sum(each.size for each in own)) < DEFAULT_RANGE_SIZE:
             log.warning("containers have few ids: others in images can't be used", extra={kind: size})
-    return found
+    return mapping
 
 
 def _names(text: str) -> list[str]:

@@ -107,13 +107,13 @@ def csi_driver(text: str) -> tuple[str, str]:
 
 def csi_sockets(drivers: Sequence[tuple[str, str]]) -> dict[str, str]:
     """Return the socket of each CSI driver. Raises InvalidArgument when two have one name."""
-    found = dict(drivers)
+    sockets = dict(drivers)
     for name, socket in drivers:
-        if found[name] != socket:
+        if sockets[name] != socket:
             raise InvalidArgument(
-                f"found {name} twice, with {socket} and {found[name]}: each needs a name of its own"
+                f"found {name} twice, with {socket} and {sockets[name]}: each needs a name of its own"
             )
-    return found
+    return sockets
 
 
 def runtime_option(text: str) -> str:
@@ -171,18 +171,18 @@ def ip_address(text: str) -> str:
 
 def ip_address4(text: str) -> str:
     """Check an IPv4 address; 0.0.0.0 is the default."""
-    found = address(text)
-    if found.version != 4:
+    parsed = address(text)
+    if parsed.version != 4:
         raise InvalidArgument(f"found {shown(text)}, expected an IPv4 address")
-    return "" if found.is_unspecified else str(found)
+    return "" if parsed.is_unspecified else str(parsed)
 
 
 def ip_address6(text: str) -> str:
     """Check an IPv6 address."""
-    found = address(text)
-    if found.version != 6:
+    parsed = address(text)
+    if parsed.version != 6:
         raise InvalidArgument(f"found {shown(text)}, expected an IPv6 address")
-    return str(found)
+    return str(parsed)
 
 
 def word(text: str) -> str:
@@ -213,12 +213,12 @@ def interface6(text: str) -> str:
 
 
 def _interface(text: str, version: int, example: str) -> str:
-    found = _network(text, version)
-    if found is None or (own := ipaddress.ip_interface(text).ip) == found.network_address:
+    network = _network(text, version)
+    if network is None or (own := ipaddress.ip_interface(text).ip) == network.network_address:
         raise InvalidArgument(
             f"found {shown(text)}, expected an address with its subnet's length, as {example}"
         )
-    return f"{own}/{found.prefixlen}"
+    return f"{own}/{network.prefixlen}"
 
 
 def subnet4(text: str) -> str:
@@ -232,18 +232,18 @@ def subnet6(text: str) -> str:
 
 
 def _subnet(text: str, version: int, example: str) -> str:
-    found = _network(text, version)
-    if found is None:
+    network = _network(text, version)
+    if network is None:
         raise InvalidArgument(f"found {shown(text)}, expected an IPv{version} subnet, as {example}")
-    return str(found)
+    return str(network)
 
 
 def _network(text: str, version: int) -> ipaddress.IPv4Network | ipaddress.IPv6Network | None:
     try:
-        found = ipaddress.ip_network(text, strict=False)
+        network = ipaddress.ip_network(text, strict=False)
     except ValueError:
         return None
-    return found if "/" in text and "%" not in text and found.version == version else None
+    return network if "/" in text and "%" not in text and network.version == version else None
 
 
 class Limit(msgspec.Struct, frozen=True):
@@ -265,12 +265,12 @@ def ulimits(found: Mapping[str, Limit]) -> tuple[Rlimit, ...]:
 
 def given_ulimits(texts: Sequence[str]) -> Any:
     """Parse ulimit flags: NAME=SOFT[:HARD]."""
-    found = {}
+    ulimits = {}
     for text in texts:
         name, _, limits = text.partition("=")
         soft, _, hard = limits.partition(":")
-        found[name] = {"soft": number(soft), "hard": number(hard or soft)}
-    return found
+        ulimits[name] = {"soft": number(soft), "hard": number(hard or soft)}
+    return ulimits
 
 
 class PoolEntry(msgspec.Struct, frozen=True):
@@ -302,12 +302,12 @@ def given_pools(texts: Sequence[str]) -> Any:
 
 def given_network_options(texts: Sequence[str]) -> Any:
     """Parse default network option flags: DRIVER=NAME=VALUE."""
-    found: dict[str, dict[str, str]] = {}
+    by_driver: dict[str, dict[str, str]] = {}
     for text in texts:
         driver, _, option = text.partition("=")
         name, _, value = option.partition("=")
-        found.setdefault(driver, {})[name] = value
-    return found
+        by_driver.setdefault(driver, {})[name] = value
+    return by_driver
 
 
 def storage_option(text: str) -> str:

@@ -151,5 +151,5 @@ def _source(managers: Sequence[str]) -> str:
 def _chosen(text: str, present: str) -> str:
     """The operator's choice; an interface's name stands for its address. Raises InvalidArgument."""
     host, port = host_and_port(text)
-    found = resolve(host, "--advertise-addr", present=present)
-    return f"{found}:{port}" if port else found
+    address = resolve(host, "--advertise-addr", present=present)
+    return f"{address}:{port}" if port else address

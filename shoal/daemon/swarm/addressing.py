@@ -38,14 +38,14 @@ def settled(
     if not membership.advertise_local:
         return membership, ""
     others = [m.address for m in membership.managers if m.node_id != membership.node_id]
-    found = towards(others)
-    if not found:
+    address = towards(others)
+    if not address:
         listed = ", ".join(sorted(local)) or "none"
         return membership, (
             f"this node's address {host} is gone, and which of its present ones ({listed}) the others should "
             "use is not clear: start shoald with --advertise-addr"
         )
-    return moved(membership, f"{found}:{port}", advertise_local=True), ""
+    return moved(membership, f"{address}:{port}", advertise_local=True), ""
 
 
 def moved(

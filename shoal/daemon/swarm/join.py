@@ -159,10 +159,10 @@ async def _own_address(manager: str) -> str:
     """This node's IP on the way to the manager: what the kernel would send from."""
     host, _, port = manager.rpartition(":")
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(
+        answers = await asyncio.get_running_loop().getaddrinfo(
             host.strip("[]"), int(port), type=socket.SOCK_DGRAM
         )
-        family, kind, _, _, target = found[0]
+        family, kind, _, _, target = answers[0]
         with socket.socket(family, kind) as probe:
             probe.connect(target)  # sends nothing: UDP
             return str(probe.getsockname()[0])

@@ -116,15 +116,15 @@ def system_addresses(*, loopback: bool = False) -> list[Address]:
         devices = {link["index"]: _device(link) for link in links}
         entries = list(route.get_addr(family=socket.AF_INET))
         outward = _default_device(list(route.get_routes(family=socket.AF_INET, table=_MAIN_TABLE)))
-    found = []
+    addresses = []
     for entry in entries:
         device, address = devices.get(entry["index"]), entry.get_attr("IFA_LOCAL")
         if device is None or not address or is_leased(entry["prefixlen"], 32, entry["flags"]):
             continue
         further = entry["flags"] & _SECONDARY or ipaddress.ip_address(address).is_link_local
         how_real = 3 if further else rank(device, list(devices.values()))
-        found.append(Address(device.name, str(address), how_real, device.number == outward))
-    return found
+        addresses.append(Address(device.name, str(address), how_real, device.number == outward))
+    return addresses
 
 
 def _device(link: Any) -> Device:
@@ -134,12 +134,12 @@ def _device(link: Any) -> Device:
 
 def _default_device(routes: list[Any]) -> int:
     """The device of the default route with the lowest metric; 0 if there is none, or several."""
-    found = [
+    defaults = [
         (route.get_attr("RTA_PRIORITY") or 0, route.get_attr("RTA_OIF") or 0)
         for route in routes
         if route["dst_len"] == 0
     ]
-    best = {device for metric, device in found if metric == min(found)[0]}
+    best = {device for metric, device in defaults if metric == min(defaults)[0]}
     return best.pop() if len(best) == 1 else 0
 
 

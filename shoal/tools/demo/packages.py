@@ -113,7 +113,7 @@ def _catalogue(names: Collection[str]) -> Mapping[str, Package]:
 
 def parse(text: str) -> dict[str, Package]:
     """Parse the output of `apt-cache show` (deb-control(5)) into packages by name."""
-    found = {}
+    packages = {}
     for paragraph in text.split("\n\n"):
         fields = dict(line.split(": ", 1) for line in paragraph.splitlines() if re.match(r"[^\s:]+: ", line))
         if "Package" in fields:
@@ -123,8 +123,8 @@ def parse(text: str) -> dict[str, Package]:
                 for group in groups
                 if group.strip()
             )
-            found[fields["Package"]] = Package(fields.get("Section", ""), tuple(dict.fromkeys(depends)))
-    return found
+            packages[fields["Package"]] = Package(fields.get("Section", ""), tuple(dict.fromkeys(depends)))
+    return packages
 
 
 def unpack(packages: Sequence[Path], into: Path) -> None:

@@ -76,8 +76,8 @@ class Demo:
         if host is None:
             return ""
         said = []
-        for words in (["explain"], ["logs", "--tail", "5"]):
-            command = python("shoal.cli.main", "service", *words, "web")
+        for arguments in (["explain"], ["logs", "--tail", "5"]):
+            command = python("shoal.cli.main", "service", *arguments, "web")
             environment = os.environ | {"DOCKER_HOST": host.docker_host}
             with contextlib.suppress(subprocess.TimeoutExpired):
                 done = subprocess.run(

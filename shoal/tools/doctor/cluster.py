@@ -86,14 +86,14 @@ _SILENT: Mapping[str, tuple[Level, str, str, str]] = {
 }
 
 
-def _answers(found: ClusterDiagnosis) -> Iterator[Problem]:
+def _answers(diagnosis: ClusterDiagnosis) -> Iterator[Problem]:
     for answer, (level, what, cost, remedy) in _SILENT.items():
-        if nodes := tuple(_name(node) for node in found.nodes if node.answer == answer):
+        if nodes := tuple(_name(node) for node in diagnosis.nodes if node.answer == answer):
             yield Problem(nodes, level, what, cost, remedy)
 
 
-def _clocks(found: ClusterDiagnosis) -> Iterator[Problem]:
-    clocks = {_name(node): node.clock for node in found.nodes if node.clock is not None}
+def _clocks(diagnosis: ClusterDiagnosis) -> Iterator[Problem]:
+    clocks = {_name(node): node.clock for node in diagnosis.nodes if node.clock is not None}
     if not clocks:
         return
     middle = median_low(clocks.values())
@@ -106,10 +106,10 @@ def _clocks(found: ClusterDiagnosis) -> Iterator[Problem]:
             yield Problem((name,), Level.NOTE, what, cost, remedy)
 
 
-def _own(found: ClusterDiagnosis) -> Iterator[Problem]:
+def _own(diagnosis: ClusterDiagnosis) -> Iterator[Problem]:
     """What nodes lack themselves; the same of many is told once."""
     having: dict[NodeFinding, list[str]] = {}
-    for node in found.nodes:
+    for node in diagnosis.nodes:
         for each in node.report.findings if node.report is not None else ():
             having.setdefault(each, []).append(_name(node))
     for each, nodes in having.items():
@@ -129,58 +129,60 @@ def _asked(node: NodeDiagnosis, report: NodeReport) -> Iterable[str]:
 
 
 def _ways(
-    found: ClusterDiagnosis, sent: Callable[[NodeDiagnosis, NodeReport], Iterable[str]]
+    diagnosis: ClusterDiagnosis, sent: Callable[[NodeDiagnosis, NodeReport], Iterable[str]]
 ) -> set[NodePair]:
     """The ways on which something was sent to a node that listened and told of it."""
-    listening = {each.id for each in found.nodes if each.report is not None and not each.report.deaf}
+    listening = {each.id for each in diagnosis.nodes if each.report is not None and not each.report.deaf}
     return {
         (node.id, target)
-        for node in found.nodes
+        for node in diagnosis.nodes
         if node.report is not None
         for target in sent(node, node.report)
         if target in listening
     }
 
 
-def _ports(found: ClusterDiagnosis) -> Iterator[Problem]:
-    by_id = {node.id: node for node in found.nodes}
-    reports = {node.id: node.report for node in found.nodes if node.report is not None}
-    data = (f"{found.data_port}/udp",)
+def _ports(diagnosis: ClusterDiagnosis) -> Iterator[Problem]:
+    by_id = {node.id: node for node in diagnosis.nodes}
+    reports = {node.id: node.report for node in diagnosis.nodes if node.report is not None}
+    data = (f"{diagnosis.data_port}/udp",)
     for id, report in reports.items():
         if report.deaf:
             cost = "it is in no overlay network, so services can't talk to those on it"
-            remedy = f"on it: `ss -lnpu 'sport = :{found.data_port}'` shows who has the port; stop that"
+            remedy = f"on it: `ss -lnpu 'sport = :{diagnosis.data_port}'` shows who has the port; stop that"
             what = f"can't listen on {data[0]}: {report.deaf}"
             yield Problem((_name(by_id[id]),), Level.MISSING, what, cost, remedy)
-    ways = _ways(found, _asked)
+    ways = _ways(diagnosis, _asked)
     closed = {(source, target) for source, target in ways if source not in reports[target].heard}
     closed |= {(id, target) for id, report in reports.items() for target in report.unsent}
     cost = "services on these nodes can't talk to each other, and some connections to published ports hang"
     closed = {way for way in closed if needs_plain(by_id[way[0]], by_id[way[1]])}
     for problem in _closed(by_id, ways | closed, closed, data, cost):
-        translated = _translated(found, problem)
-        cure = f"{plain_cure(translated, found.data_port)}. Otherwise, " if translated else ""
-        yield replace(problem, remedy=cure + problem.remedy)
+        translated = _translated(diagnosis, problem)
+        advice = f"{plain_cure(translated, diagnosis.data_port)}. Otherwise, " if translated else ""
+        yield replace(problem, remedy=advice + problem.remedy)
 
-    ways = _ways(found, lambda _, report: report.tunnels)
+    ways = _ways(diagnosis, lambda _, report: report.tunnels)
     closed = {(source, target) for source, target in ways if source not in reports[target].heard_encrypted}
-    ports = [f"{tunnel_port(found.data_port, epoch)}/udp" for epoch in (0, 1)]
+    ports = [f"{tunnel_port(diagnosis.data_port, epoch)}/udp" for epoch in (0, 1)]
     cost = "services in encrypted networks can't talk to each other there"
     for problem in _closed(by_id, ways, closed, ports, cost):
         yield (
-            replace(problem, remedy=tunnel_cure(found.data_port)) if _translated(found, problem) else problem
+            replace(problem, remedy=tunnel_cure(diagnosis.data_port))
+            if _translated(diagnosis, problem)
+            else problem
         )
 
     ways = {(id, manager) for id, report in reports.items() for manager in report.managers}
     closed = {(id, manager) for id, manager in ways if reports[id].managers[manager]}
-    ports = sorted({f"{node.manager.rpartition(':')[2]}/tcp" for node in found.nodes if node.manager})
+    ports = sorted({f"{node.manager.rpartition(':')[2]}/tcp" for node in diagnosis.nodes if node.manager})
     cost = "should that manager lead, these nodes are cut off; managers that are apart can't agree"
     yield from _closed(by_id, ways, closed, ports, cost)
 
 
-def _translated(found: ClusterDiagnosis, problem: Problem) -> dict[str, str]:
+def _translated(diagnosis: ClusterDiagnosis, problem: Problem) -> dict[str, str]:
     """Return the public addresses of a problem's nodes that are behind NAT, by name."""
-    concerned = (node for node in found.nodes if _name(node) in problem.nodes)
+    concerned = (node for node in diagnosis.nodes if _name(node) in problem.nodes)
     return {_name(node): node.public_address for node in concerned if node.public_address}
 
 
@@ -247,12 +249,12 @@ def _opening(nodes: Sequence[NodeDiagnosis], ports: Sequence[str]) -> str:
     )
 
 
-def _sizes(found: ClusterDiagnosis) -> Iterator[Problem]:
+def _sizes(diagnosis: ClusterDiagnosis) -> Iterator[Problem]:
     """Ways on which small packets arrive, and those that fill the sender's link don't."""
-    reports = {node.id: node.report for node in found.nodes if node.report is not None}
-    hosts = {node.id: _name(node) for node in found.nodes}
+    reports = {node.id: node.report for node in diagnosis.nodes if node.report is not None}
+    hosts = {node.id: _name(node) for node in diagnosis.nodes}
     smaller: dict[tuple[int, int], set[NodePair]] = {}
-    for source, target in _ways(found, _asked):
+    for source, target in _ways(diagnosis, _asked):
         most, mtu = reports[target].heard.get(source, 0), reports[source].mtu
         if 0 < most < mtu:
             smaller.setdefault((most, mtu), set()).add((hosts[source], hosts[target]))

@@ -100,13 +100,13 @@ def _show_machine(findings: list[Finding], *, tried: bool, verbose: bool) -> Non
 def _of_cluster(session: Session, form: str, *, verbose: bool) -> int:
     say("Asking every node: up to half a minute")
     told = _ask(session)
-    found = msgspec.convert(told, ClusterDiagnosis)
-    problems = cluster.judge(found)
+    diagnosis = msgspec.convert(told, ClusterDiagnosis)
+    problems = cluster.judge(diagnosis)
     well = all(problem.level is not Level.MISSING for problem in problems)
     if form == "json":
         print_json({"Fit": well, "Problems": [asdict(problem) for problem in problems], **told})
     else:
-        _show_cluster(found, problems, verbose=verbose)
+        _show_cluster(diagnosis, problems, verbose=verbose)
     return 0 if well else 1
 
 
@@ -115,7 +115,7 @@ def _ask(session: Session) -> Json:
     again = True
     while True:
         try:
-            found: Json = session.engine.get("/shoal/cluster/diagnosis")
+            answer: Json = session.engine.get("/shoal/cluster/diagnosis")
         except EngineError as error:
             if error.status == NotFound.status:
                 raise Unavailable(
@@ -125,33 +125,35 @@ def _ask(session: Session) -> Json:
                 raise
             again = False
         else:
-            return found
+            return answer
 
 
-def _show_cluster(found: ClusterDiagnosis, problems: list[cluster.Problem], *, verbose: bool) -> None:
+def _show_cluster(diagnosis: ClusterDiagnosis, problems: list[cluster.Problem], *, verbose: bool) -> None:
     concerned = {name for problem in problems if problem.level is Level.MISSING for name in problem.nodes}
-    shown = [node for node in found.nodes if verbose or (node.hostname or node.id) in concerned]
+    shown = [node for node in diagnosis.nodes if verbose or (node.hostname or node.id) in concerned]
     if shown:
         header = ("NODE", "ADDRESS", "ANSWERS", "HEARS", "CLOCK", "TO DO")
-        table(header, [_row(node, found, problems) for node in shown])
-    if rest := len(found.nodes) - len(shown):
+        table(header, [_row(node, diagnosis, problems) for node in shown])
+    if rest := len(diagnosis.nodes) - len(shown):
         print_line(f"{rest} {'more ' if shown else ''}node{'s' if rest > 1 else ''}: nothing serious")
     for number, problem in enumerate(problems, 1):
         serious = problem.level is Level.MISSING
         print_line("")
         print_marked(f"{number}. ", cluster.names(problem.nodes))
         _show(problem.level, problem.what, problem.cost if serious or verbose else "", problem.remedy)
-    ways, every = cluster.tried(found)
+    ways, every = cluster.tried(diagnosis)
     print_line("", f"{ways} of {every} paths between nodes were probed.")
-    if found.only:
+    if diagnosis.only:
         print_line(
             "This node is a worker: a manager's `shoal doctor --cluster` probes the others' paths, too."
         )
 
 
-def _row(node: NodeDiagnosis, found: ClusterDiagnosis, problems: list[cluster.Problem]) -> tuple[str, ...]:
+def _row(
+    node: NodeDiagnosis, diagnosis: ClusterDiagnosis, problems: list[cluster.Problem]
+) -> tuple[str, ...]:
     name, report = node.hostname or node.id, node.report
-    senders = sum(node.id in other.asked for other in found.nodes)
+    senders = sum(node.id in other.asked for other in diagnosis.nodes)
     clock = f"{node.clock / MILLISECOND:+.0f} ms" if node.clock is not None else ""
     numbers = [str(number) for number, problem in enumerate(problems, 1) if name in problem.nodes]
     heard = f"{len(report.heard)} of {senders}" if report is not None else ""

@@ -148,14 +148,14 @@ def _cgroups() -> str:
 
 def _limits() -> dict[str, str]:
     """The controllers behind limits that containers can't have, each with the reason."""
-    found = cgroups.detect()
-    if not found.unified:
-        return dict(found.prepare("").refused)  # which makes nothing with version 1
-    return dict(controllers.attempt(controllers.Hierarchy(found.mounts[0])).refused)
+    detected = cgroups.detect()
+    if not detected.unified:
+        return dict(detected.prepare("").refused)  # which makes nothing with version 1
+    return dict(controllers.attempt(controllers.Hierarchy(detected.mounts[0])).refused)
 
 
 def _managers() -> list[ManagerProcess]:
-    found = []
+    processes = []
     for process in Path("/proc").iterdir():
         try:
             if not process.name.isdigit() or b"-m\0manager\0" not in (process / "cmdline").read_bytes():
@@ -167,8 +167,8 @@ def _managers() -> list[ManagerProcess]:
         held = 0
         for name in ("CapPrm", "CapInh", "CapBnd", "CapAmb"):
             held |= int(status[name][0], 16)
-        found.append(ManagerProcess(int(process.name), int(status["Uid"][0]), held))
-    return found
+        processes.append(ManagerProcess(int(process.name), int(status["Uid"][0]), held))
+    return processes
 
 
 def _is_shoald(pid: int) -> bool:
@@ -184,12 +184,12 @@ def _firewalls(place: Place, *, serving: bool) -> list[Obstacle]:
     ports = between_nodes(place.cluster_port, "tcp"), between_nodes(place.data_port, "udp")
     traffic = list(traffic_obstacles(place.network_run_dir)) if serving else []
     try:
-        found = obstacles(ports)
+        firewalls = obstacles(ports)
     except NetworkError:  # without nft, which has been told of
         return traffic
     told = (
         Obstacle(each.what, each.remedy, each.need.cost)
-        for each in found
+        for each in firewalls
         if each.by.sure and (serving or not each.by_itself)
     )
     return [*dict.fromkeys(told), *traffic]  # one table may stop the same by IPv4 and IPv6

@@ -19,12 +19,12 @@ _LISTEN, _UNCONNECTED = "0A", "07"
 
 def taken(place: Place, *, may_try: bool, proc: Path = _PROC) -> dict[str, str]:
     """Return what holds each cluster port that is not Shoal's, by port (as in 2377/tcp)."""
-    found = {f"{place.cluster_port}/tcp": _stranger("tcp", place.cluster_port, _LISTEN, proc)}
+    holders = {f"{place.cluster_port}/tcp": _stranger("tcp", place.cluster_port, _LISTEN, proc)}
     if refusal := _refused(place.data_port) if may_try else "":
         # The kernel's own sockets, of VXLAN too, are listed like those of processes.
         who = _stranger("udp", place.data_port, _UNCONNECTED, proc)
-        found[f"{place.data_port}/udp"] = who or refusal
-    return {port: who for port, who in found.items() if who}
+        holders[f"{place.data_port}/udp"] = who or refusal
+    return {port: who for port, who in holders.items() if who}
 
 
 def _stranger(protocol: str, port: int, state: str, proc: Path) -> str:
@@ -35,9 +35,9 @@ def _stranger(protocol: str, port: int, state: str, proc: Path) -> str:
             lines = (proc / "thread-self" / "net" / name).read_text().splitlines()[1:]
         except OSError:  # IPv6 may be off
             continue
-        for words in map(str.split, lines):
-            if words[3] == state and int(words[1].rpartition(":")[2], 16) == port:
-                inodes.add(words[9])
+        for fields in map(str.split, lines):
+            if fields[3] == state and int(fields[1].rpartition(":")[2], 16) == port:
+                inodes.add(fields[9])
     if not inodes or inodes == {"0"}:
         return ""
     for pid in processes(inodes, proc):

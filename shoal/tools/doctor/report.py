@@ -19,9 +19,9 @@ def findings(place: Place) -> list[NodeFinding]:
     """Check this machine, and return the findings that are not OK."""
     names = NodeFinding.__struct_fields__
     return [
-        NodeFinding(**{name: getattr(found, name) for name in names})
-        for found in examine(look(place))
-        if found.level is not Level.OK
+        NodeFinding(**{name: getattr(finding, name) for name in names})
+        for finding in examine(look(place))
+        if finding.level is not Level.OK
     ]
 
 

@@ -34,8 +34,8 @@ def collision(home: Path, search: Iterable[str], python_path: str = "") -> str:
             added = any(
                 Path(each).resolve() == place.parent for each in python_path.split(os.pathsep) if each
             )
-            cure = f"take {place.parent} out of PYTHONPATH" if added else _CURE
-            return f"another project's package, {place}, stands before Shoal's own package {name}: {cure}"
+            advice = f"take {place.parent} out of PYTHONPATH" if added else _CURE
+            return f"another project's package, {place}, stands before Shoal's own package {name}: {advice}"
     if not any(home.glob("shoal-*.dist-info")):
         return ""  # a clone, which nobody else installs into
     for owner, name in _claims(home):
@@ -49,10 +49,10 @@ def collision(home: Path, search: Iterable[str], python_path: str = "") -> str:
 
 def _find(name: str, folders: list[str]) -> Path | None:
     """The folder of the package, or the file of the module, that an import would take from these folders."""
-    found = PathFinder.find_spec(name, folders)
-    if found is None or found.origin is None:
+    spec = PathFinder.find_spec(name, folders)
+    if spec is None or spec.origin is None:
         return None
-    path = Path(found.origin).resolve()
+    path = Path(spec.origin).resolve()
     return path.parent if path.name.startswith("__init__.") else path
 
 

@@ -151,8 +151,8 @@ def _read_package_lists() -> None:
 
 def _run_package_manager(command: str) -> None:
     _read_package_lists()
-    words = [*shlex.split(command), "--noconfirm" if needs.manager() == "pacman" else "-y"]
-    subprocess.run(words, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"}, check=False)
+    arguments = [*shlex.split(command), "--noconfirm" if needs.manager() == "pacman" else "-y"]
+    subprocess.run(arguments, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"}, check=False)
 
 
 def _wanted(question: str) -> bool:

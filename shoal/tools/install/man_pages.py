@@ -16,12 +16,12 @@ def _pages(command: click.Command, context: click.Context) -> Iterator[tuple[str
     below = {}
     if isinstance(command, click.Group):
         for name in command.list_commands(context):
-            if (found := command.get_command(context, name)) is not None and not found.hidden:
-                below[name] = found
-    words = context.command_path.split()
-    yield f"{'-'.join(words)}.{_SECTION}", _page(command, context, below)
-    for name, found in below.items():
-        yield from _pages(found, click.Context(found, info_name=name, parent=context))
+            if (child := command.get_command(context, name)) is not None and not child.hidden:
+                below[name] = child
+    names = context.command_path.split()
+    yield f"{'-'.join(names)}.{_SECTION}", _page(command, context, below)
+    for name, child in below.items():
+        yield from _pages(child, click.Context(child, info_name=name, parent=context))
 
 
 def _page(command: click.Command, context: click.Context, below: dict[str, click.Command]) -> str:
@@ -37,7 +37,7 @@ def _page(command: click.Command, context: click.Context, below: dict[str, click
         ".SH DESCRIPTION",
         *_paragraphs(command.help or ""),
     ]
-    options = [found for each in command.get_params(context) if (found := each.get_help_record(context))]
+    options = [record for each in command.get_params(context) if (record := each.get_help_record(context))]
     if options:
         lines.append(".SH OPTIONS")
         for flags, meaning in options:
@@ -61,7 +61,7 @@ def _paragraphs(help_text: str) -> Iterator[str]:
         yield _text(" ".join(paragraph.split()))
 
 
-def _text(words: str) -> str:
+def _text(text: str) -> str:
     """Words as they are: nothing in them is a command to the formatter (groff(7), "Escape sequences")."""
-    plain = words.replace("\\", "\\e").replace("-", "\\-").replace("`", "")
+    plain = text.replace("\\", "\\e").replace("-", "\\-").replace("`", "")
     return f"\\&{plain}" if plain[:1] in (".", "'") else plain

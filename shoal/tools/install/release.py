@@ -155,11 +155,11 @@ def _needed(name: str, seen: set[str]) -> Iterator[importlib.metadata.Distributi
         return
     seen.add(name)
     try:
-        found = importlib.metadata.distribution(name)
+        distribution = importlib.metadata.distribution(name)
     except importlib.metadata.PackageNotFoundError:
         return  # for another system or version of Python
-    yield found
-    for requirement in found.requires or ():
+    yield distribution
+    for requirement in distribution.requires or ():
         if "extra ==" not in requirement and (match := re.match(r"[\w.-]+", requirement)):
             yield from _needed(re.sub(r"[-_.]+", "-", match[0]).lower(), seen)
 

@@ -100,8 +100,8 @@ def unmount_below(folder: Path) -> None:
 
 def mounts_below(mountinfo: str, folder: Path) -> list[str]:
     """Return the mount points at or below a folder, in the order of mountinfo (proc(5))."""
-    found = [_unescape(line.split()[4]) for line in mountinfo.splitlines()]
-    return [target for target in found if Path(target).is_relative_to(folder)]
+    points = [_unescape(line.split()[4]) for line in mountinfo.splitlines()]
+    return [target for target in points if Path(target).is_relative_to(folder)]
 
 
 def _unescape(text: str) -> str:

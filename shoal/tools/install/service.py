@@ -180,7 +180,7 @@ def disable(name: str) -> None:
     _systemctl("disable", "--now", name)
 
 
-def _systemctl(*words: str) -> None:
-    done = subprocess.run(["systemctl", *words], capture_output=True, text=True, check=False)
+def _systemctl(*arguments: str) -> None:
+    done = subprocess.run(["systemctl", *arguments], capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise ShoalError(f"systemctl {' '.join(words)}: {done.stderr.strip()}")
+        raise ShoalError(f"systemctl {' '.join(arguments)}: {done.stderr.strip()}")

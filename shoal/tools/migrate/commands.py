@@ -110,11 +110,11 @@ def read(
         from shoal.tools.migrate.manager_folder.reading import read as read_folder  # decrypting takes modules
 
         told = read_folder(from_folder, text_file.read(unlock_key_file).strip() if unlock_key_file else "")
-    found = portable(told)
-    files.save(found, output, force=force)
+    swarm = portable(told)
+    files.save(swarm, output, force=force)
     if secrets:
         files.save_secrets(secret_values.from_answers(told), secrets)
-    print_line(f"{output}: {_counted(found)}")
+    print_line(f"{output}: {_counted(swarm)}")
 
 
 def _counted(swarm: Swarm) -> str:
@@ -211,12 +211,12 @@ def diff(session: Session, folder: Path | None, source: str | None, from_certs: 
     """
     old = files.load(folder) if folder else portable(answers(_engine(source, from_certs)))
     new = portable(answers(session.engine))
-    found = list(between(old, new))
-    for difference in found:
+    differences = list(between(old, new))
+    for difference in differences:
         print_line(str(difference))
     compared = sum(fields_of(part) for part in vars(old).values())
-    print_line(f"{_counted(old)}: {compared} fields compared, {len(found) or 'none'} differ")
-    return 1 if any(not difference.reason for difference in found) else 0
+    print_line(f"{_counted(old)}: {compared} fields compared, {len(differences) or 'none'} differ")
+    return 1 if any(not difference.reason for difference in differences) else 0
 
 
 @migrate.command()
@@ -308,10 +308,10 @@ def _chosen(old: Swarm, services: tuple[str, ...], everything: bool) -> list[str
 
 def _check_data(old: Swarm, chosen: list[str]) -> None:
     """Raises InvalidArgument when services would start without what they have stored."""
-    found = {name: places for name in chosen if (places := list(order.data(old.services[name])))}
-    if not found:
+    with_data = {name: places for name in chosen if (places := list(order.data(old.services[name])))}
+    if not with_data:
         return
-    lines = [f"  {name}: {', '.join(places)}" for name, places in found.items()]
+    lines = [f"  {name}: {', '.join(places)}" for name, places in with_data.items()]
     raise InvalidArgument(
         "these services keep data on their machines, which does not move by itself:\n"
         + "\n".join(lines)
@@ -322,9 +322,9 @@ def _check_data(old: Swarm, chosen: list[str]) -> None:
 
 def _way_on(error: str, group: list[str], gone: list[str], back: bool) -> str:
     names = " ".join(group)
-    words = [error, "Nothing was stopped where it ran before; `shoal service explain` says more."]
+    lines = [error, "Nothing was stopped where it ran before; `shoal service explain` says more."]
     if not back:
-        words.append(f"To take {names} back out of this cluster: `shoal service rm {names}`.")
+        lines.append(f"To take {names} back out of this cluster: `shoal service rm {names}`.")
     if gone:
-        words.append(f"Moved so far: {' '.join(gone)}; --back returns them.")
-    return " ".join(words)
+        lines.append(f"Moved so far: {' '.join(gone)}; --back returns them.")
+    return " ".join(lines)

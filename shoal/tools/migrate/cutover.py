@@ -56,14 +56,14 @@ class Move:
             self.stop(name)
 
     def _start(self, name: str) -> str:
-        found, there = service(self.new, name), service(self.old, name)
-        if found is None:
+        here, there = service(self.new, name), service(self.old, name)
+        if here is None:
             id = self.create(name)
         else:
-            id = str(found["ID"])
-            spec = _as_many(resumed(found["Spec"]), there["Spec"] if there else None)
-            if spec != found["Spec"]:
-                _update(self.new, found, spec)
+            id = str(here["ID"])
+            spec = _as_many(resumed(here["Spec"]), there["Spec"] if there else None)
+            if spec != here["Spec"]:
+                _update(self.new, here, spec)
         self.tell(f"{name}: starts")
         self._await(name, id)
         self.tell(f"{name}: runs")
@@ -95,28 +95,28 @@ class Move:
 
     def stop(self, name: str) -> None:
         """Pause the service in the old cluster, and wait for its tasks to end. Jobs end by themselves."""
-        found = service(self.old, name)
-        if found is None or is_job(found["Spec"]) or is_paused(found["Spec"]):
+        current = service(self.old, name)
+        if current is None or is_job(current["Spec"]) or is_paused(current["Spec"]):
             return
-        _update(self.old, found, paused(found["Spec"]))
+        _update(self.old, current, paused(current["Spec"]))
         deadline = self.clock() + _STOP_SECONDS
-        while _alive(self.old, str(found["ID"])) and self.clock() < deadline:
+        while _alive(self.old, str(current["ID"])) and self.clock() < deadline:
             self.sleep(_POLL_SECONDS)
         self.tell(f"{name}: stopped where it ran before")
 
 
 def service(engine: Engine, name: str) -> Json | None:
     """Return the service with exactly this name, or None."""
-    for found in engine.get("/services", filters={"name": [name]}):
-        if found["Spec"]["Name"] == name:
-            return dict(found)
+    for entry in engine.get("/services", filters={"name": [name]}):
+        if entry["Spec"]["Name"] == name:
+            return dict(entry)
     return None
 
 
 def moved(old: Iterable[Json], new: Iterable[Json]) -> set[str]:
     """Return the names of the services that were cut over: paused in the source, and not in the target."""
-    here = {found["Spec"]["Name"] for found in new if not is_paused(found["Spec"])}
-    return {found["Spec"]["Name"] for found in old if is_paused(found["Spec"])} & here
+    here = {entry["Spec"]["Name"] for entry in new if not is_paused(entry["Spec"])}
+    return {entry["Spec"]["Name"] for entry in old if is_paused(entry["Spec"])} & here
 
 
 def _alive(engine: Engine, id: str) -> bool:
@@ -140,5 +140,5 @@ def _replicas(spec: Mapping[str, Json]) -> int | None:
     return None if replicated is None else int(replicated.get("Replicas", 1))
 
 
-def _update(engine: Engine, found: Json, spec: Json) -> None:
-    engine.post(f"/services/{found['ID']}/update", spec, version=found["Version"]["Index"])
+def _update(engine: Engine, current: Json, spec: Json) -> None:
+    engine.post(f"/services/{current['ID']}/update", spec, version=current["Version"]["Index"])

@@ -40,8 +40,8 @@ class Difference:
         return next((why for pattern, why in _REASONS.items() if fnmatchcase(self.place, pattern)), "")
 
     def __str__(self) -> str:
-        words = f"{self.place}: {_shown(self.old)} there, {_shown(self.new)} in Shoal"
-        return f"{words} ({self.reason})" if self.reason else words
+        text = f"{self.place}: {_shown(self.old)} there, {_shown(self.new)} in Shoal"
+        return f"{text} ({self.reason})" if self.reason else text
 
 
 def between(old: Swarm, new: Swarm) -> Iterator[Difference]:

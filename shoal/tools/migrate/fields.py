@@ -26,12 +26,12 @@ def at_keys(node: Node, lines: Sequence[str]) -> Node:
     """Return the tree with each list and mapping at the line of its key, which may be above its items."""
     if isinstance(node.value, list):
         return node.of([at_keys(item, lines) for item in node.value])
-    found = {}
+    items = {}
     for key, item in node.items.items():
         above = range(min(item.line, len(lines)), node.line - 1, -1)
         line = next((number for number in above if f"{key}:" in lines[number - 1]), item.line)
-        found[key] = Node(at_keys(item, lines).value, item.file, line, item.path)
-    return node.of(found) if found else node
+        items[key] = Node(at_keys(item, lines).value, item.file, line, item.path)
+    return node.of(items) if items else node
 
 
 def mistakes(node: Node, shape: type[msgspec.Struct]) -> list[ComposeError]:

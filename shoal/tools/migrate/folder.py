@@ -144,5 +144,5 @@ def _specs(node: Node) -> dict[str, Json]:
 
 def _mapping(node: Node) -> Json:
     reading.mapping(node)
-    found = reading.plain(node)
-    return dict(found) if found else {}
+    value = reading.plain(node)
+    return dict(value) if value else {}

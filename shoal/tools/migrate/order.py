@@ -16,7 +16,7 @@ def groups(services: Mapping[str, Json], chosen: Collection[str]) -> list[list[s
     In a group, services that are reached from outside come last.
     """
     rest = sorted(chosen)
-    found = []
+    grouped = []
     while rest:
         group, reached = [], [rest.pop(0)]
         while reached:
@@ -24,8 +24,8 @@ def groups(services: Mapping[str, Json], chosen: Collection[str]) -> list[list[s
             near = [other for other in rest if _networks(services[other]) & _networks(services[name])]
             rest = [other for other in rest if other not in near]
             reached += near
-        found.append(sorted(group, key=lambda name: (published(services[name]), name)))
-    return found
+        grouped.append(sorted(group, key=lambda name: (published(services[name]), name)))
+    return grouped
 
 
 def left_behind(services: Mapping[str, Json], chosen: Collection[str]) -> list[str]:

@@ -38,12 +38,12 @@ def resumed(spec: Json) -> Json:
     """Return the spec as it was before `paused`; a service that was scaled since keeps its replicas."""
     labels = dict(spec.get("Labels") or {})
     remembered = labels.pop(REPLICAS, "")
-    found = {**spec, "Labels": labels} if remembered else dict(spec)
+    result = {**spec, "Labels": labels} if remembered else dict(spec)
     if remembered.isdecimal() and _replicas(spec) == 0:
-        found["Mode"] = {"Replicated": {"Replicas": int(remembered)}}
+        result["Mode"] = {"Replicated": {"Replicas": int(remembered)}}
     if NOWHERE in _constraints(spec):
-        found = _constrained(found, [text for text in _constraints(spec) if text != NOWHERE])
-    return found
+        result = _constrained(result, [text for text in _constraints(spec) if text != NOWHERE])
+    return result
 
 
 def _replicas(spec: Json) -> int | None:

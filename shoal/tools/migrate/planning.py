@@ -74,16 +74,16 @@ def _secrets(spec: Json) -> set[str]:
 def _object(kind: str, name: str, spec: Json, present: dict[str, Json]) -> Step:
     if name not in present:
         return Step(kind, name, Action.CREATE, spec)
-    found = tuple(of_values(f"{kind} {name}", spec, present[name]))
-    return Step(kind, name, Action.DIFFERS if found else Action.SAME, spec, found)
+    changes = tuple(of_values(f"{kind} {name}", spec, present[name]))
+    return Step(kind, name, Action.DIFFERS if changes else Action.SAME, spec, changes)
 
 
 def _settings(wanted: Swarm, present: Swarm) -> Step:
     """Locking is the user's to turn on, as it gives a key that must be kept."""
     spec = {part: value for part, value in wanted.settings.items() if part != "EncryptionConfig"}
     there = {part: present.settings.get(part, MISSING) for part in spec}
-    found = tuple(of_values("settings", spec, there))
-    return Step("settings", "", Action.CHANGE if found else Action.SAME, spec, found)
+    changes = tuple(of_values("settings", spec, there))
+    return Step("settings", "", Action.CHANGE if changes else Action.SAME, spec, changes)
 
 
 def _nodes(wanted: Swarm, present: Swarm) -> Iterator[Step]:
@@ -98,7 +98,7 @@ def _nodes(wanted: Swarm, present: Swarm) -> Iterator[Step]:
             continue
         there = present.nodes[name].get("Labels") or {}
         added = {key: value for key, value in labels.items() if key not in there}
-        found = tuple(of_values(f"node {name}", labels, {**there, **added}, "Labels"))
-        found = tuple(each for each in found if each.old is not MISSING)
-        action = Action.CHANGE if added else Action.DIFFERS if found else Action.SAME
-        yield Step("node", name, action, {"Labels": added}, found)
+        changes = tuple(of_values(f"node {name}", labels, {**there, **added}, "Labels"))
+        changes = tuple(each for each in changes if each.old is not MISSING)
+        action = Action.CHANGE if added else Action.DIFFERS if changes else Action.SAME
+        yield Step("node", name, action, {"Labels": added}, changes)

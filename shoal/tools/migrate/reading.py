@@ -37,11 +37,11 @@ def _others(engine: Engine, services: list[Json], known: set[str]) -> list[Json]
         for service in services
         for each in service["Spec"]["TaskTemplate"].get("Networks") or service["Spec"].get("Networks") or ()
     }
-    found = []
+    objects = []
     for id in sorted(wanted - known):
         try:
-            found.append(engine.get(f"/networks/{id}", scope="swarm"))
+            objects.append(engine.get(f"/networks/{id}", scope="swarm"))
         except EngineError as error:
             if error.status != 404:
                 raise
-    return found
+    return objects

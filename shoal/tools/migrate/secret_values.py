@@ -33,7 +33,7 @@ def from_files(given: Iterable[str], folder: Path | None, names: Iterable[str]) 
 
 def from_answers(answers: Answers) -> dict[str, bytes]:
     """Return the secrets' values that were read from a stopped manager's folder."""
-    specs = (found["Spec"] for found in answers.secrets)
+    specs = (secret["Spec"] for secret in answers.secrets)
     return {str(spec["Name"]): base64.b64decode(spec["Data"]) for spec in specs if spec.get("Data")}
 
 
@@ -73,32 +73,32 @@ def from_tasks(
 ) -> dict[str, bytes]:
     """Read the wanted secrets from this engine's running containers. `where` is the result of `places`."""
     missing = set(wanted)
-    found: dict[str, bytes] = {}
+    values: dict[str, bytes] = {}
     for container in engine.get("/containers/json", filters={"label": [_SERVICE], "status": ["running"]}):
         service = str(container["Labels"][_SERVICE])
         for secret, path in where.get(service, {}).items():
             if secret not in missing:
                 continue
             try:
-                found[secret] = _fetched(engine, str(container["Id"]), path)
+                values[secret] = _fetched(engine, str(container["Id"]), path)
             except EngineError as error:
                 tell(f"secret {secret}: service {service} does not show it: {error}")
                 continue
             missing.remove(secret)
             tell(f"secret {secret}: read from a task of {service}")
-    return found
+    return values
 
 
 def _fetched(engine: Engine, container: str, path: str) -> bytes:
     """What `cat` prints there: an archive of the container has only the empty file that the secret covers."""
     made = engine.post(f"/containers/{container}/exec", {"Cmd": ["cat", path], "AttachStdout": True})
     start = {"Detach": False, "Tty": False}
-    found = b""
+    output = b""
     with engine.stream("POST", f"/exec/{made['Id']}/start", body=start) as response:
         for stream, data in log_frames(response):
-            found += data if stream == 1 else b""
-            if len(found) > MAX_SECRET_SIZE:
+            output += data if stream == 1 else b""
+            if len(output) > MAX_SECRET_SIZE:
                 break
-    if engine.get(f"/exec/{made['Id']}/json").get("ExitCode") != 0 or not 0 < len(found) <= MAX_SECRET_SIZE:
+    if engine.get(f"/exec/{made['Id']}/json").get("ExitCode") != 0 or not 0 < len(output) <= MAX_SECRET_SIZE:
         raise EngineError(500, f"`cat {path}` does not print it")
-    return found
+    return output

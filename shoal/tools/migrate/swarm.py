@@ -79,16 +79,16 @@ def network_names(service: Json) -> list[str]:
     return [str(each["Target"]) for each in service["TaskTemplate"].get("Networks") or ()]
 
 
-def _named(found: Iterable[Json]) -> dict[str, Json]:
-    specs = sorted((each["Spec"] for each in found), key=lambda spec: str(spec["Name"]))
+def _named(objects: Iterable[Json]) -> dict[str, Json]:
+    specs = sorted((each["Spec"] for each in objects), key=lambda spec: str(spec["Name"]))
     return {str(spec["Name"]): tidy({k: v for k, v in spec.items() if k != "Name"}) for spec in specs}
 
 
 def tidy(value: Any) -> Any:
     """Drop empty fields, which not all engines write. An empty mode is kept."""
     if isinstance(value, Mapping):
-        found = {key: item if key == "Mode" else tidy(item) for key, item in value.items()}
-        return {key: item for key, item in found.items() if item is not None and item != {} and item != []}
+        tidied = {key: item if key == "Mode" else tidy(item) for key, item in value.items()}
+        return {key: item for key, item in tidied.items() if item is not None and item != {} and item != []}
     return [tidy(item) for item in value] if isinstance(value, list) else value
 
 
@@ -101,22 +101,22 @@ def _settings(spec: Json) -> Json:
         "TaskDefaults": ("LogDriver",),
         "EncryptionConfig": ("AutoLockManagers",),
     }
-    found: Json = {
+    settings: Json = {
         part: {name: value for name, value in (spec.get(part) or {}).items() if name in names}
         for part, names in parts.items()
     }
-    return dict(tidy({**found, "Labels": spec.get("Labels")}))
+    return dict(tidy({**settings, "Labels": spec.get("Labels")}))
 
 
-def _network(found: Json) -> Json:
-    ipam = found.get("IPAM") or {}
-    options = {k: v for k, v in (found.get("Options") or {}).items() if k not in _OWN_OPTIONS}
-    flags = {name: True for name in ("Internal", "Attachable", "Ingress", "EnableIPv6") if found.get(name)}
-    if found.get("EnableIPv4") is False:
+def _network(network: Json) -> Json:
+    ipam = network.get("IPAM") or {}
+    options = {k: v for k, v in (network.get("Options") or {}).items() if k not in _OWN_OPTIONS}
+    flags = {name: True for name in ("Internal", "Attachable", "Ingress", "EnableIPv6") if network.get(name)}
+    if network.get("EnableIPv4") is False:
         flags["EnableIPv4"] = False
-    source = (found.get("ConfigFrom") or {}).get("Network")
+    source = (network.get("ConfigFrom") or {}).get("Network")
     spec = {
-        "Driver": found["Driver"],
+        "Driver": network["Driver"],
         **flags,
         "ConfigFrom": {"Network": source} if source else None,
         "IPAM": {
@@ -125,7 +125,7 @@ def _network(found: Json) -> Json:
             "Config": [{k: v for k, v in each.items() if v} for each in ipam.get("Config") or ()],
         },
         "Options": options,
-        "Labels": found.get("Labels"),
+        "Labels": network.get("Labels"),
     }
     return dict(tidy(spec))
 
@@ -150,5 +150,5 @@ def _service(spec: Json, networks: Mapping[str, str], hostnames: Mapping[str, st
 
 def _constraint(text: str, hostnames: Mapping[str, str]) -> str:
     """A node's id means nothing elsewhere, its hostname may."""
-    found = _NODE_ID.fullmatch(text)
-    return f"node.hostname{found[1]}{hostnames[found[2]]}" if found and found[2] in hostnames else text
+    match = _NODE_ID.fullmatch(text)
+    return f"node.hostname{match[1]}{hostnames[match[2]]}" if match and match[2] in hostnames else text

@@ -59,11 +59,11 @@ class Writer:
                 self.service(step.name, step.spec if self.start else paused(step.spec))
 
     def _settings(self, wanted: Json) -> None:
-        found = self.engine.get("/swarm")
-        spec = dict(found["Spec"])
+        current = self.engine.get("/swarm")
+        spec = dict(current["Spec"])
         for part, values in wanted.items():
             spec[part] = {**(spec.get(part) or {}), **values}
-        self.engine.post("/swarm/update", spec, version=found["Version"]["Index"])
+        self.engine.post("/swarm/update", spec, version=current["Version"]["Index"])
 
     def _label(self, name: str, labels: Mapping[str, str]) -> None:
         for node in self.engine.get("/nodes"):

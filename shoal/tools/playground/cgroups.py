@@ -53,7 +53,7 @@ def parse_mountinfo(text: str) -> list[Hierarchy]:
     Where version 2 has that place for itself, it is the only one: what else is mounted there (some VPN
     clients do so) hides one of its groups.
     """
-    found: dict[Path, Hierarchy] = {}
+    by_path: dict[Path, Hierarchy] = {}
     for line in text.splitlines():
         left, _, right = line.partition(" - ")
         mount = Path(left.split()[4])
@@ -65,10 +65,10 @@ def parse_mountinfo(text: str) -> list[Hierarchy]:
             for option in super_options.split(",")
             if option not in _NOT_FOR_MOUNT and not option.startswith("release_agent=")
         ]
-        found[mount] = Hierarchy(mount, kind, "" if kind == "cgroup2" else ",".join(options))
-    if ROOT in found:
-        return [found[ROOT]]
-    return list(found.values())
+        by_path[mount] = Hierarchy(mount, kind, "" if kind == "cgroup2" else ",".join(options))
+    if ROOT in by_path:
+        return [by_path[ROOT]]
+    return list(by_path.values())
 
 
 def hierarchies() -> list[Hierarchy]:

@@ -166,9 +166,9 @@ def env(directory: Path | None, host: str) -> None:
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def execute(directory: Path | None, host: str, command: tuple[str, ...]) -> NoReturn:
     """Run COMMAND in HOST, or in `client`, which is outside the cluster."""
-    words = command[1:] if command[0] == "--" else command
+    arguments = command[1:] if command[0] == "--" else command
     place = _open(directory)
-    line, environment = place.command(host, words), place.environment(host)
+    line, environment = place.command(host, arguments), place.environment(host)
     place.join_cgroup(host)
     os.execvpe(  # noqa: S606 - the command is the user's, run as the user
         line[0], line, environment

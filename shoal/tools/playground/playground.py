@@ -102,7 +102,7 @@ class Playground:
         running = processes.inits(self.layout.directory)
         cuts = underlay.load_cuts(self.layout.cuts)
         routers = nat.load(self.layout.routers)
-        found = []
+        hosts = []
         for host in self.hosts():
             pid = running.get(host.name, 0)
             answers = bool(pid) and Engine(host.docker_host).ping(timeout=2.0)
@@ -111,8 +111,8 @@ class Playground:
                 {c.receiver for c in cuts if c.sender == host.name}
                 | {c.sender for c in cuts if c.receiver == host.name}
             )
-            found.append(HostState(host, state, pid, tuple(cut_from), routers.get(host.name)))
-        return found
+            hosts.append(HostState(host, state, pid, tuple(cut_from), routers.get(host.name)))
+        return hosts
 
     def condition(self) -> Condition:
         """Return whether the playground is whole, half-made (also while a command runs), off or absent."""

@@ -30,10 +30,10 @@ class Supervisor:
 
 def parse_command_line(raw: bytes) -> tuple[str, str] | None:
     """Return the (folder, host) that a /proc/PID/cmdline names, if it is a supervisor's."""
-    words = raw.rstrip(b"\0").split(b"\0")
-    if len(words) < 4 or words[-3] not in _MODULES or words[-4] != b"-m":
+    arguments = raw.rstrip(b"\0").split(b"\0")
+    if len(arguments) < 4 or arguments[-3] not in _MODULES or arguments[-4] != b"-m":
         return None
-    return os.fsdecode(words[-2]), os.fsdecode(words[-1])
+    return os.fsdecode(arguments[-2]), os.fsdecode(arguments[-1])
 
 
 def _is_init(status: str) -> bool:
@@ -58,7 +58,7 @@ def alive(pid: int) -> bool:
 
 def find(directory: Path) -> list[Supervisor]:
     """Return the living supervisors of the playground in `directory`."""
-    found = []
+    supervisors = []
     for entry in Path("/proc").iterdir():
         if not entry.name.isdigit():
             continue
@@ -70,8 +70,8 @@ def find(directory: Path) -> list[Supervisor]:
         except (FileNotFoundError, ProcessLookupError):
             continue  # it ended while we looked
         if _alive(status):
-            found.append(Supervisor(int(entry.name), named[1], _is_init(status)))
-    return found
+            supervisors.append(Supervisor(int(entry.name), named[1], _is_init(status)))
+    return supervisors
 
 
 def inits(directory: Path) -> dict[str, int]:

@@ -95,8 +95,10 @@ def _cluster(session: Session, first: Destination) -> Engine | None:
 
 def _check(surveys: dict[Machine, Survey], engine: Engine | None, digest: str) -> None:
     members = [node["ID"] for node in engine.get("/nodes")] if engine else []
-    found = {machine.name: decide.obstacle(survey, members, digest) for machine, survey in surveys.items()}
-    if refused := [f"{name} can't be added: {why}" for name, why in found.items() if why]:
+    obstacles = {
+        machine.name: decide.obstacle(survey, members, digest) for machine, survey in surveys.items()
+    }
+    if refused := [f"{name} can't be added: {why}" for name, why in obstacles.items() if why]:
         raise Conflict("\n".join(refused))
 
 

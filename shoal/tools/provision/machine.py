@@ -133,16 +133,16 @@ class Machine:
     def survey(self, *, brief: bool = False) -> Survey:
         """Return what the machine has; if `brief`, without asking which engine and code that is."""
         fields = _fields(self._as_root(_script("survey.sh"), self.socket, "brief" if brief else ""))
-        found = dict(fields)
-        server = _object(found.get("version", "")).get("Server")
+        facts = dict(fields)
+        server = _object(facts.get("version", "")).get("Server")
         return Survey(
-            systemd="systemd" in found,
-            docker="docker" in found or bool(server and not is_shoal(server)),
-            digest=found.get("digest", ""),
-            swarm=_object(found.get("info", "")).get("Swarm"),
-            member_on_disk="member" in found,
+            systemd="systemd" in facts,
+            docker="docker" in facts or bool(server and not is_shoal(server)),
+            digest=facts.get("digest", ""),
+            swarm=_object(facts.get("info", "")).get("Swarm"),
+            member_on_disk="member" in facts,
             lacks=tuple(value for name, value in fields if name == "lacks"),
-            broken=found.get("broken"),
+            broken=facts.get("broken"),
             claims=overlaps.claims(fields, self.address, self._client),
         )
 
@@ -150,9 +150,11 @@ class Machine:
         """Install a wheel of Shoal; its daemon answers when this returns."""
         self._as_root(installation(), wheel.NAME, told=packed)
 
-    def shoal(self, *words: str, told: str = "") -> str:
+    def shoal(self, *arguments: str, told: str = "") -> str:
         """Run a `shoal` command on the machine's own engine, and return all that it prints."""
-        return self._as_root('shoal "$@" 2>&1', "--host", f"unix://{self.socket}", *words, told=told.encode())
+        return self._as_root(
+            'shoal "$@" 2>&1', "--host", f"unix://{self.socket}", *arguments, told=told.encode()
+        )
 
     def grant(self) -> bool:
         """Let the account use the engine from its next login on; return whether that is new."""
@@ -164,13 +166,13 @@ class Machine:
             self._process.kill()
         self._login.close()
 
-    def _as_root(self, script: str, *words: str, told: bytes = b"") -> str:
+    def _as_root(self, script: str, *arguments: str, told: bytes = b"") -> str:
         if self._password and told:
             script, told = f"read -r _\n{script}", _PADDING + told
-        return self._run(self._sudo, script, *words, told=self._password + told)
+        return self._run(self._sudo, script, *arguments, told=self._password + told)
 
-    def _run(self, before: list[str], script: str, *words: str, told: bytes = b"") -> str:
-        command = [*before, "sh", "-c", _PATH + script, "sh", *words]
+    def _run(self, before: list[str], script: str, *arguments: str, told: bytes = b"") -> str:
+        command = [*before, "sh", "-c", _PATH + script, "sh", *arguments]
         with self._login.start(command, subprocess.PIPE) as process:
             self._process = process
             output, errors = (each.decode(errors="replace").strip() for each in process.communicate(told))

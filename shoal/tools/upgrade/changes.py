@@ -35,23 +35,23 @@ def changes(stored: Stored, oldest: int) -> list[str]:
     if oldest not in (Format.FIRST, Format.SECOND):
         return []
     release = Format(oldest)
-    found = [
+    sentences = [
         f"service {spec.name}: {sentence}"
         for spec in sorted(stored.services, key=lambda spec: spec.name)
         for sentence in (*_of_labels(spec, release), *_of_volumes(spec, release))
     ]
-    found += [
+    sentences += [
         f"service {name}: others wait for it to complete, so it becomes a job, and runs once more at its "
         "stack's next deployment, even if the file is unchanged"
         for name in _migrations(stored.services)
     ]
     if release is Format.FIRST:
-        found += [
+        sentences += [
             f"{name}: label {SHARED} did nothing, and will let the users of every stack use it"
             for name, labels in sorted(stored.labels.items())
             if SHARED in labels
         ]
-    return [*found, *(sentence for since, sentence in _ELSEWHERE.items() if since >= release)]
+    return [*sentences, *(sentence for since, sentence in _ELSEWHERE.items() if since >= release)]
 
 
 def _migrations(services: Sequence[ServiceSpec]) -> list[str]:

@@ -138,8 +138,8 @@ class Cluster(NamedTuple):
 
 def _look(engine: Engine, ids: Collection[str]) -> Cluster:
     """`ids`: the nodes to upgrade; empty for all."""
-    found = machines(engine.get("/nodes"), _optional(engine, "/shoal/overview"))
-    wanted = [each for each in found if not ids or each.id in ids]
+    listed = machines(engine.get("/nodes"), _optional(engine, "/shoal/overview"))
+    wanted = [each for each in listed if not ids or each.id in ids]
     return Cluster(wanted, of_managers(engine.get("/shoal/cluster/health")))
 
 
@@ -178,10 +178,10 @@ def _older_managers(engine: Engine, plan: Cluster, target: int, status: Json) ->
 def _optional(engine: Engine, path: str) -> Json | None:
     """Return the answer of a route, or None if the managers are too old to have it."""
     try:
-        found: Json = engine.get(path)
+        answer: Json = engine.get(path)
     except OlderEngine:
         return None
-    return found
+    return answer
 
 
 def _refusal(target: int, status: Json) -> list[str]:

@@ -99,9 +99,9 @@ def _is_package(file: Path) -> bool:
     return file.name.endswith(".deb")
 
 
-def command(address: str, login: str, script: str, *words: str) -> list[str]:
+def command(address: str, login: str, script: str, *arguments: str) -> list[str]:
     """Return the ssh command that has the machine at `address` run a shell script. login: a user, or ""."""
-    far = shlex.join(["sh", "-c", script, "sh", *words])
+    far = shlex.join(["sh", "-c", script, "sh", *arguments])
     return ["ssh", *_OPTIONS, *(["-l", login] if login else []), "--", address, far]
 
 
@@ -125,8 +125,8 @@ def check(file: Path, address: str, login: str) -> Checked:
         said = str(error)
         obstacle = _VERSION_LINE.sub("", _FORMAT_LINE.sub("", said)).strip()
         obstacle = obstacle or "the release can't check the daemon's settings"
-    found, version = _FORMAT_LINE.search(said), _VERSION_LINE.search(said)
-    return Checked(int(found[1]) if found else 0, obstacle, version[1] if version else "")
+    match, version = _FORMAT_LINE.search(said), _VERSION_LINE.search(said)
+    return Checked(int(match[1]) if match else 0, obstacle, version[1] if version else "")
 
 
 def unlock(key: str, address: str, login: str) -> None:
@@ -138,10 +138,10 @@ def unlock(key: str, address: str, login: str) -> None:
     _run(command(address, login, _UNLOCK), told=f"{key}\n".encode())
 
 
-def _run(words: list[str], stdin: IO[bytes] | None = None, told: bytes | None = None) -> str:
+def _run(arguments: list[str], stdin: IO[bytes] | None = None, told: bytes | None = None) -> str:
     try:
         done = subprocess.run(
-            words, stdin=stdin, input=told, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False
+            arguments, stdin=stdin, input=told, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False
         )
     except FileNotFoundError:
         raise ShoalError("there is no ssh command here: install openssh-client") from None

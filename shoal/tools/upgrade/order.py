@@ -40,9 +40,9 @@ def machines(nodes: Sequence[Json], overview: Json | None) -> list[Machine]:
     connected = {
         row["ID"] for row in (overview["Nodes"] if overview else nodes) if row.get("Connected", True)
     }
-    found = [_machine(node, node["ID"] in connected) for node in nodes]
+    listed = [_machine(node, node["ID"] in connected) for node in nodes]
     roles = ("worker", "manager", "leader")
-    return sorted(found, key=lambda machine: (roles.index(machine.role), machine.name, machine.id))
+    return sorted(listed, key=lambda machine: (roles.index(machine.role), machine.name, machine.id))
 
 
 def _machine(node: Json, connected: bool) -> Machine:

@@ -20,13 +20,13 @@ async def no_volumes(task: Task) -> Mapping[str, Path]:
 
 def as_binds(mounts: Iterable[Mount], volumes: Mapping[str, Path]) -> list[Mount]:
     """Return the mounts with cluster volumes as bind mounts of host paths, omitting block devices."""
-    found = []
+    binds = []
     for mount in mounts:
         if mount.type != "cluster":
-            found.append(mount)
+            binds.append(mount)
         elif not (path := volumes[mount.target]).is_block_device():
-            found.append(Mount(type="bind", source=str(path), target=mount.target, read_only=mount.read_only))
-    return found
+            binds.append(Mount(type="bind", source=str(path), target=mount.target, read_only=mount.read_only))
+    return binds
 
 
 def with_devices(access: Access, task: Task, volumes: Mapping[str, Path]) -> Access:

@@ -173,11 +173,11 @@ def with_owner(mount: Mount, task: Task) -> Mount:
 
 def extra_hosts(spec: ContainerSpec) -> tuple[str, ...]:
     """Convert the spec's hosts ("ADDRESS NAME ALIAS") to one "NAME:ADDRESS" for each name."""
-    found = []
+    entries = []
     for entry in spec.hosts or ():
         address, *names = entry.split()
-        found += [f"{name}:{address}" for name in names]
-    return tuple(found)
+        entries += [f"{name}:{address}" for name in names]
+    return tuple(entries)
 
 
 def task_labels(task: Task) -> dict[str, str]:
@@ -222,8 +222,8 @@ def log_config(task: Task) -> LogConfig:
 def _namespaces(options: ContainerOptions) -> dict[str, str]:
     """Those that are not left to the node's defaults."""
     asked = {"ipc": options.ipc, "pid": options.pid, "cgroup": options.cgroupns}
-    found = {kind: "host" for kind, whose in asked.items() if whose == "host"}
-    return {"cgroup": "", **found} if options.cgroupns == "private" else found
+    modes = {kind: "host" for kind, whose in asked.items() if whose == "host"}
+    return {"cgroup": "", **modes} if options.cgroupns == "private" else modes
 
 
 def _selinux(privileges: Privileges | None) -> dict[str, str]:

@@ -62,13 +62,13 @@ class TaskFiles:
             wanted = [(r.secret_id, r.secret_name, r.file) for r in self._spec.secrets or ()]
         else:
             wanted = [(r.config_id, r.config_name, r.file) for r in self._spec.configs or ()]
-        found = []
+        pairs = []
         for id, name, target in wanted:
             held = stored.get(id)
             if held is None:
                 raise TaskRejected(f"{kind} {name} is not available on this node")
-            found.append((target or FileTarget(name=name or held.spec.name), held))
-        return found
+            pairs.append((target or FileTarget(name=name or held.spec.name), held))
+        return pairs
 
     def _content(self, stored: Secret | Config) -> bytes:
         data = payload_bytes(stored.spec.data)

@@ -422,13 +422,13 @@ class TaskExecutor:
         """The addresses that this node gave, in networks of the cluster that leave them to the nodes."""
         sandbox = self._network.sandboxes().get(identifier)
         networks = self._networks()
-        found: dict[str, tuple[str, ...]] = {}
+        by_network: dict[str, tuple[str, ...]] = {}
         for network_id, address in sandbox.addresses.items() if sandbox is not None else ():
             record = networks.get(network_id)
             if record is not None and record.driver != OVERLAY:
                 both = (address, sandbox.addresses6.get(network_id, "")) if sandbox is not None else ()
-                found[network_id] = tuple(each for each in both if each)
-        return found
+                by_network[network_id] = tuple(each for each in both if each)
+        return by_network
 
 
 def _driver(networks: Mapping[str, NetworkRecord], network_id: str) -> str:

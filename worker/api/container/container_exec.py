@@ -48,10 +48,10 @@ class _Handlers:
         self._execs = containers.execs
         self._execs.notice = self._ended
 
-    def _ended(self, found: Exec) -> None:
+    def _ended(self, ended: Exec) -> None:
         with suppress(NotFound):  # its container may have been removed with it
-            config, _ = self._engine.runtime.get(found.container_id)
-            told = {"execID": found.id, "exitCode": str(found.exit_code)}
+            config, _ = self._engine.runtime.get(ended.container_id)
+            told = {"execID": ended.id, "exitCode": str(ended.exit_code)}
             self._engine.events.container("exec_die", config, told)
 
     async def create(self, request: web.Request) -> web.Response:
@@ -69,8 +69,8 @@ class _Handlers:
     async def start(self, request: web.Request) -> web.StreamResponse:
         id = request.match_info["id"]
         wanted = await body(request, StartRequest)
-        found = self._execs.find(id)
-        asked = found.request
+        run = self._execs.find(id)
+        asked = run.request
         dimensions = wanted.console_size or asked.console_size or [0, 0]
         if len(dimensions) != 2:
             raise InvalidArgument("ConsoleSize is a height and a width")
@@ -86,7 +86,7 @@ class _Handlers:
             async with Hijacked(request, headers) as client:  # the docker command reads it nowhere else
                 await client.write(_said(str(error), raw=wanted.tty))
             return Done()
-        config, _ = self._engine.runtime.get(found.container_id)
+        config, _ = self._engine.runtime.get(run.container_id)
         self._engine.events.container(f"exec_start: {command_line(words(asked.cmd))}", config, {"execID": id})
         if wanted.detach:
             await session.started()

@@ -59,13 +59,13 @@ class _Handlers:
 
     def _stat(self, files: Files, path: str) -> str:
         with files() as root:
-            found = archive.path_stat(root, path)
+            status = archive.path_stat(root, path)
         told = {
-            "name": found.name,
-            "size": found.size,
-            "mode": found.mode,
-            "mtime": rfc3339(found.mtime),
-            "linkTarget": found.link,
+            "name": status.name,
+            "size": status.size,
+            "mode": status.mode,
+            "mtime": rfc3339(status.mtime),
+            "linkTarget": status.link,
         }
         return base64.b64encode(json.dumps(told).encode()).decode()
 
@@ -162,8 +162,8 @@ class _Handlers:
     async def changes(self, request: web.Request) -> web.Response:
         config, _ = self._containers.find(request.match_info["name"])
         places = [mount.target for mount in config.mounts]
-        found = await asyncio.to_thread(changes, self._runtime.upper(config.id), config.layers, places)
-        return answer([{"Path": path, "Kind": kind} for path, kind in found] or None)
+        changed = await asyncio.to_thread(changes, self._runtime.upper(config.id), config.layers, places)
+        return answer([{"Path": path, "Kind": kind} for path, kind in changed] or None)
 
     def _asked(self, request: web.Request) -> tuple[ContainerConfig, str]:
         config, _ = self._containers.find(request.match_info["name"])

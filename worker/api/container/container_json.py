@@ -150,21 +150,21 @@ def _host_config(
     if record is not None:
         return asked_host_config(record, config.runtime or engine.runtime.defaults.runtime)
     mode = _network_mode(config, sandbox)
-    found = host_config(
+    shown = host_config(
         config,
         config.runtime or engine.runtime.defaults.runtime,
         mode,
         _port_map(sandbox, None),
         unified=engine.machine.cgroup_version == "2",
     )
-    found["IpcMode"] = config.namespaces.get("ipc", engine.runtime.defaults.ipc_mode)
+    shown["IpcMode"] = config.namespaces.get("ipc", engine.runtime.defaults.ipc_mode)
     # For a task dockerd has a list of ulimits in any case, and leaves out these two unless they are set.
-    found["Ulimits"] = found["Ulimits"] or []
+    shown["Ulimits"] = shown["Ulimits"] or []
     if config.init is None:
-        del found["Init"]
+        del shown["Init"]
     if not config.sysctls:
-        del found["Sysctls"]
-    return found
+        del shown["Sysctls"]
+    return shown
 
 
 def _task_settings(config: ContainerConfig) -> dict[str, Any]:
@@ -219,7 +219,7 @@ def status_text(state: ContainerState, now: int, *, restarting: bool = False) ->
 def _health_check(check: HealthCheck | None) -> dict[str, Any]:
     if check is None:
         return {}
-    found = {
+    shown = {
         "Test": list(check.test),
         "Interval": check.interval,
         "Timeout": check.timeout,
@@ -227,7 +227,7 @@ def _health_check(check: HealthCheck | None) -> dict[str, Any]:
         "StartInterval": check.start_interval,
         "Retries": check.retries,
     }
-    return {"Healthcheck": {name: value for name, value in found.items() if value}}
+    return {"Healthcheck": {name: value for name, value in shown.items() if value}}
 
 
 def _state(state: ContainerState, *, restarting: bool) -> dict[str, Any]:
@@ -277,17 +277,17 @@ def container_networks(
     known = bool(state.started_at)
     record = record_of(config)
     asked = {engine.network_id(name): wanted for name, wanted in record.endpoints.items()} if record else {}
-    found = {}
+    by_name = {}
     joined = sandbox.addresses if sandbox else {}
     for network_id in dict.fromkeys((*asked, *joined)):
         wanted = asked.get(network_id, EndpointSettings())
         place = _place(sandbox, network_id) if sandbox and network_id in joined else {}
-        found[engine.network_name(network_id)] = _endpoint(config, network_id, wanted, place, known)
-    if record is not None and not found and record.host.network_mode in ("host", "none"):
+        by_name[engine.network_name(network_id)] = _endpoint(config, network_id, wanted, place, known)
+    if record is not None and not by_name and record.host.network_mode in ("host", "none"):
         network_id = engine.network_id(record.host.network_mode)
         endpoint = _endpoint(config, network_id, EndpointSettings(), {}, known)
-        found[record.host.network_mode] = {**endpoint, "DNSNames": None}  # there are no names there
-    return found
+        by_name[record.host.network_mode] = {**endpoint, "DNSNames": None}  # there are no names there
+    return by_name
 
 
 def _listed(networks: Mapping[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:

@@ -54,16 +54,16 @@ class _Handlers:
 
     async def _sample(self, id: str) -> dict[str, Any]:
         config, state = self._engine.runtime.get(id)
-        found: dict[str, Any] = {"name": f"/{config.name}", "id": id, "num_procs": 0, "storage_stats": {}}
-        found["os_type"] = "linux"
+        sample: dict[str, Any] = {"name": f"/{config.name}", "id": id, "num_procs": 0, "storage_stats": {}}
+        sample["os_type"] = "linux"
         if not state.running:
-            return {**found, "read": ZERO_TIME, **stats.nothing()}
+            return {**sample, "read": ZERO_TIME, **stats.nothing()}
         cgroups, path = self._engine.runtime.cgroup(id)
         machine = self._engine.machine
         used = await asyncio.to_thread(
             stats.usage, cgroups, path, state.pid, machine.cpus, config.resources.memory or machine.memory
         )
-        return {**found, "read": rfc3339(self._clock.now()), **used}
+        return {**sample, "read": rfc3339(self._clock.now()), **used}
 
     async def top(self, request: web.Request) -> web.Response:
         config, state = self._containers.find(request.match_info["name"])

@@ -21,17 +21,17 @@ _LEFT_OUT_SETTINGS = (
 
 def asked_host_config(record: Record, runtime: str) -> dict[str, Any]:
     """Return the HostConfig of a standalone container for inspect."""
-    found: dict[str, Any] = msgspec.to_builtins(record.host)
+    shown: dict[str, Any] = msgspec.to_builtins(record.host)
     for name in _LEFT_OUT:
-        if _unset(found[name]):
-            del found[name]
-    if found["MemorySwappiness"] == -1:  # the docker command sends these for "not set"
-        found["MemorySwappiness"] = None
-    if (found["PidsLimit"] or 0) <= 0:
-        found["PidsLimit"] = 0 if record.pids_updated else None
-    found["Runtime"] = record.host.runtime or runtime
-    found["PortBindings"] = _bindings(record)
-    return found
+        if _unset(shown[name]):
+            del shown[name]
+    if shown["MemorySwappiness"] == -1:  # the docker command sends these for "not set"
+        shown["MemorySwappiness"] = None
+    if (shown["PidsLimit"] or 0) <= 0:
+        shown["PidsLimit"] = 0 if record.pids_updated else None
+    shown["Runtime"] = record.host.runtime or runtime
+    shown["PortBindings"] = _bindings(record)
+    return shown
 
 
 def _bindings(record: Record) -> dict[str, Any]:
@@ -43,11 +43,11 @@ def _bindings(record: Record) -> dict[str, Any]:
 
 def asked_settings(record: Record) -> dict[str, Any]:
     """Return the Config of a standalone container for inspect."""
-    found: dict[str, Any] = msgspec.to_builtins(record.settings)
+    shown: dict[str, Any] = msgspec.to_builtins(record.settings)
     for name in _LEFT_OUT_SETTINGS:
-        if _unset(found[name]) or (name == "NetworkDisabled" and not found[name]):
-            del found[name]
-    return found
+        if _unset(shown[name]) or (name == "NetworkDisabled" and not shown[name]):
+            del shown[name]
+    return shown
 
 
 def _unset(value: object) -> bool:

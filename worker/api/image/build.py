@@ -189,4 +189,4 @@ class _Credentials(BuildClient):
     async def credentials(self, domain: str) -> RegistryAuth | None:
         """Those for a registry."""
         names = (_HUB, "docker.io", "index.docker.io") if domain == "docker.io" else (domain,)
-        return next((found for name in names if (found := self._known.get(name)) is not None), None)
+        return next((login for name in names if (login := self._known.get(name)) is not None), None)

@@ -50,9 +50,9 @@ class Lines:
     def of_stage(self, stage: Stage, instructions: Sequence[Instruction]) -> "StageLines":
         """Return the reporter for a stage that runs these instructions after its FROM."""
         self._total += len(instructions) + 1
-        found = StageLines(self)
-        self._stages.append(found)
-        return found
+        lines = StageLines(self)
+        self._stages.append(lines)
+        return lines
 
     def heard(self) -> None:
         """Send the buffered lines that are next in order, after a stage has reported something."""
@@ -77,8 +77,8 @@ class Lines:
         line = await self._ready.get()
         if line is _END:
             raise StopAsyncIteration
-        found: Mapping[str, Any] = line
-        return found
+        message: Mapping[str, Any] = line
+        return message
 
 
 class StageLines:
@@ -91,8 +91,8 @@ class StageLines:
 
     def take(self) -> list[Mapping[str, Any]]:
         """Return and clear the buffered lines."""
-        found, self._waiting = self._waiting, []
-        return found
+        waiting, self._waiting = self._waiting, []
+        return waiting
 
     def step(self, instruction: Instruction) -> None:
         """Report that an instruction begins."""

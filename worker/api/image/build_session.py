@@ -150,10 +150,10 @@ class _Output(msgspec.Struct, rename="pascal"):
 def _outputs(request: web.Request) -> list[tuple[str, dict[str, str]]]:
     """`--output`. Raises InvalidArgument."""
     try:
-        found = field_case.read(request.query.get("outputs", "") or "null", list[_Output])
+        outputs = field_case.read(request.query.get("outputs", "") or "null", list[_Output])
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"invalid outputs: {error}") from error
-    return [(each.type, each.attrs or {}) for each in found or ()]
+    return [(each.type, each.attrs or {}) for each in outputs or ()]
 
 
 def _options(request: web.Request) -> dict[str, str]:
@@ -189,16 +189,16 @@ def ulimits(request: web.Request) -> list[UlimitSetting] | None:
 def cache_from(request: web.Request) -> list[str]:
     """Return the images that a build may use as cache (`cachefrom`). Raises InvalidArgument."""
     try:
-        found = msgspec.json.decode(request.query.get("cachefrom", "") or "[]", type=list[str] | None)
+        names = msgspec.json.decode(request.query.get("cachefrom", "") or "[]", type=list[str] | None)
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"invalid cachefrom: {error}") from error
-    return found or []
+    return names or []
 
 
 def named(request: web.Request, key: str) -> dict[str, str]:
     """Parse a query parameter that is a JSON object of strings; drop nulls. Raises InvalidArgument."""
     try:
-        found = msgspec.json.decode(request.query.get(key, "") or "{}", type=dict[str, str | None] | None)
+        values = msgspec.json.decode(request.query.get(key, "") or "{}", type=dict[str, str | None] | None)
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"invalid {key}: {error}") from error
-    return {name: value for name, value in (found or {}).items() if value is not None}
+    return {name: value for name, value in (values or {}).items() if value is not None}

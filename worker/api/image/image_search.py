@@ -25,11 +25,11 @@ def routes(app: web.Application, engine: Engine) -> None:
         if wanted.boolean("is-automated"):
             return answer([])  # as in dockerd, nothing is automated any more, whatever an index says
         auth = RegistryAuth.of_client(request.headers.get("X-Registry-Auth", ""))
-        found = await engine.images.search(request.query.get("term", ""), limit or DEFAULT_LIMIT, auth)
+        results = await engine.images.search(request.query.get("term", ""), limit or DEFAULT_LIMIT, auth)
         return answer(
             [
                 msgspec.structs.asdict(each) | {"is_automated": False}
-                for each in found
+                for each in results
                 if each.star_count >= stars and official in (None, each.is_official)
             ]
         )
@@ -38,7 +38,7 @@ def routes(app: web.Application, engine: Engine) -> None:
 
 
 def _number(name: str, text: str) -> int:
-    found = whole(text)
-    if found is None:
+    number = whole(text)
+    if number is None:
         raise InvalidArgument(f"invalid {name} {text!r}: it must be a whole number, not below 0")
-    return found
+    return number

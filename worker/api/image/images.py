@@ -81,7 +81,7 @@ class _Handlers:
             raise InvalidArgument("conflicting options: identity requires manifests=1")
         sizes = api_version(request) >= _SHARED_SIZES and flag(request, "shared-size")
         every = self._images.shared_sizes() if sizes else {}
-        found = []
+        summaries = []
         for image in self._images.list(wanted):
             shared = every.get(image.id, 0) if sizes else -1
             shown = image_summary(image, containers=used[image.id], shared_size=shared)
@@ -89,8 +89,8 @@ class _Handlers:
                 shown["Manifests"] = self._manifests(image)
             if identities and (known := identity(image)):
                 shown["Manifests"][0]["ImageData"]["Identity"] = known
-            found.append(old_clients.image_summary(shown, api_version(request)))
-        return answer(found)
+            summaries.append(old_clients.image_summary(shown, api_version(request)))
+        return answer(summaries)
 
     def _manifests(self, image: Image) -> list[dict[str, Any]]:
         users = [user.container_id for user in self._users() if user.image_id == image.id]
@@ -145,14 +145,14 @@ class _Handlers:
         if manifests and platforms:
             raise InvalidArgument("conflicting options: manifests and platform options cannot both be set")
         check_provided(self._images, [name], platforms)
-        found = image_inspect(image, self._images.document(image.id))
+        shown = image_inspect(image, self._images.document(image.id))
         if without_old_fields(request, old_fields.SINCE):
-            found = old_fields.image_without(found)
+            shown = old_fields.image_without(shown)
         if manifests:
-            found["Manifests"] = self._manifests(image)
+            shown["Manifests"] = self._manifests(image)
         if version >= _IDENTITY and (known := identity(image)):
-            found["Identity"] = known
-        return answer(found)
+            shown["Identity"] = known
+        return answer(shown)
 
     async def attestations(self, request: web.Request) -> web.Response:
         """What the image's builder attests of it."""

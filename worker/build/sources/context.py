@@ -83,8 +83,8 @@ def read_text(folder: Path, name: str) -> str | None:
 
 def _leave_out(folder: Path, above: str, ignored: Ignored) -> None:
     with os.scandir(folder) as entries:
-        found = list(entries)
-    for entry in found:
+        listed = list(entries)
+    for entry in listed:
         path = f"{above}/{entry.name}" if above else entry.name
         is_folder = entry.is_dir(follow_symlinks=False)
         if path not in ignored:

@@ -51,16 +51,16 @@ class ContextCache:
     def before(self, name: str) -> Iterator[CachedContext | None]:
         """Yield the last copy of a context, or None, and keep it from being removed meanwhile."""
         with self._lock:
-            found = self._folders.get(name)
-            if found is not None:
-                self._used[found.path] += 1
+            cached = self._folders.get(name)
+            if cached is not None:
+                self._used[cached.path] += 1
         try:
-            yield found
+            yield cached
         finally:
-            if found is not None:
+            if cached is not None:
                 with self._lock:
-                    self._used[found.path] -= 1
-                    self._remove(found)
+                    self._used[cached.path] -= 1
+                    self._remove(cached)
 
     def keep(self, name: str, folder: Path, listing: str, copy_id: str = "") -> None:
         """Store a context in place of its last copy, or mark it as used again."""

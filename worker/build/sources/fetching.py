@@ -52,9 +52,9 @@ class Fetcher:
                 await git.check_out(git.parse(url, checksum=checksum, keep_git=keep_git), folder), "."
             )
         name = basename(unquote(urlsplit(url).path)) or "__unnamed__"
-        found = await _download(url, folder / name)
-        if checksum and checksum.lower() != f"sha256:{found}":
-            raise InvalidArgument(f"digest mismatch sha256:{found}: {checksum} for {redacted(url)}")
+        download = await _download(url, folder / name)
+        if checksum and checksum.lower() != f"sha256:{download}":
+            raise InvalidArgument(f"digest mismatch sha256:{download}: {checksum} for {redacted(url)}")
         return Fetched(folder, name)
 
 

@@ -63,7 +63,7 @@ def parse(url: str, *, checksum: str = "", keep_git: bool = False) -> Checkout:
         for key, prefix in (("ref", ""), ("branch", "refs/heads/"), ("tag", "refs/tags/"))
         if key in query
     ]
-    found = Checkout(
+    checkout = Checkout(
         f"https://{address}" if address.startswith("github.com/") else address,
         _agreed("ref", reference, *named),
         _agreed("subdir", subdirectory, query.get("subdir", "")).strip("/"),
@@ -71,9 +71,9 @@ def parse(url: str, *, checksum: str = "", keep_git: bool = False) -> Checkout:
         _switch(query, "keep-git-dir", default=False) or keep_git,
         _switch(query, "submodules", default=True),
     )
-    if found.reference.startswith("-") or found.address.startswith("-"):
+    if checkout.reference.startswith("-") or checkout.address.startswith("-"):
         raise InvalidArgument(f"{redacted(url)} names no repository")
-    return found
+    return checkout
 
 
 def _agreed(what: str, *values: str) -> str:
@@ -108,9 +108,9 @@ async def check_out(wanted: Checkout, folder: Path) -> Path:
     await _git(place, *fetch, config=login)
     await _git(place, "checkout", "--quiet", "--force", "FETCH_HEAD")
     if wanted.checksum:
-        found = (await _git(place, "rev-parse", "HEAD", "FETCH_HEAD")).split()  # the latter may be a tag
-        if not any(each.startswith(wanted.checksum) for each in found):
-            raise InvalidArgument(f"expected checksum to match {wanted.checksum}, got {found[0]}")
+        commits = (await _git(place, "rev-parse", "HEAD", "FETCH_HEAD")).split()  # the latter may be a tag
+        if not any(each.startswith(wanted.checksum) for each in commits):
+            raise InvalidArgument(f"expected checksum to match {wanted.checksum}, got {commits[0]}")
     if wanted.submodules and (place / ".gitmodules").is_file():
         await _git(
             place, "submodule", "update", "--quiet", "--init", "--recursive", "--depth=1", config=login
@@ -137,12 +137,12 @@ async def _tidy(place: Path) -> None:
     await _git(place, "read-tree", "HEAD")
 
 
-async def _git(place: Path, *words: str, config: list[str] | None = None) -> str:
+async def _git(place: Path, *arguments: str, config: list[str] | None = None) -> str:
     settings = ("core.logAllRefUpdates=false", *(config or ()))
     process = await asyncio.create_subprocess_exec(
         "git",
         *(word for setting in settings for word in ("-c", setting)),
-        *words,
+        *arguments,
         cwd=place,
         env={**os.environ, **_ENVIRONMENT, "HOME": str(place.parent)},
         umask=0o022,
@@ -157,5 +157,5 @@ async def _git(place: Path, *words: str, config: list[str] | None = None) -> str
         await process.wait()
         raise
     if process.returncode:
-        raise NotFetched(f"git {words[0]} failed: {redacted(errors.decode(errors='replace').strip())}")
+        raise NotFetched(f"git {arguments[0]} failed: {redacted(errors.decode(errors='replace').strip())}")
     return output.decode(errors="replace")

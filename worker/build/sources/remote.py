@@ -13,6 +13,6 @@ async def fetch(url: str, place: Path, arguments: Mapping[str, str] | None = Non
     """Fetch a context below the empty directory `place`, and return its path. The build's `arguments` may ask
     to keep `.git`. Raises ShoalError, OSError."""
     keep_git = (arguments or {}).get(KEEP_GIT_DIR, "").lower() in ("1", "t", "true")
-    found = await Fetcher().fetch(url, place, keep_git=keep_git)
-    path = found.folder / found.name
+    fetched = await Fetcher().fetch(url, place, keep_git=keep_git)
+    path = fetched.folder / fetched.name
     return path if is_git(url) else await asyncio.to_thread(context.unpack_file, path)

@@ -104,18 +104,18 @@ class Dockerfile(msgspec.Struct, frozen=True):
 def read(text: str) -> Dockerfile:
     """Parse a Dockerfile. Raises DockerfileError."""
     reader = _Reader(text)
-    found = tuple(reader.instructions())
-    if not found:
+    instructions = tuple(reader.instructions())
+    if not instructions:
         raise InvalidArgument("the Dockerfile has no instructions")
-    return Dockerfile(found, reader.escape)
+    return Dockerfile(instructions, reader.escape)
 
 
 def trigger(text: str, line: int) -> Instruction:
     """Parse an ONBUILD trigger. Raises DockerfileError, with the line of the FROM that runs it."""
-    found = list(_Reader(text).instructions())
-    if len(found) != 1:
+    instructions = list(_Reader(text).instructions())
+    if len(instructions) != 1:
         raise DockerfileError(line, f"ONBUILD wants one instruction, not {text!r}")
-    return msgspec.structs.replace(found[0], line=line)
+    return msgspec.structs.replace(instructions[0], line=line)
 
 
 class _Reader:
@@ -233,16 +233,16 @@ class _Reader:
             while True:
                 if self._at == len(self._lines):
                     raise DockerfileError(line, f"unterminated heredoc {wanted}")
-                found = self._next()
-                if (found.lstrip("\t") if tabs else found) == wanted:
+                following = self._next()
+                if (following.lstrip("\t") if tabs else following) == wanted:
                     break
-                lines.append(f"{found}\n")
+                lines.append(f"{following}\n")
             yield Heredoc(wanted, "".join(lines), wanted == match[2], tabs)
 
 
 def raw_words(text: str, escape: str) -> list[str]:
     """Split an instruction into words, keeping their quotes."""
-    words, word, quote, at = [], "", "", 0
+    tokens, word, quote, at = [], "", "", 0
     while at < len(text):
         character = text[at]
         if character == escape and quote != "'" and at + 1 < len(text):
@@ -254,11 +254,11 @@ def raw_words(text: str, escape: str) -> list[str]:
             quote = character
         elif character.isspace() and not word.endswith(("<<", "<<-")):
             if word:
-                words.append(word)
+                tokens.append(word)
             word, character = "", ""
         word += character
         at += 1
-    return [*words, word] if word else words
+    return [*tokens, word] if word else tokens
 
 
 def inline(word: str, heredocs: tuple[Heredoc, ...]) -> Heredoc | None:

@@ -40,15 +40,15 @@ class Ignored:
         if not self._rules or not self._any.fullmatch(path):
             return False
         # As in Docker's clients, a rule covers a directory's content only if it changed the verdict there.
-        parts, found = path.split("/"), False
+        parts, matched = path.split("/"), False
         covering: set[int] = set()
         for depth in range(len(parts)):
-            above, found = "/".join(parts[: depth + 1]), False
+            above, matched = "/".join(parts[: depth + 1]), False
             for number, (rule, out) in enumerate(self._rules):
-                if number in covering or (found is not out and rule.fullmatch(above)):
+                if number in covering or (matched is not out and rule.fullmatch(above)):
                     covering.add(number)
-                    found = out
-        return found
+                    matched = out
+        return matched
 
 
 NOTHING = Ignored(())
@@ -73,7 +73,7 @@ def _compiled(pattern: str, *, deep: bool) -> re.Pattern[str]:
 
 def _regex(pattern: str, *, deep: bool) -> str:
     """The pattern as a regular expression; with `deep`, `**` stands for any number of folders."""
-    found, at = "", 0
+    regex, at = "", 0
     while at < len(pattern):
         character = pattern[at]
         at += 1
@@ -82,20 +82,20 @@ def _regex(pattern: str, *, deep: bool) -> str:
             slash = pattern[at : at + 1] == "/"
             suffix = at == 2 and not slash and not re.search(r"[*?\[\]\\]", pattern[at:])  # `**.log`
             at += slash
-            found += ".*" if suffix or at == len(pattern) else "(?:.*/)?"
+            regex += ".*" if suffix or at == len(pattern) else "(?:.*/)?"
         elif character == "*":
-            found += "[^/]*"
+            regex += "[^/]*"
         elif character == "?":
-            found += "[^/]"
+            regex += "[^/]"
         elif character == "[":
             text, at = _class(pattern, at)
-            found += text
+            regex += text
         elif character == "\\" and at < len(pattern):
-            found += re.escape(pattern[at])
+            regex += re.escape(pattern[at])
             at += 1
         else:
-            found += re.escape(character)
-    return found
+            regex += re.escape(character)
+    return regex
 
 
 def _class(pattern: str, at: int) -> tuple[str, int]:

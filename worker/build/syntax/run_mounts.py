@@ -46,11 +46,11 @@ class RunMount(msgspec.Struct, frozen=True, kw_only=True):
 
 def sources(instruction: Instruction) -> list[str]:
     """Return the stages and images that an instruction's mounts come from."""
-    found = [_options(text).get("from", "") for text in instruction.values("mount")]
-    for name in found:
+    names = [_options(text).get("from", "") for text in instruction.values("mount")]
+    for name in names:
         if "$" in name.rstrip("$"):
             raise InvalidArgument("'from' doesn't support variable expansion, define alias stage instead")
-    return [name for name in found if name]
+    return [name for name in names if name]
 
 
 def mounts_of(instruction: Instruction, words: Words) -> list[RunMount]:
@@ -60,16 +60,16 @@ def mounts_of(instruction: Instruction, words: Words) -> list[RunMount]:
 
 def _options(text: str) -> dict[str, str]:
     """`type=cache,target=/x,…`, with quotes as in CSV."""
-    found = {}
+    options = {}
     for field in next(csv.reader([text]), []):
         key, _, value = field.partition("=")
         key = key.strip().lower()
-        found[_ALIASES.get(key, key)] = value
-    return found
+        options[_ALIASES.get(key, key)] = value
+    return options
 
 
-def _mount(options: dict[str, str], words: Words) -> RunMount:
-    options = {key: value if key == "from" else words.one(value) for key, value in options.items()}
+def _mount(options: dict[str, str], expander: Words) -> RunMount:
+    options = {key: value if key == "from" else expander.one(value) for key, value in options.items()}
     kind = options.pop("type", "bind").lower()
     if kind not in KINDS:
         raise InvalidArgument(f'unsupported mount type "{kind}": write one of {", ".join(KINDS)}')

@@ -59,13 +59,13 @@ class Stages(msgspec.Struct, frozen=True):
             raise InvalidArgument(
                 "variable expansion is not supported for --from: define a stage with FROM and a global ARG"
             )
-        found = _named(self.all[:before], name)
-        if found.stage < 0 and _named(self.all[before:], name).stage >= 0:
+        origin = _named(self.all[:before], name)
+        if origin.stage < 0 and _named(self.all[before:], name).stage >= 0:
             raise InvalidArgument(
                 f'cannot copy from stage "{name}", it needs to be defined before current stage '
                 f'"{self.all[before].title}"'
             )
-        return found
+        return origin
 
     def target(self, name: str) -> Stage:
         """Return the stage with this name or number, or by default the last. Raises InvalidArgument."""
@@ -78,14 +78,14 @@ class Stages(msgspec.Struct, frozen=True):
 
     def needed(self, target: Stage) -> list[Stage]:
         """Return the target and the stages that it depends on, in file order."""
-        found: dict[int, Stage] = {}
+        by_number: dict[int, Stage] = {}
         left = [target]
         while left:
             stage = left.pop()
-            if stage.number not in found:
-                found[stage.number] = stage
+            if stage.number not in by_number:
+                by_number[stage.number] = stage
                 left += [self.all[each.stage] for each in self._sources(stage) if each.stage >= 0]
-        return [found[number] for number in sorted(found)]
+        return [by_number[number] for number in sorted(by_number)]
 
     def _sources(self, stage: Stage) -> list[Source]:
         names = [
@@ -106,10 +106,10 @@ def read(dockerfile: Dockerfile, given: Mapping[str, str], predefined: Mapping[s
     stages: list[Stage] = []
     within: list[Instruction] = []
     for instruction in dockerfile.instructions:
-        words = Words(arguments, dockerfile.escape)
+        expander = Words(arguments, dockerfile.escape)
         if instruction.name == "FROM":
             _close(stages, within)
-            stages.append(_stage(instruction, words, stages))
+            stages.append(_stage(instruction, expander, stages))
             within = []
         elif stages:
             within.append(instruction)
@@ -129,10 +129,10 @@ def declare(
     instruction: Instruction, escape: str, known: Mapping[str, str]
 ) -> Iterator[tuple[str, str | None]]:
     """Yield each name that ARG declares with its default or None. A default may use `known` variables."""
-    words = raw_words(instruction.text, escape)
-    if not words:
+    tokens = raw_words(instruction.text, escape)
+    if not tokens:
         raise DockerfileError(instruction.line, "ARG requires at least one argument")
-    for word in words:
+    for word in tokens:
         name, equals, default = word.partition("=")
         if not name:
             raise DockerfileError(instruction.line, "ARG names can not be blank")
@@ -147,15 +147,15 @@ def last_name(dockerfile: Dockerfile) -> str:
 
 def predefined(machine: Platform, target: Platform, stage: str) -> dict[str, str]:
     """Return the arguments that every build has before its first FROM."""
-    found = {"TARGETSTAGE": stage or "default"}
+    arguments = {"TARGETSTAGE": stage or "default"}
     for kind, platform in (("BUILD", machine), ("TARGET", target)):
-        found[f"{kind}PLATFORM"] = "/".join(
+        arguments[f"{kind}PLATFORM"] = "/".join(
             filter(None, (platform.os, platform.architecture, platform.variant))
         )
-        found[f"{kind}OS"] = platform.os
-        found[f"{kind}ARCH"] = platform.architecture
-        found[f"{kind}VARIANT"] = platform.variant
-    return found
+        arguments[f"{kind}OS"] = platform.os
+        arguments[f"{kind}ARCH"] = platform.architecture
+        arguments[f"{kind}VARIANT"] = platform.variant
+    return arguments
 
 
 def _close(stages: list[Stage], within: Sequence[Instruction]) -> None:
@@ -164,7 +164,7 @@ def _close(stages: list[Stage], within: Sequence[Instruction]) -> None:
         stages[-1] = msgspec.structs.replace(stages[-1], instructions=tuple(within))
 
 
-def _stage(instruction: Instruction, words: Words, before: Sequence[Stage]) -> Stage:
+def _stage(instruction: Instruction, expander: Words, before: Sequence[Stage]) -> Stage:
     line, given = instruction.line, instruction.text.split()
     name = ""
     if len(given) == 3 and given[1].lower() == "as":
@@ -174,17 +174,17 @@ def _stage(instruction: Instruction, words: Words, before: Sequence[Stage]) -> S
             raise DockerfileError(line, f'invalid name for build stage: "{given[2]}", {why}')
     elif len(given) != 1:
         raise DockerfileError(line, "FROM requires either one or three arguments")
-    base = words.one(given[0])
+    base = expander.one(given[0])
     if not base:
         raise DockerfileError(line, f"base name ({given[0]}) should not be blank")
-    platform = words.one(instruction.flag("platform"))
+    platform = expander.one(instruction.flag("platform"))
     if instruction.flag("platform") and not platform:
         raise DockerfileError(line, f"empty platform value from expression {instruction.flag('platform')}")
     return Stage(len(before), name, _named(before, base), platform, instruction, ())
 
 
 def _named(stages: Sequence[Stage], name: str) -> Source:
-    found = next(
+    number = next(
         (stage.number for stage in reversed(stages) if stage.name and stage.name == name.lower()), -1
     )
-    return Source(found) if found >= 0 else Source(image=name)
+    return Source(number) if number >= 0 else Source(image=name)

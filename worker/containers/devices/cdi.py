@@ -100,28 +100,28 @@ def parse(text: str) -> CDISpec:
     from worker.containers.devices import cdi_yaml  # most nodes have no spec, and need no YAML parser
 
     try:
-        found = msgspec.convert(spelled(cdi_yaml.load(text), CDISpec), CDISpec, strict=False)
+        spec = msgspec.convert(spelled(cdi_yaml.load(text), CDISpec), CDISpec, strict=False)
     except RecursionError as error:
         raise InvalidArgument("this is nested too deeply") from error
     except (msgspec.ValidationError, UnicodeError) as error:
         raise InvalidArgument(str(error)) from error
-    _check(found)
-    return found
+    _check(spec)
+    return spec
 
 
-def _check(found: CDISpec) -> None:
-    version = found.cdi_version.removeprefix("v")
-    min_version = _min_version(found)
+def _check(spec: CDISpec) -> None:
+    version = spec.cdi_version.removeprefix("v")
+    min_version = _min_version(spec)
     if version not in VERSIONS or VERSIONS.index(version) < VERSIONS.index(min_version):
-        raise InvalidArgument(f'cdiVersion "{found.cdi_version}" is not from {min_version} to {VERSIONS[-1]}')
-    vendor, _, kind = found.kind.partition("/")
+        raise InvalidArgument(f'cdiVersion "{spec.cdi_version}" is not from {min_version} to {VERSIONS[-1]}')
+    vendor, _, kind = spec.kind.partition("/")
     if not _NAME.fullmatch(vendor) or not _NAME.fullmatch(kind):
-        raise InvalidArgument(f'kind "{found.kind}" is not of the form vendor.com/class')
-    if not found.devices:
+        raise InvalidArgument(f'kind "{spec.kind}" is not of the form vendor.com/class')
+    if not spec.devices:
         raise InvalidArgument("there are no devices")
-    _check_edits(found.container_edits)
+    _check_edits(spec.container_edits)
     names = set()
-    for device in found.devices:
+    for device in spec.devices:
         if not _DEVICE.fullmatch(device.name) or device.name in names:
             raise InvalidArgument(f'device name "{device.name}" is invalid, or there twice')
         names.add(device.name)
@@ -153,18 +153,18 @@ def _check_edits(edits: ContainerEdits) -> None:
             )
 
 
-def _min_version(found: CDISpec) -> str:
+def _min_version(spec: CDISpec) -> str:
     """The version that brought the newest of what is used."""
-    edits = (found.container_edits, *(device.container_edits for device in found.devices))
+    edits = (spec.container_edits, *(device.container_edits for device in spec.devices))
     shares = [each.intel_rdt for each in edits if each.intel_rdt is not None]
     if any(each.net_devices for each in edits) or any(s.schemata or s.enable_monitoring for s in shares):
         return "1.1.0"
     if shares or any(each.additional_gids for each in edits):
         return "0.7.0"
-    annotated = found.annotations or any(device.annotations for device in found.devices)
-    if annotated or "." in found.kind.partition("/")[2]:
+    annotated = spec.annotations or any(device.annotations for device in spec.devices)
+    if annotated or "." in spec.kind.partition("/")[2]:
         return "0.6.0"
-    numbered = any(device.name[:1].isdigit() for device in found.devices)
+    numbered = any(device.name[:1].isdigit() for device in spec.devices)
     if numbered or any(node.host_path for each in edits for node in each.device_nodes):
         return "0.5.0"
     return "0.4.0" if any(mount.type for each in edits for mount in each.mounts) else "0.3.0"

@@ -17,10 +17,10 @@ def load(text: str) -> object:
     try:
         return _plain(yaml.compose(text, Loader=_LOADER), {})
     except yaml.YAMLError as error:
-        words = " ".join(str(error).split()).replace('in "<unicode string>", ', "at ")
+        reason = " ".join(str(error).split()).replace('in "<unicode string>", ', "at ")
         mark = getattr(error, "problem_mark", None)
         hint = text_file.hint(text, mark.line + 1, tabs=False) if mark else ""
-        raise InvalidArgument(f"this is no YAML: {words}{hint}") from error
+        raise InvalidArgument(f"this is no YAML: {reason}{hint}") from error
 
 
 def _plain(node: yaml.Node | None, known: dict[int, object]) -> object:

@@ -20,15 +20,15 @@ def open_connections(pid: int) -> int | None:
 def taken(lines: str) -> int:
     """Count the inbound connections in the lines of /proc/PID/net/tcp and tcp6, without their headers."""
     ports: set[str] = set()
-    found = []
+    connections = []
     for line in lines.splitlines():
         _, local, remote, state, *_ = line.split(maxsplit=4)
         port = local.rpartition(":")[2]
         if state == _LISTEN:
             ports.add(port)
         elif state == _ESTABLISHED and remote.rpartition(":")[0] not in _LOOPBACK:
-            found.append(port)
-    return sum(port in ports for port in found)
+            connections.append(port)
+    return sum(port in ports for port in connections)
 
 
 def _there(pid: int, name: str) -> bool:

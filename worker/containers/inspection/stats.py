@@ -23,10 +23,10 @@ _UNLIMITED = 1 << 62
 def usage(cgroups: Cgroups, path: str, pid: int, cpus: int, total_memory: int) -> dict[str, Any]:
     """Return one usage sample of a running container."""
     read = _unified if cgroups.unified else _version_1
-    found = read(path.lstrip("/"), cpus, total_memory)
-    found["cpu_stats"] |= {"system_cpu_usage": _system_cpu(), "online_cpus": cpus}
-    found["networks"] = _networks(pid)
-    return found
+    stats = read(path.lstrip("/"), cpus, total_memory)
+    stats["cpu_stats"] |= {"system_cpu_usage": _system_cpu(), "online_cpus": cpus}
+    stats["networks"] = _networks(pid)
+    return stats
 
 
 def own_memory(memory: Mapping[str, Any]) -> int:
@@ -105,17 +105,17 @@ def _unified(path: str, cpus: int, total_memory: int) -> dict[str, Any]:
 
 
 def _io_unified(path: Path) -> list[dict[str, Any]]:
-    found = []
+    entries = []
     for line in _text(path).splitlines():
         device, *fields = line.split()
         major, _, minor = device.partition(":")
         values = dict(field.split("=", 1) for field in fields if "=" in field)
         for operation, key in (("read", "rbytes"), ("write", "wbytes")):
             if key in values:
-                found.append(
+                entries.append(
                     {"major": int(major), "minor": int(minor), "op": operation, "value": int(values[key])}
                 )
-    return found
+    return entries
 
 
 def _version_1(path: str, cpus: int, total_memory: int) -> dict[str, Any]:
@@ -158,24 +158,26 @@ def _v1(controller: str, path: str) -> Path:
 
 
 def _io_v1(path: Path) -> list[dict[str, Any]]:
-    found = []
+    entries = []
     for line in _text(path).splitlines():
         fields = line.split()
         if len(fields) == 3:
             major, _, minor = fields[0].partition(":")
-            found.append({"major": int(major), "minor": int(minor), "op": fields[1], "value": int(fields[2])})
-    return found
+            entries.append(
+                {"major": int(major), "minor": int(minor), "op": fields[1], "value": int(fields[2])}
+            )
+    return entries
 
 
 def _networks(pid: int) -> dict[str, dict[str, int]]:
     """The interfaces in a process's network, but for its loopback."""
-    found: dict[str, dict[str, int]] = {}
+    by_name: dict[str, dict[str, int]] = {}
     for line in _text(Path(f"/proc/{pid}/net/dev")).splitlines()[2:]:
         name, _, rest = line.partition(":")
         numbers = [int(text) for text in rest.split()]
         if name.strip() != "lo" and len(numbers) >= 16:
-            found[name.strip()] = {key: numbers[index] for key, index in _NETWORK}
-    return found
+            by_name[name.strip()] = {key: numbers[index] for key, index in _NETWORK}
+    return by_name
 
 
 def _system_cpu() -> int:
@@ -185,12 +187,12 @@ def _system_cpu() -> int:
 
 
 def _pairs(path: Path) -> Mapping[str, int]:
-    found = {}
+    values = {}
     for line in _text(path).splitlines():
         key, _, value = line.partition(" ")
         if value.isdigit():
-            found[key] = int(value)
-    return found
+            values[key] = int(value)
+    return values
 
 
 def _number(path: Path) -> int:

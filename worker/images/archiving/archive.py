@@ -109,14 +109,14 @@ class Archive:
     def _images_for(self, wanted: Sequence[Platform]) -> list[ArchivedImage]:
         # An index names every platform, and Docker's own list beside it only one of each image.
         indexed = "index.json" in self._members
-        found = [
+        images = [
             image
             for image in _bounded(self._oci_images(wanted) if indexed else self._docker_images())
             if any(provides(each, platform_of(image.document)) for each in wanted)
         ]
-        if not found:
+        if not images:
             raise ManifestUnknown(f"requested platform(s) ({', '.join(map(str, wanted))}) not found")
-        return found
+        return images
 
     def open(self, name: str) -> io.BufferedReader:
         """Open a member as a seekable file."""
@@ -203,12 +203,12 @@ class Archive:
 
 def _chosen(index: Index, wanted: Sequence[Platform]) -> list[Descriptor]:
     """The entries for these platforms, the machine's own first."""
-    found = [
+    entries = [
         entry
         for entry in index.manifests
         if entry.platform is not None and any(provides(each, entry.platform) for each in wanted)
     ]
-    return sorted(found, key=lambda entry: not satisfies(host_platform(), entry.platform or Platform()))
+    return sorted(entries, key=lambda entry: not satisfies(host_platform(), entry.platform or Platform()))
 
 
 class _Window(io.RawIOBase):
@@ -245,14 +245,14 @@ class _Window(io.RawIOBase):
 
 
 def _bounded(images: Iterator[ArchivedImage]) -> list[ArchivedImage]:
-    found: list[ArchivedImage] = []
+    bounded: list[ArchivedImage] = []
     held = 0
     for image in images:
-        found.append(image)
+        bounded.append(image)
         held += len(image.config)
-        if len(found) > _MAX_IMAGES or held > _MAX_CONFIGS_BYTES:
+        if len(bounded) > _MAX_IMAGES or held > _MAX_CONFIGS_BYTES:
             raise InvalidImage("image archive holds too many images")
-    return found
+    return bounded
 
 
 def inflate(source: Path, target: Path, max_bytes: int) -> None:

@@ -87,12 +87,12 @@ class Challenge:
 def parse_challenges(header: str) -> list[Challenge]:
     """Return the challenges of a WWW-Authenticate header in order, skipping malformed parts."""
     header = header[:_MAX_HEADER]
-    found: list[Challenge] = []
+    challenges: list[Challenge] = []
     position = 0
     while word := _WORD.search(header, position):
         position = word.end()
         if not word[2]:
-            found.append(Challenge(word[1].lower(), {}))
+            challenges.append(Challenge(word[1].lower(), {}))
             continue
         value = _QUOTED.match(header, position) or _BARE.match(header, position)
         if value is None:
@@ -100,10 +100,10 @@ def parse_challenges(header: str) -> list[Challenge]:
                 break  # a string without an end
             continue
         position = value.end()
-        if found:
+        if challenges:
             text = re.sub(r"\\(.)", r"\1", value[1], flags=re.DOTALL) if value.re is _QUOTED else value[0]
-            found[-1].parameters[word[1].lower()] = text
-    return [challenge for challenge in found if challenge.parameters]
+            challenges[-1].parameters[word[1].lower()] = text
+    return [challenge for challenge in challenges if challenge.parameters]
 
 
 def _decoded(text: str) -> bytes:

@@ -117,15 +117,15 @@ class CredentialHelpers:
             return "it timed out a moment ago"
         try:
             async with asyncio.timeout(_TIMEOUT_SECONDS):
-                found = await _get(program, _DOCKER_HUB if domain == DEFAULT_DOMAIN else domain)
+                answer = await _get(program, _DOCKER_HUB if domain == DEFAULT_DOMAIN else domain)
         except TimeoutError:
             self._paused[domain] = self._clock.monotonic() + _PAUSE
-            found = f"no answer in {_TIMEOUT_SECONDS:g} s"
+            answer = f"no answer in {_TIMEOUT_SECONDS:g} s"
         except OSError as error:
-            found = error.strerror or str(error)
-        if isinstance(found, str):
-            _log.warning("a credential helper failed", extra={"helper": program, "error": found})
-        return found
+            answer = error.strerror or str(error)
+        if isinstance(answer, str):
+            _log.warning("a credential helper failed", extra={"helper": program, "error": answer})
+        return answer
 
 
 async def _run(program: str, server: str) -> tuple[int, bytes, bytes]:

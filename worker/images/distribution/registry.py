@@ -132,12 +132,12 @@ class RegistryClient:
 
     async def tags(self) -> list[str]:
         """Return all tags of the repository, following the registry's pagination."""
-        found: list[str] = []
+        names: list[str] = []
         url = "tags/list"
-        while url and len(found) < _MAX_TAGS:
+        while url and len(names) < _MAX_TAGS:
             page, url = await self.retrying(functools.partial(self._page_of_tags, url))
-            found += page
-        return found
+            names += page
+        return names
 
     async def _page_of_tags(self, url: str) -> tuple[list[str], str]:
         """Some tags, and where the next ones are; "" if these are the last."""
@@ -346,5 +346,5 @@ def verify(what: str, digest: str, content: bytes) -> None:
 
 def _range_start(response: Response) -> int:
     """The first byte of a partial response; -1 when it does not say."""
-    words = response.headers.get("Content-Range", "").removeprefix("bytes ").partition("-")
-    return int(words[0]) if words[0].isdecimal() else -1
+    parts = response.headers.get("Content-Range", "").removeprefix("bytes ").partition("-")
+    return int(parts[0]) if parts[0].isdecimal() else -1

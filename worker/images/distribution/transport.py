@@ -178,8 +178,8 @@ class HttpResponse:
     @property
     def headers(self) -> Mapping[str, str]:
         """Return the headers, with repeated fields joined by commas (RFC 9110, section 5.3)."""
-        found = self._response.headers
-        return CIMultiDict({name: ", ".join(found.getall(name)) for name in found})
+        received = self._response.headers
+        return CIMultiDict({name: ", ".join(received.getall(name)) for name in received})
 
     async def read(self, limit: int) -> bytes:
         content = bytearray()

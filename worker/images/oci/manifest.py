@@ -193,16 +193,18 @@ def parse_platform(text: str) -> Platform:
         raise InvalidArgument(
             f'"{text}": cannot parse platform specifier: invalid argument: write for example linux/arm/v7'
         )
-    words = [part.lower() for part in parts]
+    fields = [part.lower() for part in parts]
     host = host_platform()
-    if words[0] in _SYSTEMS and len(words) == 1:
-        return Platform(architecture=host.architecture, os=words[0], variant=host.variant)
-    if len(words) == 1:
-        words = ["linux", *words]
-        if _ALIASES.get(words[1], words[1]) not in _PROCESSORS:
+    if fields[0] in _SYSTEMS and len(fields) == 1:
+        return Platform(architecture=host.architecture, os=fields[0], variant=host.variant)
+    if len(fields) == 1:
+        fields = ["linux", *fields]
+        if _ALIASES.get(fields[1], fields[1]) not in _PROCESSORS:
             raise InvalidArgument(f'"{text}": unknown operating system or architecture: invalid argument')
     return Platform(
-        architecture=_ALIASES.get(words[1], words[1]), os=words[0], variant=words[2] if len(words) > 2 else ""
+        architecture=_ALIASES.get(fields[1], fields[1]),
+        os=fields[0],
+        variant=fields[2] if len(fields) > 2 else "",
     )
 
 

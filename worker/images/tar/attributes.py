@@ -19,10 +19,10 @@ def headers(file: int | Path, root: int = 0) -> dict[str, str]:
     """Return the PAX headers for the extended attributes of a file, by descriptor or path. `root` is the host
     uid of root in the user namespace in which the file is seen."""
     try:
-        found = {name: os.getxattr(file, name) for name in os.listxattr(file) if _kept(name)}
-        if root and _CAPABILITY in found:
-            found[_CAPABILITY] = _untied(found[_CAPABILITY], root)
-        return {XATTR + name: value.decode("utf-8", "surrogateescape") for name, value in found.items()}
+        values = {name: os.getxattr(file, name) for name in os.listxattr(file) if _kept(name)}
+        if root and _CAPABILITY in values:
+            values[_CAPABILITY] = _untied(values[_CAPABILITY], root)
+        return {XATTR + name: value.decode("utf-8", "surrogateescape") for name, value in values.items()}
     except OSError as error:
         if error.errno not in (errno.ENOTSUP, errno.ENODATA, errno.ENOENT):
             raise
@@ -64,8 +64,8 @@ def _untied(value: bytes, root: int) -> bytes:
 
 def copy(source: int, target: int) -> None:
     """Copy the extended attributes from one open file to another."""
-    found = {name.removeprefix(XATTR): text for name, text in headers(source).items()}
-    restore(target, {name: text.encode("utf-8", "surrogateescape") for name, text in found.items()})
+    values = {name.removeprefix(XATTR): text for name, text in headers(source).items()}
+    restore(target, {name: text.encode("utf-8", "surrogateescape") for name, text in values.items()})
 
 
 def _kept(name: str) -> bool:

@@ -27,14 +27,14 @@ class Sparse:
 
 def old_form(header: bytes, number: Callable[[bytes], int], block: Callable[[], bytes]) -> Sparse:
     """Parse the sparse map of an old GNU header; `block` reads another header, `number` a field."""
-    found = list(_fields(header[386:482], number))
+    extents = list(_fields(header[386:482], number))
     more = header[482]
     while more:
         following = block()
-        found += _fields(following[:504], number)
+        extents += _fields(following[:504], number)
         more = following[504]
-        _check_count(len(found))
-    return Sparse(tuple(found), number(header[483:495]))
+        _check_count(len(extents))
+    return Sparse(tuple(extents), number(header[483:495]))
 
 
 def _fields(raw: bytes, number: Callable[[bytes], int]) -> Iterator[tuple[int, int]]:

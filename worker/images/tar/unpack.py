@@ -330,10 +330,10 @@ def _mode(parent: int, name: str) -> int | None:
 def _whiteout(parent: int, name: str) -> bool:
     """True for overlayfs' mark that hides what lower layers have."""
     try:
-        found = os.stat(name, dir_fd=parent, follow_symlinks=False)
+        status = os.stat(name, dir_fd=parent, follow_symlinks=False)
     except FileNotFoundError:
         return False
-    return stat.S_ISCHR(found.st_mode) and found.st_rdev == 0
+    return stat.S_ISCHR(status.st_mode) and status.st_rdev == 0
 
 
 def _missing_target(entry: Entry) -> InvalidImage:

@@ -56,9 +56,9 @@ def members(upper: Path, places: Iterable[str]) -> Iterator[tuple[tarfile.TarInf
         within = "" if within == "." else f"{within}/"
         if within and hides_all(directory):
             yield tarfile.TarInfo(f"{within}.wh..wh..opq"), ""
-        found = sorted([*subdirectories, *files])
+        names = sorted([*subdirectories, *files])
         subdirectories[:] = sorted(each for each in subdirectories if f"/{within}{each}" not in made)
-        for name in found:
+        for name in names:
             inner = f"{within}{name}"
             info = os.lstat(f"{directory}/{name}")
             if f"/{inner}" in made or stat.S_ISSOCK(info.st_mode):

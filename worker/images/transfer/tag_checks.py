@@ -101,8 +101,8 @@ class TagChecks:
             return digest
         # The image was built or loaded here and never pushed: an older one does not replace it.
         if self._created.get(reference, ("", 0))[0] != digest:
-            found = await self._puller.find(reference.with_digest(digest), auth, None)
-            _, document = await self._puller.config(found, None)
+            resolved = await self._puller.find(reference.with_digest(digest), auth, None)
+            _, document = await self._puller.config(resolved, None)
             self._created[reference] = (digest, creation_time(document.created))
         if self._created[reference][1] < created_at(image):
             warn_unchecked(reference, "it was never pushed, and the registry's image is older")

@@ -128,8 +128,8 @@ class Transfers:
                 current = await self._name(here[answer], _names(reference, answer, named), private_to)
                 return self._pulled(here[answer], reference, answer, tell, current=current)
             try:
-                found = await self._puller.select(client, answer, platform)
-                return await self._fetch(found, platform, tell, private_to, named)
+                resolved = await self._puller.select(client, answer, platform)
+                return await self._fetch(resolved, platform, tell, private_to, named)
             except ShoalError as error:
                 if not client.endpoint.mirror:
                     raise
@@ -151,26 +151,26 @@ class Transfers:
 
     async def _fetch(
         self,
-        found: ResolvedManifest,
+        resolved: ResolvedManifest,
         platform: str | None,
         tell: Progress,
         private_to: PrivateTo,
         named: bool,
     ) -> Image:
-        reference, image_id = found.client.reference, found.manifest.config.digest
-        digest, current = found.document.digest, False
+        reference, image_id = resolved.client.reference, resolved.manifest.config.digest
+        digest, current = resolved.document.digest, False
         names = _names(reference, digest, named)
         if (known := self._index.catalog.get(image_id)) is None:
-            content, document = await self._puller.config(found, platform)
+            content, document = await self._puller.config(resolved, platform)
             async with self._index.lease(document.rootfs.diff_ids):
-                await self._puller.layers(found, document, tell)
+                await self._puller.layers(resolved, document, tell)
                 await self._index.add(content, document, names, private_to=private_to)
         else:
             check_platform(reference, self._index.documents[image_id], platform)
             if joined(known.private_to, private_to) != known.private_to:
-                await self._puller.config(found, platform)  # any registry can name an id that it lacks
+                await self._puller.config(resolved, platform)  # any registry can name an id that it lacks
             current = await self._name(image_id, names, private_to)
-        await self._note_origin(image_id, found)
+        await self._note_origin(image_id, resolved)
         return self._pulled(image_id, reference, digest, tell, current=current)
 
     async def _name(self, image_id: str, names: list[Reference], private_to: PrivateTo) -> bool:
@@ -198,21 +198,21 @@ class Transfers:
         )
         return image
 
-    async def _note_origin(self, image_id: str, found: ResolvedManifest) -> None:
+    async def _note_origin(self, image_id: str, resolved: ResolvedManifest) -> None:
         """Keep the manifest that an image came with, and what its builder attests."""
         record = self._index.catalog.get(image_id)
         if record is None:
             return
         known = record.origin
-        same = known is not None and known.manifest == found.origin.manifest
+        same = known is not None and known.manifest == resolved.origin.manifest
         if (
             same
-            and await self._index.threads.run(lambda: self._index.statements.manifest(found.origin))
+            and await self._index.threads.run(lambda: self._index.statements.manifest(resolved.origin))
             is not None
         ):
             return
-        origin, texts = await self._index.statements.fetch(found.client, found.origin)
-        texts[origin.manifest.digest] = found.manifest_text
+        origin, texts = await self._index.statements.fetch(resolved.client, resolved.origin)
+        texts[origin.manifest.digest] = resolved.manifest_text
 
         def change() -> None:
             if self._index.catalog.get(image_id) is not None:  # nobody has removed it meanwhile
@@ -241,28 +241,28 @@ class Transfers:
             served = platforms(document.parsed)
         else:
             served = [platform_of(decode_config(await client.config(document.parsed.config)))]
-        found = Descriptor(document.media_type, document.digest, len(document.content)), tuple(served)
+        resolved = Descriptor(document.media_type, document.digest, len(document.content)), tuple(served)
         if len(document.content) <= _MAX_RESOLVED_BYTES:
             if sum(map(len, self._resolved.values())) >= _MAX_RESOLVED:
                 self._resolved.clear()
-            self._resolved.setdefault(reference.name, {})[document.digest] = found
-        return ResolvedDescriptor(reference.familiar, *found)
+            self._resolved.setdefault(reference.name, {})[document.digest] = resolved
+        return ResolvedDescriptor(reference.familiar, *resolved)
 
     async def declared_volumes(self, ref: str, auth: RegistryAuth | None = None) -> list[str]:
         """Return the paths of the volumes that a registry's image declares. Raises the puller's errors."""
-        found = await self._puller.find(Reference.parse(ref), auth, None)
-        defaults = decode_config(await found.client.config(found.manifest.config)).config
+        resolved = await self._puller.find(Reference.parse(ref), auth, None)
+        defaults = decode_config(await resolved.client.config(resolved.manifest.config)).config
         return sorted((defaults and defaults.volumes) or ())
 
     async def tags(self, name: str, auth: RegistryAuth | None = None) -> Sequence[str]:
         """Return a repository's tags as references. Raises ManifestUnknown if it has none."""
         reference = Reference.parse(name)
-        found = await self._helpers.attempt(
+        names = await self._helpers.attempt(
             reference, auth, lambda login: self._puller.tags(reference, login)
         )
-        if not found:
+        if not names:
             raise ManifestUnknown(f"repository {reference.familiar_name} has no tags")
-        return [reference.with_tag(tag).familiar for tag in found]
+        return [reference.with_tag(tag).familiar for tag in names]
 
     async def search(self, term: str, limit: int, auth: RegistryAuth | None = None) -> Sequence[Repository]:
         """Search Docker Hub, or the registry in the term. Raises InvalidArgument, RegistryError."""

@@ -19,9 +19,9 @@ def prepare(source: Path, copy: Path, before: Mapping[bytes, int], now: Mapping[
     """
     stamps.outdate(copy, before, now)
     device = source.stat().st_dev
-    for path, whole, found in stamps.files(copy):
+    for path, whole, status in stamps.files(copy):
         changed = path in now and (not before.get(path) or before[path] != now[path])
-        if changed and found.st_size >= MIN_SIZE and found.st_nlink == 1:
+        if changed and status.st_size >= MIN_SIZE and status.st_nlink == 1:
             with suppress(FileNotFoundError, NotADirectoryError):
                 _patch(os.path.join(os.fsencode(source), path), whole, device)
 
@@ -30,17 +30,17 @@ def _patch(source: bytes, copy: bytes, device: int) -> None:
     # A container may have put a link into the path, so only a file of the volume itself is opened.
     handle = os.open(source, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
-        found = os.fstat(handle)
-        if not stat.S_ISREG(found.st_mode) or found.st_dev != device:
+        status = os.fstat(handle)
+        if not stat.S_ISREG(status.st_mode) or status.st_dev != device:
             return
         with open(f"/proc/self/fd/{handle}", "rb") as new, open(copy, "r+b") as old:
-            old.truncate(found.st_size)
-            for at in range(0, found.st_size, _PIECE):
+            old.truncate(status.st_size)
+            for at in range(0, status.st_size, _PIECE):
                 piece = new.read(_PIECE)
                 if piece != os.pread(old.fileno(), len(piece), at):
                     old.seek(at)
                     old.write(piece)
                     old.flush()
-        os.utime(copy, ns=(found.st_atime_ns, found.st_mtime_ns))
+        os.utime(copy, ns=(status.st_atime_ns, status.st_mtime_ns))
     finally:
         os.close(handle)

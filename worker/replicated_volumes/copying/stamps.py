@@ -17,29 +17,31 @@ def of(folder: Path, since: int, salt: int) -> Stamps:
     """Return the stamps of a folder whose changes before `since` (ns) have reached the disk. Until then,
     writes through a mapping change no time. `salt` tells the folder from those of other nodes."""
     return {
-        path: 0 if found.st_ctime_ns >= since - CTIME_LAG else hash((salt, found.st_ino, found.st_ctime_ns))
-        for path, _, found in files(folder)
+        path: 0
+        if status.st_ctime_ns >= since - CTIME_LAG
+        else hash((salt, status.st_ino, status.st_ctime_ns))
+        for path, _, status in files(folder)
     }
 
 
 def outdate(folder: Path, before: Mapping[bytes, int], now: Mapping[bytes, int]) -> None:
     """Make rsync compare the files of a copy whose stamps have changed, by setting their times back by a
     nanosecond."""
-    for path, whole, found in files(folder):
+    for path, whole, status in files(folder):
         if not before.get(path) or before[path] != now.get(path):
-            _back(whole, found)
+            _back(whole, status)
 
 
 def touch_changed(folder: Path, since: int) -> None:
     """Outdate the files changed at `since` (ns) or later, for a copy from a node that sends no stamps."""
-    for _, whole, found in files(folder):
-        if found.st_mtime_ns >= since - CTIME_LAG:
-            _back(whole, found)
+    for _, whole, status in files(folder):
+        if status.st_mtime_ns >= since - CTIME_LAG:
+            _back(whole, status)
 
 
-def _back(path: bytes, found: os.stat_result) -> None:
+def _back(path: bytes, status: os.stat_result) -> None:
     with suppress(FileNotFoundError):
-        os.utime(path, ns=(found.st_atime_ns, found.st_mtime_ns - 1), follow_symlinks=False)
+        os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns - 1), follow_symlinks=False)
 
 
 def files(folder: Path) -> Iterator[tuple[bytes, bytes, os.stat_result]]:

@@ -92,13 +92,13 @@ def _resolved(kind: str, device: str, data: str) -> str:
     """
     if not kind.startswith(_REMOTE):
         return data
-    words = data.split(",") if data else []
-    given = {word.partition("=")[0] for word in words}
+    parts = data.split(",") if data else []
+    given = {word.partition("=")[0] for word in parts}
     server = _server(device)
     if server and given.isdisjoint(_ADDRESS_OPTIONS):
-        words.append(f"addr={_address(server)}")
+        parts.append(f"addr={_address(server)}")
     return ",".join(
-        f"addr={_address(word.removeprefix('addr='))}" if word.startswith("addr=") else word for word in words
+        f"addr={_address(word.removeprefix('addr='))}" if word.startswith("addr=") else word for word in parts
     )
 
 
@@ -114,12 +114,12 @@ def _address(host: str) -> str:
     """A host's address, rather of IPv4, as dockerd takes it. Raises OSError."""
     if is_ip(host):
         return host
-    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    return str(min(found, key=lambda each: each[0] != socket.AF_INET)[4][0])
+    answers = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    return str(min(answers, key=lambda each: each[0] != socket.AF_INET)[4][0])
 
 
 def _redacted(data: str) -> str:
-    words = [
+    options = [
         word.partition("=")[0] + "=****" if word.startswith(_SECRET) else word for word in data.split(",")
     ]
-    return ",".join(words)
+    return ",".join(options)

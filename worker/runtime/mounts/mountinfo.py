@@ -21,7 +21,7 @@ class MountEntry(NamedTuple):
 
 def parse(text: str) -> list[MountEntry]:
     """Parse mountinfo into its mounts, in the order in which they were made."""
-    found = []
+    entries = []
     for line in text.splitlines():
         fields = line.split(" ")
         if len(fields) < 7 or "-" not in fields[6:]:
@@ -34,8 +34,8 @@ def parse(text: str) -> list[MountEntry]:
         shared = any(each.startswith("shared:") for each in optional)
         slave = any(each.startswith("master:") for each in optional)
         options = tuple(fields[5].split(","))
-        found.append(MountEntry(point, shared, slave, options, int(fields[0]), fields[3], fields[dash + 1]))
-    return found
+        entries.append(MountEntry(point, shared, slave, options, int(fields[0]), fields[3], fields[dash + 1]))
+    return entries
 
 
 def mount_of(path: Path, text: str | None = None) -> MountEntry:

@@ -31,10 +31,10 @@ def apply(cgroups: Cgroups, path: str, before: Iterable[DeviceLimit], wanted: It
 def _write(cgroups: Cgroups, path: str, kind: str, device: str, value: int) -> None:
     """Set one limit; 0 lifts it."""
     try:
-        found = os.stat(device)
-        if not stat.S_ISBLK(found.st_mode):
+        status = os.stat(device)
+        if not stat.S_ISBLK(status.st_mode):
             raise InvalidArgument(f"{_REFUSED}: {device} is no block device: no such device")
-        number = f"{os.major(found.st_rdev)}:{os.minor(found.st_rdev)}"
+        number = f"{os.major(status.st_rdev)}:{os.minor(status.st_rdev)}"
         if cgroups.unified:
             directory = ROOT / path
             if kind == "weight":

@@ -49,9 +49,9 @@ class Cgroups:
             OSError: it can't be made.
         """
         if self.unified:
-            found = delegate(Hierarchy(self.mounts[0]), path)
+            controllers = delegate(Hierarchy(self.mounts[0]), path)
             group = self.mounts[0] / path.strip("/")
-            return replace(found, weights=_any(group, ("io.weight", "io.bfq.weight")))
+            return replace(controllers, weights=_any(group, ("io.weight", "io.bfq.weight")))
         mounted = {name for mount in self.mounts for name in mount.name.split(",")}
         missing = {name for name in LIMITS if _V1_NAMES.get(name, name) not in mounted}
         reason = "its hierarchy of cgroup version 1 is not mounted at /sys/fs/cgroup"
@@ -100,15 +100,15 @@ class Cgroups:
 
     def children(self, path: str) -> set[str]:
         """Return the names of a cgroup's direct children, over all hierarchies."""
-        found: set[str] = set()
+        names: set[str] = set()
         for directory in self.directories(path):
             try:
-                found.update(
+                names.update(
                     entry.name for entry in os.scandir(directory) if entry.is_dir(follow_symlinks=False)
                 )
             except FileNotFoundError:
                 continue
-        return found
+        return names
 
     def processes(self, path: str) -> set[int]:
         """Return the pids of all processes in a cgroup and below."""
@@ -162,8 +162,8 @@ def parent_path(asked: str) -> str:
     A slice's name tells where it lies: a-b.slice is in a.slice (systemd.slice(5)).
     """
     if asked.endswith(".slice") and "/" not in asked:
-        words = asked.removesuffix(".slice").split("-")
-        steps = ("-".join(words[: count + 1]) for count in range(len(words)))
+        parts = asked.removesuffix(".slice").split("-")
+        steps = ("-".join(parts[: count + 1]) for count in range(len(parts)))
         return "".join(f"/{step}.slice" for step in steps)
     return os.path.normpath("/" + asked.lstrip("/")).rstrip("/")
 

@@ -104,15 +104,15 @@ def attempt(tree: Hierarchy, init: str | None = None) -> Controllers:
 
 
 def _judged(tree: Hierarchy, group: str, problems: Mapping[str, str]) -> Controllers:
-    found = _words(tree, group, "cgroup.subtree_control")
+    enabled = _words(tree, group, "cgroup.subtree_control")
     offered = _words(tree, "", "cgroup.controllers")
     refused = {}
     for name in LIMITS:
         if name not in offered:
             refused[name] = _not_offered(tree)
-        elif name not in found:
+        elif name not in enabled:
             refused[name] = problems.get(name, f"the control group /{group} does not delegate it")
-    return Controllers(found, refused)
+    return Controllers(enabled, refused)
 
 
 def hand_on(tree: Hierarchy, group: str, wanted: frozenset[str] | None = None) -> dict[str, str]:

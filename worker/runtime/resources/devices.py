@@ -25,13 +25,13 @@ def rules(config: ContainerConfig, usual: list[dict[str, object]]) -> list[dict[
     """Return the bundle's `linux.resources.devices`: `usual`, plus the container's own devices."""
     if config.privileged:
         return [_ALL]
-    found = list(usual)
+    allowed = list(usual)
     for device in config.devices:
         for each in _expand(device):
             node = _node(each)
             numbers = {"type": node["type"], "major": node["major"], "minor": node["minor"]}
-            found.append({"allow": True, **numbers, "access": each.permissions})
-    return found + [_parse(text) for text in config.device_rules]
+            allowed.append({"allow": True, **numbers, "access": each.permissions})
+    return allowed + [_parse(text) for text in config.device_rules]
 
 
 def _parse(text: str) -> dict[str, object]:

@@ -42,11 +42,11 @@ def possible(wanted: ResourceLimits, controllers: Controllers) -> ResourceLimits
     without = {
         field: getattr(_NONE, field) for name in _lacking(wanted, controllers) for field in _FIELDS[name]
     }
-    found = replace(wanted, **without)
+    kept = replace(wanted, **without)
     if controllers.weights:
-        return found
-    rates = tuple(limit for limit in found.block_devices if limit.kind != "weight")
-    return replace(found, blkio_weight=0, block_devices=rates)
+        return kept
+    rates = tuple(limit for limit in kept.block_devices if limit.kind != "weight")
+    return replace(kept, blkio_weight=0, block_devices=rates)
 
 
 def lift(groups: Iterable[Path], before: ResourceLimits, wanted: ResourceLimits) -> None:

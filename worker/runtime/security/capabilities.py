@@ -23,10 +23,10 @@ def own() -> frozenset[str]:
 
 
 def _normal(name: str) -> str:
-    found = capability(name)
-    if found is None:
+    normal = capability(name)
+    if normal is None:
         raise InvalidArgument(f"invalid capability: {name!r}")
-    return found
+    return normal
 
 
 def effective(add: Sequence[str], drop: Sequence[str], available: frozenset[str]) -> list[str]:

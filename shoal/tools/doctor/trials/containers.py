@@ -51,15 +51,15 @@ def container(data_root: Path) -> str:
     """Run this machine's `true` in a container with limits, and check that it succeeds."""
     if hybrid.needed():  # as shoald does in its own mount namespace
         syscalls.mount(os.devnull, str(hybrid.CONTROLLERS), "", syscalls.MS_BIND)
-    found = cgroups.detect()
+    detected = cgroups.detect()
     with _folder(data_root) as folder, tempfile.TemporaryDirectory(prefix=NAME, dir="/run") as run:
         layout = Layout(folder, Path(run))
         layout.make()
         oci = ContainerDefaults().program("")
         programs = spawn.Programs(spawn.find_program("conmon"), oci, layout.run / "oci")
-        host = inspect_host(found)
+        host = inspect_host(detected)
         parent = f"/{Path(run).name}"
-        launcher = Launcher(layout, programs, host, found, parent)
+        launcher = Launcher(layout, programs, host, detected, parent)
         config = _trivial(folder)
         try:
             directory.create(layout.of(config.id), config)
@@ -67,8 +67,8 @@ def container(data_root: Path) -> str:
             return _ended_well(launched.pidfd, layout.of(config.id).exit_file)
         finally:
             launcher.remove(config.id)
-            found.remove(parent)
-            found.remove_if_empty(controllers.LEAF)  # where this trial's own processes were moved, if any
+            detected.remove(parent)
+            detected.remove_if_empty(controllers.LEAF)  # where this trial's own processes were moved, if any
             layout.release()
 
 

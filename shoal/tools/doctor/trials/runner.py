@@ -48,7 +48,7 @@ def main(seconds: float, data_root: Path, names: list[str]) -> dict[str, str]:
     sweep(data_root)
     deadline = time.monotonic() + seconds
     waiting, running = list(reversed(names)), dict[int, str]()
-    found: dict[str, str] = {}
+    results: dict[str, str] = {}
     said = dict.fromkeys(names, b"")
     while waiting or running:
         while waiting and len(running) < _AT_ONCE:
@@ -62,8 +62,8 @@ def main(seconds: float, data_root: Path, names: list[str]) -> dict[str, str]:
             said[running[each]] += part
             if not part:
                 name = running.pop(each)
-                found[name] = said[name].decode(errors="replace")
-    return found
+                results[name] = said[name].decode(errors="replace")
+    return results
 
 
 if __name__ == "__main__":

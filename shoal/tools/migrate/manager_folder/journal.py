@@ -57,7 +57,7 @@ def entries(files: Iterable[BinaryIO], after: int, keys: list[bytes]) -> Iterato
 
     Raises Damaged, also when some are missing.
     """
-    found: dict[int, bytes] = {}
+    by_index: dict[int, bytes] = {}
     committed = 0
     for file in files:
         for kind, data in records(file):
@@ -65,16 +65,16 @@ def entries(files: Iterable[BinaryIO], after: int, keys: list[bytes]) -> Iterato
                 committed = _unless_torn(_etcd.HardState, data).commit or committed
             elif kind == _ENTRY:
                 entry = _unless_torn(_etcd.Entry, data)
-                found[entry.index] = b"" if entry.type else entry.data  # other types change the members
+                by_index[entry.index] = b"" if entry.type else entry.data  # other types change the members
     for index in range(after + 1, committed + 1):
-        if index not in found:
+        if index not in by_index:
             raise Damaged(f"the journal lacks entry {index} of {committed}")
-        if change := unsealed(found[index], keys) if found[index] else b"":
+        if change := unsealed(by_index[index], keys) if by_index[index] else b"":
             yield change
 
 
 def snapshot(data: bytes, keys: list[bytes]) -> tuple[int, bytes]:
     """Return a snapshot file's index and the store in it. Raises Damaged."""
-    found = parse(_etcd.Snapshot, parse(_etcd.SnapshotFile, data).snapshot)
-    index = parse(_etcd.Metadata, found.metadata).index
-    return index, parse(_etcd.SwarmSnapshot, unsealed(found.data, keys)).store
+    decoded = parse(_etcd.Snapshot, parse(_etcd.SnapshotFile, data).snapshot)
+    index = parse(_etcd.Metadata, decoded.metadata).index
+    return index, parse(_etcd.SwarmSnapshot, unsealed(decoded.data, keys)).store

@@ -52,8 +52,8 @@ def ratio(values: list[Value]) -> float:
 
 def duration(values: list[Value]) -> int | None:
     """Read a duration in nanoseconds."""
-    found = fields(content(values))
-    return number(found.get(1)) * 10**9 + number(found.get(2)) if values else None
+    parts = fields(content(values))
+    return number(parts.get(1)) * 10**9 + number(parts.get(2)) if values else None
 
 
 def lapse(values: list[Value]) -> int | None:
@@ -96,10 +96,10 @@ def message(schema: Schema) -> Reader:
 
 def decoded(data: bytes, schema: Schema) -> Json:
     """Return a message's fields by name; a name that begins with `*` stands for the fields of its value."""
-    found = fields(data)
+    by_number = fields(data)
     result: Json = {}
     for place, (name, reader) in schema.items():
-        value = reader(found.get(place, []))
+        value = reader(by_number.get(place, []))
         if name.startswith("*"):
             result |= value or {}
         elif value is not None:
@@ -109,9 +109,9 @@ def decoded(data: bytes, schema: Schema) -> Json:
 
 def _options(values: list[Value]) -> Any:
     """tmpfs options, which are JSON in a text."""
-    found = text(values)
+    option = text(values)
     try:
-        return json.loads(found) if found else None
+        return json.loads(option) if option else None
     except ValueError as error:
         raise Damaged("the options of a tmpfs are no JSON") from error
 
@@ -199,8 +199,8 @@ _MESSAGES = {
 
 def _schema(description: str) -> Schema:
     """Parse `Name=NUMBER:KIND` words, the notation of `worker.protobuf`; `a|b` is an enumeration."""
-    words = (each.replace("=", ":").split(":") for each in description.split())
-    return {int(place): (name, _reader("".join(kind))) for name, place, *kind in words}
+    declared = (each.replace("=", ":").split(":") for each in description.split())
+    return {int(place): (name, _reader("".join(kind))) for name, place, *kind in declared}
 
 
 def _reader(kind: str) -> Reader:
@@ -220,8 +220,8 @@ SECRET = CONFIG = _schema("ID=1 Spec=3:PayloadSpec")
 
 def service(data: bytes) -> Json:
     """Decode a service, and move its mode and PID limit to where the API has them. Raises Damaged."""
-    found = decoded(data, SERVICE)
-    spec = found.get("Spec") or {}
+    result = decoded(data, SERVICE)
+    spec = result.get("Spec") or {}
     modes: Sequence[str] = ("Replicated", "Global", "ReplicatedJob", "GlobalJob")
     spec["Mode"] = {mode: spec.pop(mode) for mode in modes if mode in spec}
     task = spec.setdefault("TaskTemplate", {})
@@ -229,20 +229,20 @@ def service(data: bytes) -> Json:
     container = task.get("ContainerSpec") or {}
     if pids := container.pop("Pids", None):
         task.setdefault("Resources", {}).setdefault("Limits", {})["Pids"] = pids
-    return found
+    return result
 
 
 def network(data: bytes) -> Json:
     """Decode a network, with its allocated driver and addresses. Raises Damaged."""
-    found = decoded(data, NETWORK)
-    wanted, state = found.pop("DriverConfig", {}), found.pop("State", {})
-    ipam = found.get("IPAM") or {}
+    result = decoded(data, NETWORK)
+    wanted, state = result.pop("DriverConfig", {}), result.pop("State", {})
+    ipam = result.get("IPAM") or {}
     driver = ipam.pop("Driver", None) or {}
     return {
-        **found,
+        **result,
         "Scope": "swarm",
         "Driver": state.get("Name") or wanted.get("Name") or "overlay",
         "Options": state.get("Options") or wanted.get("Options"),
-        "ConfigFrom": {"Network": found.get("ConfigFrom", "")},
+        "ConfigFrom": {"Network": result.get("ConfigFrom", "")},
         "IPAM": {**ipam, "Driver": driver.get("Name"), "Options": driver.get("Options")},
     }

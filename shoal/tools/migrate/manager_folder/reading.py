@@ -100,9 +100,9 @@ def answers(store: Store) -> Answers:
     )
 
 
-def _kept(found: Iterable[Json]) -> Iterator[Json]:
+def _kept(objects: Iterable[Json]) -> Iterator[Json]:
     """Without what was being removed. Raises Damaged for an object without id or name."""
-    for each in found:
+    for each in objects:
         spec = each if "Id" in each else each.get("Spec") or {}
         if not each.get("ID" if "Spec" in each else "Id") or not (spec.get("Name") or "Description" in each):
             raise Damaged("an object of the store has no id or no name")

@@ -20,8 +20,8 @@ _UNLOCK_KEY = "SWMKEY-1-"
 
 def unsealed(record: bytes, keys: Iterable[bytes]) -> bytes:
     """Decrypt a record with the first key that fits. Raises Damaged."""
-    found = parse(_Record, record)
-    algorithm, data, nonce = found.algorithm, found.data, found.nonce
+    envelope = parse(_Record, record)
+    algorithm, data, nonce = envelope.algorithm, envelope.data, envelope.nonce
     if algorithm == _PLAIN:
         return bytes(data)
     for key in keys:
@@ -40,12 +40,12 @@ def _fernet(key: bytes, data: bytes) -> bytes | None:
 
 def journal_keys(key_file: str, unlock_key: str = "") -> list[bytes]:
     """Return the journal's keys, from the text of `swarm-node.key`. Raises InvalidArgument."""
-    found = [text for _, text in _HEADER.findall(key_file)]
-    if not found:
+    headers = [text for _, text in _HEADER.findall(key_file)]
+    if not headers:
         raise InvalidArgument("swarm-node.key has no key of a journal: was this node a manager?")
     try:
         locks = [_decoded(unlock_key.removeprefix(_UNLOCK_KEY))] if unlock_key else []
-        records = [_decoded(text) for text in found]
+        records = [_decoded(text) for text in headers]
     except binascii.Error as error:
         raise InvalidArgument(f"this is no key: {error}") from error
     try:

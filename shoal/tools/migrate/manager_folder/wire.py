@@ -35,13 +35,13 @@ def _unknown(message: Any) -> Any:
 
 def fields(data: bytes) -> dict[int, list[Value]]:
     """Return all values of each field, by its number. Fixed-size numbers stay bytes. Raises Damaged."""
-    found: dict[int, list[Value]] = {}
+    by_number: dict[int, list[Value]] = {}
     for field in _unknown(parse(Empty, data)):
         size = _FIXED_SIZES.get(field.wire_type)
-        found.setdefault(field.field_number, []).append(
+        by_number.setdefault(field.field_number, []).append(
             field.data.to_bytes(size, "little") if size else field.data
         )
-    return found
+    return by_number
 
 
 def number(values: list[Value] | None) -> int:
