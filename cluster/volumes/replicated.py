@@ -151,7 +151,7 @@ def follows_task(task: Task) -> bool:
 
 def volumes_of(task: Task) -> dict[str, Wanted]:
     """Return a task's replicated volumes by their names, which are the same on every node."""
-    found = {}
+    by_name = {}
     for mount in mounts(task.spec.container_spec):
         slot = "" if task.shown_slot is None else str(task.shown_slot)
         fields = template.Fields(
@@ -165,8 +165,8 @@ def volumes_of(task: Task) -> dict[str, Wanted]:
         wanted = options(driver.options if driver else None)
         name = template.expand(mount.source, fields)
         labels = owner_label(name, task.service_labels) | ((given.labels if given else None) or {})
-        found[name] = wanted._replace(labels=tuple(sorted(labels.items())))
-    return found
+        by_name[name] = wanted._replace(labels=tuple(sorted(labels.items())))
+    return by_name
 
 
 def check_mount(mount: Mount, spec: ServiceSpec, replicas: int) -> None:

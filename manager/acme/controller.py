@@ -156,7 +156,7 @@ class CertificateController(PeriodicController):
         asked = self.each(self.ready(view.all(Service)), hosts_of)
         names, now = sorted({host for _, hosts in asked for host in hosts}), self.clock.monotonic()
         self._hosts = {host: self._hosts.get(host, now) for host in names}
-        secrets = {host: found for host in names if (found := view.by_name(Secret, acme_secret(host)))}
+        secrets = {host: stored for host in names if (stored := view.by_name(Secret, acme_secret(host)))}
         fitting = (
             secret
             for host, secret in secrets.items()

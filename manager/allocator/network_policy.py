@@ -34,8 +34,8 @@ def check_enforced(view: View, spec: ServiceSpec, stored: ServiceSpec | None = N
 def _has_filter(view: View, spec: ServiceSpec) -> bool:
     """Return whether the service's tasks are in a network of the cluster, where nodes filter for them."""
     targets = (each.target for each in spec.task_template.networks or spec.networks or ())
-    found = (view.get(Network, target) or view.by_name(Network, target) for target in targets)
-    networks = [network for network in found if network is not None]
+    attached = (view.get(Network, target) or view.by_name(Network, target) for target in targets)
+    networks = [network for network in attached if network is not None]
     if any(network.driver == HOST for network in networks):
         return False
     ports = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()

@@ -208,9 +208,9 @@ def http_keys(view: View, routes: Iterable[HttpRoute]) -> HttpKeys:
     routes = list(routes)
     passwords = {}
     for name in sorted({route.password.lower() for route in routes} - {""}):
-        if (found := view.by_name(Secret, name)) is not None:
+        if (stored := view.by_name(Secret, name)) is not None:
             with suppress(InvalidArgument, ValueError):
-                passwords[name] = users_of(payload_bytes(found.spec.data))
+                passwords[name] = users_of(payload_bytes(stored.spec.data))
     names = {name for route in routes for name in route.secrets}
     secrets = (view.by_name(Secret, name) for name in names)
     cluster = view.cluster()

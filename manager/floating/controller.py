@@ -23,8 +23,8 @@ class FloatingCandidates(ControlLoop):
 
     async def reconcile(self) -> int | None:
         """Remind the candidates, and return when to do it again."""
-        now, found = self.clock.monotonic(), candidates(self.store.view())
-        for node_id in sorted({node.id for nodes in found.values() for node in nodes}):
+        now, eligible_nodes = self.clock.monotonic(), candidates(self.store.view())
+        for node_id in sorted({node.id for nodes in eligible_nodes.values() for node in nodes}):
             if self.board.floating.fresh(node_id, now, SECOND) is None:
                 self._tell(node_id, FloatingWanted())
-        return now + SECOND if found else None
+        return now + SECOND if eligible_nodes else None

@@ -40,7 +40,7 @@ def candidates(view: View) -> Candidates:
     nodes = list(view.all(Node)) if addresses else []
     ingress = ingress_of(view.cluster())
     eligible = {node.id for node in nodes if _keeps_proxy(ingress, node)} or {node.id for node in nodes}
-    found = {}
+    by_id = {}
     for wanted in addresses:
         suited = [
             node
@@ -48,8 +48,8 @@ def candidates(view: View) -> Candidates:
             if node.id == wanted.holder or (node.id in eligible and _suits(wanted, node))
         ]
         ranked = sorted((_rank(wanted, node), node.id, node) for node in suited)
-        found[wanted.address] = [node for _, _, node in ranked[:MAX_CANDIDATES]]
-    return found
+        by_id[wanted.address] = [node for _, _, node in ranked[:MAX_CANDIDATES]]
+    return by_id
 
 
 def _keeps_proxy(ingress: Ingress, node: Node) -> bool:

@@ -115,8 +115,8 @@ def _present(service: Service, tasks: Sequence[Task], nodes: NodesById) -> Rollo
         has_tasks = any(not dirty(as_good(service, good), task, nodes.get(task.node_id)) for task in live)
         if has_tasks or service.previous_spec_version == good.spec_version:
             return continued(stored, spec, slot_count(spec, nodes))
-    found = _good_version(service, live, nodes) if release(spec.labels).canary else None
-    return ended(spec) if found is None else begun(found, spec, slot_count(spec, nodes))
+    proven = _good_version(service, live, nodes) if release(spec.labels).canary else None
+    return ended(spec) if proven is None else begun(proven, spec, slot_count(spec, nodes))
 
 
 def _live(tasks: Iterable[Task]) -> list[Task]:

@@ -62,15 +62,15 @@ def left_over(before: View, after: View, ids: Collection[str]) -> Iterator[str]:
         old, new = before.get(Service, id), after.get(Service, id)
         if new is not None and (old is None or _sources(new) - _sources(old)):
             stacks.add((new.spec.labels or {}).get(STACK, ""))
-    found: dict[str, dict[str, str]] = {}
+    by_node: dict[str, dict[str, str]] = {}
     for node in before.all(Node) if stacks - {""} else ():
         for name in node.description.local_volumes:
             by_name = name.partition("_")[0] if name.count("_") == 1 else ""
             if (stack := node.description.volume_stacks.get(name, by_name)) and stack in stacks:
-                found.setdefault(stack, {})[name] = hostname(before, node.id)
-    services = (*before.all(Service), *after.all(Service)) if found else ()
+                by_node.setdefault(stack, {})[name] = hostname(before, node.id)
+    services = (*before.all(Service), *after.all(Service)) if by_node else ()
     mounted = {each for service in services for each in _patterns(service)}
-    for stack, places in sorted(found.items()):
+    for stack, places in sorted(by_node.items()):
         left = [name for name in sorted(places) if not any(re.fullmatch(each, name) for each in mounted)]
         if left:
             named = ", ".join(f"{name} on {places[name]}" for name in left[:_SHOWN])

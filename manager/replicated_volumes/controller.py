@@ -213,5 +213,5 @@ class ReplicationController(Controller):
 def _asked(view: View, volume: ReplicatedVolume) -> dict[str, Duty]:
     """Return what the nodes are to do about a volume, by node id."""
     nodes = {*volume.folders, *volume.receivers}
-    orders = {node_id: order(view, volume, node_id) for node_id in nodes}
+    orders = {node_id: duty(view, volume, node_id) for node_id in nodes}
     return {node_id: order for node_id, order in orders.items() if order is not None}

@@ -19,14 +19,14 @@ def group_home(table: NodeTable, task: Task, needs: Requirements) -> Home | None
     A group that runs nowhere begins where its data is, on a node that all its members' constraints allow.
     """
     allowed = _allowed(table, task)
-    if (found := _joined(table, task, needs, allowed)) is not None:
-        return found
+    if (place := _joined(table, task, needs, allowed)) is not None:
+        return place
     own = home(table, task, needs)
     if own is not None and (own.waits or own.info.node.id in allowed):
         return own
     candidates = [info for info in table if info.node.id in allowed]
-    if (found := _with_data(table, task, needs, candidates)) is not None or len(allowed) == len(table):
-        return found
+    if (place := _with_data(table, task, needs, candidates)) is not None or len(allowed) == len(table):
+        return place
     info = min(candidates, key=lambda info: (refusal(info, needs) is not None, info.active, info.node.id))
     if available(info.node):
         return Home(info)

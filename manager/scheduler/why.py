@@ -52,10 +52,10 @@ class Nodes:
         table = self._table
         find = group_home if affinity(task.service_labels) and not task.node_id else home
         try:
-            found = find(table, task, Requirements.of(task, table.drivers, table.encrypted, table.volumes))
+            place = find(table, task, Requirements.of(task, table.drivers, table.encrypted, table.volumes))
         except InvalidArgument:
             return ""
-        return found.waits if found is not None else ""
+        return place.waits if place is not None else ""
 
     def verdicts(self, task: Task) -> list[NodeVerdict]:
         """Return every node's verdict on a waiting task, by hostname; of one made for a node, only that

@@ -19,18 +19,18 @@ Noted = Mapping[tuple[str, int], Collection[bytes]]
 
 def noted(rules: NetlinkSocket, *, ipv6: bool) -> Noted:
     """Return where a sandbox sent datagrams. Where its table can't tell, its conntrack entries do."""
-    found: dict[tuple[str, int], Collection[bytes]] = {}
+    by_set: dict[tuple[str, int], Collection[bytes]] = {}
     for family in (nft.IP, nft.IP6) if ipv6 else (nft.IP,):
         try:
-            found |= {(name, family): nft.keys(rules, TABLE, name, family) for name in UDP_SETS}
+            by_set |= {(name, family): nft.keys(rules, TABLE, name, family) for name in UDP_SETS}
         except NetlinkError as error:
             if error.errno != errno.ENOENT:
                 raise
             flows = [each for each in conntrack.udp_flows(rules, [family]) if not each.asked.is_loopback]
             for name, translated in zip(UDP_SETS, (True, False), strict=True):
                 asked = {each.asked.packed for each in flows if (each.server != each.asked) == translated}
-                found[name, family] = sorted(asked)[: UDP_SETS[name]]
-    return found
+                by_set[name, family] = sorted(asked)[: UDP_SETS[name]]
+    return by_set
 
 
 def carry_over(before: Noted, *, ipv6: bool) -> list[bytes]:

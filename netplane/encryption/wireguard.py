@@ -176,21 +176,21 @@ class Kernel:
                 parts = list(generic.info(device))
         except RouteError as error:
             raise NetworkError(f"asking {device}: {error}") from error
-        found = Device(b"", 0)
+        state = Device(b"", 0)
         for part in parts:
             if public := part.get_attr("WGDEVICE_A_PUBLIC_KEY"):
-                found.key = base64.b64decode(public)
-            found.port = part.get_attr("WGDEVICE_A_LISTEN_PORT") or found.port
+                state.key = base64.b64decode(public)
+            state.port = part.get_attr("WGDEVICE_A_LISTEN_PORT") or state.port
             for peer in part.get_attr("WGDEVICE_A_PEERS") or ():
                 key = base64.b64decode(peer.get_attr("WGPEER_A_PUBLIC_KEY"))
                 for allowed in peer.get_attr("WGPEER_A_ALLOWEDIPS") or ():
-                    found.inside[key] = str(allowed["addr"]).partition("/")[0]
+                    state.inside[key] = str(allowed["addr"]).partition("/")[0]
                 last = peer.get_attr("WGPEER_A_LAST_HANDSHAKE_TIME") or {}
                 # A peer that did not fit one message goes on in the next, with its key and addresses only.
-                found.handshakes[key] = int(last.get("tv_sec", found.handshakes.get(key, 0)))
+                state.handshakes[key] = int(last.get("tv_sec", state.handshakes.get(key, 0)))
                 if endpoint := peer.get_attr("WGPEER_A_ENDPOINT"):
-                    found.endpoints[key] = str(endpoint["addr"]), int(endpoint["port"])
-        return found
+                    state.endpoints[key] = str(endpoint["addr"]), int(endpoint["port"])
+        return state
 
     @staticmethod
     def _set(device: str, **settings: Any) -> None:
@@ -252,24 +252,24 @@ class Userspace:
 
     def read(self, device: str) -> Device:
         """Return the device's key, port, peers and handshakes."""
-        found, key = Device(b"", 0), b""
+        state, key = Device(b"", 0), b""
         for name, value in self._ask(device, "get=1\n\n"):
             match name:
                 case "private_key":
-                    found.key = public_key(bytes.fromhex(value))
+                    state.key = public_key(bytes.fromhex(value))
                 case "listen_port":
-                    found.port = int(value)
+                    state.port = int(value)
                 case "public_key":
                     key = bytes.fromhex(value)
-                    found.handshakes[key] = 0
+                    state.handshakes[key] = 0
                 case "endpoint":
                     host, _, port = value.rpartition(":")
-                    found.endpoints[key] = host.strip("[]"), int(port)
+                    state.endpoints[key] = host.strip("[]"), int(port)
                 case "allowed_ip":
-                    found.inside[key] = value.partition("/")[0]
+                    state.inside[key] = value.partition("/")[0]
                 case "last_handshake_time_sec":
-                    found.handshakes[key] = int(value)
-        return found
+                    state.handshakes[key] = int(value)
+        return state
 
     def _set(self, device: str, lines: Iterable[str]) -> None:
         self._ask(device, "set=1\n" + "".join(f"{line}\n" for line in lines) + "\n")

@@ -67,9 +67,9 @@ def read_saved(text: str, family: str, tool: str) -> Table:
     return Table(family, "filter", chains, tool)
 
 
-def _rule(words: list[str]) -> Rule:
+def _rule(tokens: list[str]) -> Rule:
     conditions: list[Condition] = []
-    for option, arguments, negated in _parted(words):
+    for option, arguments, negated in _parted(tokens):
         first = arguments[0] if arguments else ""
         if option in ("-j", "-g"):
             if first in _TARGETS:
@@ -86,20 +86,20 @@ def _rule(words: list[str]) -> Rule:
     return Rule(tuple(conditions), Verdict.CONTINUE)
 
 
-def _parted(words: list[str]) -> Iterator[tuple[str, list[str], bool]]:
+def _parted(tokens: list[str]) -> Iterator[tuple[str, list[str], bool]]:
     """Each option with its arguments, and whether a "!" stands before it."""
     negated = False
     place = 0
-    while place < len(words):
-        if words[place] == "!":
+    while place < len(tokens):
+        if tokens[place] == "!":
             negated, place = True, place + 1
             continue
-        option, place = words[place], place + 1
+        option, place = tokens[place], place + 1
         arguments: list[str] = []
         if option == "--comment":  # its text may look like options
             place += 1
-        while place < len(words) and words[place] != "!" and not words[place].startswith("-"):
-            arguments.append(words[place])
+        while place < len(tokens) and tokens[place] != "!" and not tokens[place].startswith("-"):
+            arguments.append(tokens[place])
             place += 1
         yield option, arguments, negated
         negated = False

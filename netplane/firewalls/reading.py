@@ -74,8 +74,8 @@ def uplink() -> str:
     """Return the link of the default route; if there is none, a name that matches no link."""
     four = (line.split() for line in _lines("/proc/net/route")[1:])
     six = (line.split() for line in _lines("/proc/net/ipv6_route"))
-    devices = [words[0] for words in four if words[1] == words[7] == "0" * 8]
-    devices += [words[-1] for words in six if words[:2] == ["0" * 32, "00"] and words[-1] != "lo"]
+    devices = [row[0] for row in four if row[1] == row[7] == "0" * 8]
+    devices += [row[-1] for row in six if row[:2] == ["0" * 32, "00"] and row[-1] != "lo"]
     return devices[0] if devices else "no link"
 
 

@@ -185,8 +185,8 @@ class HttpIngress:
         trials = self._records.trials
         if not trials:
             return {}
-        found = await self._proxy.trial_counts()
-        return {id: TrialUsage(trials[id].id, **counts) for id, counts in found.items() if id in trials}
+        by_route = await self._proxy.trial_counts()
+        return {id: TrialUsage(trials[id].id, **counts) for id, counts in by_route.items() if id in trials}
 
     def close(self) -> None:
         """Detach from the proxy, which keeps running for the next daemon to adopt."""

@@ -136,7 +136,7 @@ class _Planner:
             try:
                 support.check_flags(instruction)
                 reads = _reads(instruction, Words(state.variables, self._settings.escape))
-                found = {name: self._source(name, stage) for name in reads if name}
+                by_name = {name: self._source(name, stage) for name in reads if name}
                 if instruction.name not in ("ADD", "COPY", "RUN", "WORKDIR"):
                     state = self._settings.apply(state, instruction)
             except DockerfileError:
@@ -145,7 +145,7 @@ class _Planner:
                 raise DockerfileError(instruction.line, str(error)) from error
             origins: dict[str, Origin] = {}
             for name, paths in reads.items():
-                each = await self._origin(found[name], self._order.platform) if name else Folder()
+                each = await self._origin(by_name[name], self._order.platform) if name else Folder()
                 if isinstance(each, Folder):
                     self.paths[each].update(paths)
                 origins[name] = each

@@ -80,21 +80,21 @@ def _check_mode(request: CreateRequest, mode: str) -> None:
 
 def host_ports(settings: Settings, host: HostConfig) -> list[tuple[HostPort, int]]:
     """Return the ports to publish, each with the size of its range of host ports."""
-    found: list[tuple[HostPort, int]] = []
+    pairs: list[tuple[HostPort, int]] = []
     for text, bindings in host.port_bindings.items():
         target, protocol = _port(text)
         for binding in bindings or [PortBinding()]:
             ports = port_range(binding.host_port or "0")
             if binding.host_ip and not is_ip(binding.host_ip):
                 raise InvalidArgument(f"invalid IP address {binding.host_ip!r} for port {text}")
-            found.append((HostPort(protocol, ports.start, target, binding.host_ip), len(ports)))
+            pairs.append((HostPort(protocol, ports.start, target, binding.host_ip), len(ports)))
     if host.publish_all_ports:
-        bound = {(port.protocol, port.target) for port, _ in found}
+        bound = {(port.protocol, port.target) for port, _ in pairs}
         for text in settings.exposed_ports or {}:
             target, protocol = _port(text)
             if (protocol, target) not in bound:
-                found.append((HostPort(protocol, 0, target), 1))
-    return found
+                pairs.append((HostPort(protocol, 0, target), 1))
+    return pairs
 
 
 def _port(text: str) -> tuple[int, Protocol]:

@@ -127,13 +127,13 @@ def _node(device: DeviceNode, user: dict[str, int]) -> dict[str, Any]:
             reason = (getattr(error, "strerror", None) or str(error)).lower()
             raise ShoalError(f"{_ADDED}can't use the host's device \"{source}\": {reason}") from error
     else:
-        found = _KINDS.get(stat.S_IFMT(info.st_mode), "")
+        actual = _KINDS.get(stat.S_IFMT(info.st_mode), "")
         mode = stat.S_IMODE(info.st_mode) if mode is None else mode
         if not whole:
-            if not found or kind not in ("", found):
-                wanted = f'a device of type "{kind}"' if found else "a device"
+            if not actual or kind not in ("", actual):
+                wanted = f'a device of type "{kind}"' if actual else "a device"
                 raise ShoalError(f'{_ADDED}"{source}" on the host is not {wanted}')
-            kind = found
+            kind = actual
             if not major:
                 major, minor = os.major(info.st_rdev), os.minor(info.st_rdev)
     node = {

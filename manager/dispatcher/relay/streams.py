@@ -219,10 +219,10 @@ class Streams:
         if piece.opening is not None and self._accept is not None:
             stream = self._streams[piece.stream] = Stream(self._put, piece.stream)
             self._accept(piece.opening, stream)
-        found = self._streams.get(piece.stream)
-        if found is None:  # closed here already
+        existing = self._streams.get(piece.stream)
+        if existing is None:  # closed here already
             return
-        found.take(piece)
+        existing.take(piece)
         if piece.ends:
             del self._streams[piece.stream]
-            found.end()
+            existing.end()

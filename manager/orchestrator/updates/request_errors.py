@@ -168,8 +168,8 @@ class RequestErrors(PeriodicController):
             )
         caveat = _BOTH_VERSIONS if fallback else ""
         self.reasons[service.id] = reason + caveat
-        if words := too_many(periods, release(labels).errors):
-            return partial(_record, service=service, words=words + caveat)
+        if excess := too_many(periods, release(labels).errors):
+            return partial(_record, service=service, words=excess + caveat)
         if total.requests >= MIN_REQUESTS and awaits_requests(service):
             return partial(_record, service=service, words="")
         return None

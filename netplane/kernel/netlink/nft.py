@@ -164,14 +164,14 @@ def members(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -
 
 def keys(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -> list[bytes]:
     """Return a set's keys as raw bytes."""
-    found = []
+    listed = []
     for body in sock.dump(_message(_GETSETELEM, 0, family, text(1, table_name), text(2, name))):
         elements = attributes(body[4:]).get(3, b"")
         while len(elements) >= 4:
             length = struct.unpack_from("=H", elements)[0]
-            found.append(attributes(attributes(elements[4:length])[1])[1])
+            listed.append(attributes(attributes(elements[4:length])[1])[1])
             elements = elements[(length + 3) & ~3 :]
-    return found
+    return listed
 
 
 def drain(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -> list[bytes]:

@@ -37,11 +37,11 @@ def answers(
     known = False
     tiers = (tier for tier in preferred if any(find(zone, name, query.kind) is not None for zone in tier))
     for zone in next(tiers, None) or map(zone_of, networks):
-        found = find(zone, name, query.kind)
-        if found is None:
+        matches = find(zone, name, query.kind)
+        if matches is None:
             continue
         known = True
-        records, more = found
+        records, more = matches
         if records:
             return tuple(
                 wire.answer(data, query, turned, more, limit=limit or query.limit)

@@ -78,8 +78,8 @@ class TaskLogs:
                 if (first := await anext(entries, None)) is not None:
                     logs.append((first.timestamp, chunks(id)))
             await asyncio.sleep(0)  # others want the loop, too
-        async with aclosing(merged(logs, lambda chunk: chunk.timestamp)) as found:
-            async for chunk in found:
+        async with aclosing(merged(logs, lambda chunk: chunk.timestamp)) as stream:
+            async for chunk in stream:
                 yield chunk
         if problems:
             raise Unavailable("; ".join(f"{id}: {error}" for id, error in problems.items()))

@@ -91,12 +91,12 @@ def cadvisor_metrics(
         metric = f"container_fs_{name}_bytes"
         families[metric].add_sample(metric, {"id": "/", **device}, value)
     for each in samples:
-        found = [("container_last_seen", {}, now // SECOND), *_samples(each)]
-        found.append(("container_fs_limit_bytes", device, total))
+        series = [("container_last_seen", {}, now // SECOND), *_samples(each)]
+        series.append(("container_fs_limit_bytes", device, total))
         if each.config.id in sizes:
-            found.append(("container_fs_usage_bytes", device, sizes[each.config.id]))
+            series.append(("container_fs_usage_bytes", device, sizes[each.config.id]))
         own = container_labels(each.config, labels)
-        for name, more, amount in found:
+        for name, more, amount in series:
             families[name].add_sample(name, {**own, **more}, amount)
     yield from families.values()
 

@@ -223,12 +223,12 @@ def _all_closed(ways: set[NodePair], closed: set[NodePair]) -> set[str]:
     """The nodes at the end of closed ways alone, unless that is too little to go by: of several nodes that
     sent something only one sent to them."""
     starts = {way[0] for way in ways}
-    found = set()
+    shut = set()
     for end in {way[1] for way in closed}:
         sources = {way[0] for way in ways if way[1] == end}
         if all((each, end) in closed for each in sources) and (len(sources) > 1 or sources == starts - {end}):
-            found.add(end)
-    return found
+            shut.add(end)
+    return shut
 
 
 def _opening(nodes: Sequence[NodeDiagnosis], ports: Sequence[str]) -> str:

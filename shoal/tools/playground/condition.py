@@ -46,8 +46,8 @@ def judge(layout: Layout, running: Collection[str]) -> Condition:
 def to_type(directory: Path, *arguments: str) -> str:
     """Return the command line for the user to type to run `shoal playground WORDS…` on this playground."""
     own = Path(sys.executable).with_name("shoal")
-    found = shutil.which("shoal")
-    program = "shoal" if found and (not own.exists() or os.path.samefile(found, own)) else str(own)
+    on_path = shutil.which("shoal")
+    program = "shoal" if on_path and (not own.exists() or os.path.samefile(on_path, own)) else str(own)
     place = [] if directory == USUAL_DIRECTORY else ["--dir", str(directory)]
     sudo = ["sudo"] if "SUDO_UID" in os.environ or os.geteuid() != 0 else []
     return shlex.join([*sudo, program, "playground", arguments[0], *place, *arguments[1:]])

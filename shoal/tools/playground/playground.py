@@ -322,9 +322,9 @@ class Playground:
 
     def popen(self, box: str, command: Sequence[str], **options: object) -> "subprocess.Popen[str]":
         """Start a command in a host or in the client; options as subprocess.Popen's, in text mode."""
-        words = joined(f"{self.layout.cgroup}/{box}", self.command(box, command))
+        argv = joined(f"{self.layout.cgroup}/{box}", self.command(box, command))
         arguments: Any = {"env": self.environment(box)} | options
-        return subprocess.Popen(words, text=True, **arguments)
+        return subprocess.Popen(argv, text=True, **arguments)
 
     def run(
         self, box: str, command: Sequence[str], timeout: float = 60.0

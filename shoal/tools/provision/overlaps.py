@@ -15,10 +15,10 @@ def claims(fields: Iterable[tuple[str, str]], own: str, client: str) -> tuple[Cl
         if name == "resolver":
             listed += at(value, Use.NAME_SERVER)
         elif name == "route":
-            words = value.split() or [""]
-            use = Use.ROUTE if "via" in words or "table" in words else Use.LINK
+            columns = value.split() or [""]
+            use = Use.ROUTE if "via" in columns or "table" in columns else Use.LINK
             with contextlib.suppress(ValueError):  # the default route, or a further line of one
-                listed.append(Claim(ip_network(words[0]), use))
+                listed.append(Claim(ip_network(columns[0]), use))
     return tuple(dict.fromkeys(listed))
 
 

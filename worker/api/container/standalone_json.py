@@ -35,10 +35,10 @@ def asked_host_config(record: Record, runtime: str) -> dict[str, Any]:
 
 
 def _bindings(record: Record) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    by_port: dict[str, Any] = {}
     for port, bindings in record.host.port_bindings.items():
-        found[port if "/" in port else f"{port}/tcp"] = msgspec.to_builtins(bindings)
-    return found
+        by_port[port if "/" in port else f"{port}/tcp"] = msgspec.to_builtins(bindings)
+    return by_port
 
 
 def asked_settings(record: Record) -> dict[str, Any]:

@@ -249,7 +249,7 @@ def choose(index: Index, wanted: Platform) -> Descriptor:
         if descriptor.size > MAX_MANIFEST_BYTES:
             raise InvalidImage(f"image manifest is larger than {MAX_MANIFEST_BYTES} bytes")
         return descriptor
-    there = ", ".join(sorted({str(found) for found in platforms(index)})) or "none"
+    there = ", ".join(sorted({str(each) for each in platforms(index)})) or "none"
     raise ManifestUnknown(
         f"no matching manifest for {wanted} in the manifest list entries (there are: {there})"
     )

@@ -63,17 +63,17 @@ def _files(folder: Path, pattern: str) -> list[Path]:
 def replayed(store: bytes, changes: Iterable[bytes]) -> Store:
     """Apply the changes to a snapshot's store, and return the result. Raises Damaged."""
     objects = parse(_swarmkit.Store, store)
-    found: Store = {kind: {_id(each): each for each in getattr(objects, kind)} for kind in _KINDS}
+    state: Store = {kind: {_id(each): each for each in getattr(objects, kind)} for kind in _KINDS}
     for change in changes:
         for encoded in parse(_swarmkit.Change, change).actions:
             action = parse(_swarmkit.Action, encoded)
             for kind in _KINDS:
                 for each in getattr(action, kind):
                     if action.action == _REMOVE:
-                        found[kind].pop(_id(each), None)
+                        state[kind].pop(_id(each), None)
                     else:
-                        found[kind][_id(each)] = each
-    return found
+                        state[kind][_id(each)] = each
+    return state
 
 
 def _id(encoded: bytes) -> bytes:
