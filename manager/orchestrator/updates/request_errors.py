@@ -169,9 +169,9 @@ class RequestErrors(PeriodicController):
         caveat = _BOTH_VERSIONS if fallback else ""
         self.reasons[service.id] = reason + caveat
         if excess := too_many(periods, release(labels).errors):
-            return partial(_record, service=service, words=excess + caveat)
+            return partial(_record, service=service, reason=excess + caveat)
         if total.requests >= MIN_REQUESTS and awaits_requests(service):
-            return partial(_record, service=service, words="")
+            return partial(_record, service=service, reason="")
         return None
 
 
