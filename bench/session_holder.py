@@ -20,6 +20,7 @@ import msgspec
 from cluster.errors import Unavailable
 from cluster.objects import EngineDescription, NodeDescription, TaskStatus
 from cluster.pki.identity import Identity, create_csr
+from cluster.pki.tls import client_context
 from cluster.protocol import peer_digests as peer_sums
 from cluster.protocol.dataplane import DataplaneChanges, PeerRecord
 from cluster.protocol.join import JoinAnswer, JoinRequest
@@ -38,7 +39,6 @@ from cluster.spec import Platform, Resources
 from cluster.states import TaskState
 from manager import gc_tuning
 from manager.certificates import load_identity
-from manager.keys.tls import client_context
 from manager.rpc.join import Post, posting
 from manager.serving.guard import frugal_tls
 from shoal.daemon.swarm.join import join

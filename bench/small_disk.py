@@ -5,9 +5,9 @@ import time
 from bench.cluster import Options, host_processes, until
 from bench.memory import rollup
 from bench.report import Bar
-from shoal.daemon.settings.disk_marks import CLEANUP, FULL, mark
 from tests.support.cluster import Cluster
 from tests.support.small_disk import HOST, REPOSITORY, forget, free_mb, small_node
+from worker.disk.marks import CLEANUP, FULL, mark
 
 DEPLOYMENTS, DISK_MB, IMAGE_MB = 300, 2000, 20
 GROWTH, SLACK_MB = 1.1, 8

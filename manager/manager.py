@@ -17,6 +17,7 @@ from cluster.cancellation import cancel_and_wait
 from cluster.errors import Unavailable
 from cluster.objects import Cluster, Node
 from cluster.pki.identity import Identity, check_identity
+from cluster.pki.tls import server_context
 from cluster.protocol.join import RenewRequest
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.seams import Clock, Random
@@ -34,7 +35,6 @@ from manager.dispatcher.relay.streams import Wire
 from manager.exits import write_exit_reason
 from manager.health import ClusterHealth, ManagerHealth, judge
 from manager.keys.locks import lock_of
-from manager.keys.tls import server_context
 from manager.locking import DaemonPipe
 from manager.metrics_endpoint import MetricsAnswer
 from manager.notifications.controller import watch_quorum

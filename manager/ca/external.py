@@ -10,12 +10,12 @@ from cluster.errors import InvalidArgument, ShoalError, Unavailable
 from cluster.pki import tls_files
 from cluster.pki.identity import Identity, check_issued, node_names
 from cluster.pki.root_ca import authority_request, check_cross_signed
+from cluster.pki.tls import load_chain
 from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.connection_errors import reason
 from cluster.protocol.urls import as_typed
 from cluster.spec import ExternalCA
 from cluster.states import Role
-from manager.keys.tls import load_chain
 
 TIMEOUT = aiohttp.ClientTimeout(total=8, sock_connect=4)
 MAX_ANSWER = 1 << 20

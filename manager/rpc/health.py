@@ -9,11 +9,11 @@ from aiohttp import web
 
 from cluster.errors import NotFound, Unavailable
 from cluster.pki.identity import Identity
+from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.codec import UNREADABLE
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.health import ManagerHealth
-from manager.keys.tls import MANAGER_NAME, client_context
 
 TIMEOUT_SECONDS = 2.0
 """One manager's answer may take this many seconds."""

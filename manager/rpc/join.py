@@ -10,9 +10,9 @@ import msgspec
 
 from cluster.errors import ERROR_CODE, ShoalError, Unavailable
 from cluster.pki.identity import Identity
+from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.seams import SECOND, Clock
 from manager.api.routes import NOT_DONE
-from manager.keys.tls import MANAGER_NAME, client_context
 
 log = logging.getLogger("shoal.rpc")
 

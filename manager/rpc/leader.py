@@ -16,13 +16,13 @@ from cluster.api.versions import parsed
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ERROR_CODE, ShoalError, Unavailable
 from cluster.pki.identity import Identity
+from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.seams import MILLISECOND, SECOND, Clock
 from manager.api.access import SelfLeads
 from manager.api.routes import FORWARDED, NOT_DONE
 from manager.guidance import NO_LEADER
-from manager.keys.tls import MANAGER_NAME, client_context
 from manager.rpc import logs, relay
 from manager.rpc.once import once
 

@@ -11,6 +11,7 @@ from cluster.seams import SystemClock, system_random
 from cluster.telemetry.tracing import Tracer
 from manager.serving.guard import Bounds, Guard, log_accept_errors_once
 from manager.tracing.collector import Collector
+from shoal.backup.watch import watch_backups
 from shoal.daemon import power
 from shoal.daemon.agent.attachments import Attachments
 from shoal.daemon.agent.layer_sharing import Sharing
@@ -19,14 +20,12 @@ from shoal.daemon.api import listeners
 from shoal.daemon.api.app import node_app
 from shoal.daemon.auth.audit import AuditLog
 from shoal.daemon.auth.callers import Callers
-from shoal.daemon.backup.watch import watch_backups
-from shoal.daemon.disk.watch import Cleaner, DiskWatch, inodes_of, scarcer, space_of
 from shoal.daemon.engine import open_engine
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.watchdog import ManagerWatch
 from shoal.daemon.metrics.counts import Counts
 from shoal.daemon.metrics.endpoint import Metrics
-from shoal.daemon.settings import disk_marks, values
+from shoal.daemon.settings import values
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.settings.config import listeners as addresses
 from shoal.daemon.settings.reloading import Reloading
@@ -36,6 +35,8 @@ from shoal.daemon.swarm.parts import SwarmParts
 from shoal.daemon.systemd import Systemd, machine_stops
 from worker.build.builder import Builder
 from worker.containers.containers import Containers
+from worker.disk import marks as disk_marks
+from worker.disk.watch import Cleaner, DiskWatch, inodes_of, scarcer, space_of
 from worker.engine import Engine
 from worker.health import HealthSupervisor
 from worker.tunnels.serve import TunnelServer
@@ -196,7 +197,7 @@ class Daemon:
             return disk_marks.marks(config.disk_cleanup_below, config.disk_full_below, total, os.environ)
 
         def cleaner() -> Cleaner:
-            from shoal.daemon.disk.cleanup import Cleanup
+            from worker.disk.cleanup import Cleanup
 
             return Cleanup(self._builder, swarm.agents, Managers(swarm.store, swarm.membership), self._clock)
 

@@ -12,9 +12,9 @@ from typing import Any
 import click
 
 from cluster.errors import ShoalError
+from cluster.system import malloc
 from cluster.telemetry import logs
 from manager import gc_tuning
-from shoal.daemon import malloc
 from shoal.daemon.pidfile import DirectoryLock, PidFile
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.settings.kinds import Switch

@@ -18,13 +18,13 @@ from cluster.defaults import DATA_PATH_PORT
 from cluster.errors import Unauthorized, Unavailable
 from cluster.files import replace_synced, sync_directory
 from cluster.pki.identity import Identity, Peer
+from cluster.pki.tls import load_chain
 from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.messages import ManagerAddress
 from cluster.states import Role
 from manager.certificates import load_identity
 from manager.keys.locks import UNLOCKED, Lock, lock_tls_key
 from manager.keys.sealing import WrongKey
-from manager.keys.tls import load_chain
 from manager.raft.errors import RaftCorrupt
 from manager.raft.storage.keyring import KEYRING, KeyringFile, parse_keyring
 

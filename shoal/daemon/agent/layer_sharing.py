@@ -16,9 +16,9 @@ from yarl import URL
 
 from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.pki.identity import Identity
+from cluster.pki.tls import client_context
 from cluster.protocol.layers import ClaimAnswer, LayerClaim, LayerEnd, LayerRequest, LayerSource
 from cluster.seams import SECOND, Clock
-from manager.keys.tls import client_context
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.membership import Membership, MembershipStore

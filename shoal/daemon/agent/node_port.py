@@ -10,8 +10,8 @@ from aiohttp import web
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
 from cluster.pki.identity import Peer
+from cluster.pki.tls import server_context
 from cluster.seams import SECOND, Clock
-from manager.keys.tls import server_context
 from manager.rpc.peers import require_node
 from shoal.daemon.membership import Membership, MembershipStore
 from worker.api.http import errors_middleware

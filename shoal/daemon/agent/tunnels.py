@@ -10,9 +10,9 @@ import msgspec
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
+from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.messages import TunnelWanted
 from cluster.protocol.tunnels import Refusal
-from manager.keys.tls import MANAGER_NAME, client_context
 from manager.replicated_volumes.transfers import notice_loss
 from shoal.daemon.agent.lost_peer import end_when_lost
 from shoal.daemon.agent.volume_managers import Frames

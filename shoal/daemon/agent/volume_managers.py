@@ -13,11 +13,11 @@ from yarl import URL
 
 from cluster import earlier_messages
 from cluster.errors import Conflict, ErrorCode, Unavailable
+from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.seams import SECOND, Clock
 from cluster.volumes.leases import Holder, Promise
 from cluster.volumes.replicated import Named, OlderManagers
 from manager.api.routes import NOT_DONE
-from manager.keys.tls import MANAGER_NAME, client_context
 from manager.replicated_volumes.transfers import notice_loss
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.proxy import RemoteError

@@ -17,7 +17,7 @@ from shoal.daemon.swarm.parts import SwarmParts
 from worker.api.http import add_route, answer
 
 if TYPE_CHECKING:
-    from shoal.daemon.backup.catalog import Entry
+    from shoal.backup.catalog import Entry
 
 log = logging.getLogger("shoal.daemon.api.backup")
 
@@ -35,7 +35,7 @@ def routes(app: web.Application, swarm: SwarmParts) -> None:
 
         A new repository is opened, or `Created`, by the manager that is asked.
         """
-        from shoal.daemon.backup.settings import set_up
+        from shoal.backup.settings import set_up
 
         wanted = await body(request, SetupRequest)
         return answer({"Created": await set_up(swarm.proxy, node_id(), swarm.engine.data_root, wanted)})
@@ -43,9 +43,9 @@ def routes(app: web.Application, swarm: SwarmParts) -> None:
     @documented(body=ListRequest, returns=list[Json])
     async def index(request: web.Request) -> web.Response:
         """List the backups in a repository, newest first, with their parts."""
-        from shoal.daemon.backup.catalog import list_backups
-        from shoal.daemon.backup.manifest import TAG
-        from shoal.daemon.backup.settings import open_own, open_store
+        from shoal.backup.catalog import list_backups
+        from shoal.backup.manifest import TAG
+        from shoal.backup.settings import open_own, open_store
 
         store, root = (await body(request, ListRequest)).store, swarm.engine.data_root
         opened = await (open_store(store.store(), root) if store else open_own(swarm.proxy, node_id(), root))
@@ -56,8 +56,8 @@ def routes(app: web.Application, swarm: SwarmParts) -> None:
     @documented(body=DumpRequest, returns="application/octet-stream")
     async def dump(request: web.Request) -> web.StreamResponse:
         """Read a service's dump from a backup. The answer breaks off if the dump is not as it was stored."""
-        from shoal.daemon.backup.manifest import find_manifest
-        from shoal.daemon.backup.settings import open_own, open_store
+        from shoal.backup.manifest import find_manifest
+        from shoal.backup.settings import open_own, open_store
 
         asked, root = await body(request, DumpRequest), swarm.engine.data_root
         store = asked.store

@@ -19,7 +19,7 @@ from shoal.daemon.swarm.parts import SwarmParts
 from worker.api.http import add_route, answer
 
 if TYPE_CHECKING:
-    from shoal.daemon.backup.restorer import Restorer
+    from shoal.backup.restoring.restorer import Restorer
 
 _LINES = "application/x-ndjson"
 
@@ -43,14 +43,14 @@ class _Handlers:
     @documented(returns=Json)
     async def status(self, _: web.Request) -> web.Response:
         """Show the unfinished restore, or null."""
-        from shoal.daemon.backup.restorer import status
+        from shoal.backup.restoring.restorer import status
 
         return answer(await status(self._swarm))
 
     @documented(returns=Json)
     async def abort(self, _: web.Request) -> web.Response:
         """Abort the restore. The `Services` that waited for it start with the data that is there."""
-        from shoal.daemon.backup.restorer import abort
+        from shoal.backup.restoring.restorer import abort
 
         if self._work is not None:
             await cancel_and_wait(self._work)
@@ -88,7 +88,7 @@ class _Handlers:
         self, request: web.Request, work: Callable[["Restorer"], Awaitable[Json]]
     ) -> web.StreamResponse:
         """Do the work beside the answer, so that a slow or absent client does not hold it up."""
-        from shoal.daemon.backup.restorer import Restorer
+        from shoal.backup.restoring.restorer import Restorer
 
         if self._work is not None and not self._work.done():
             raise Conflict("a restore is running on this manager: see `shoal restore status`")

@@ -13,9 +13,9 @@ from aiohttp import web
 from yarl import URL
 
 from cluster.errors import ShoalError, Unavailable
+from cluster.pki.tls import client_context
 from cluster.protocol.images import Contents, ImageRequest, Source, Sources
 from cluster.seams import SECOND, Clock
-from manager.keys.tls import client_context
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.membership import MembershipStore

@@ -11,7 +11,7 @@ from typing import Any
 from cluster.log_drivers import DRIVERS
 from cluster.telemetry.logs import LEVELS
 from cluster.values.quantities import size
-from shoal.daemon.settings import disk_marks, userns_remap, values
+from shoal.daemon.settings import userns_remap, values
 from shoal.daemon.settings.kinds import (
     Anything,
     Entries,
@@ -25,6 +25,7 @@ from shoal.daemon.settings.kinds import (
     Texts,
     one_of,
 )
+from worker.disk import marks as disk_marks
 from worker.images.distribution.credential_helpers import parse_grants, parse_helpers
 
 

@@ -29,13 +29,13 @@ from cluster.pki.identity import (
     parse_join_token,
     prove,
 )
+from cluster.pki.tls import load_chain
 from cluster.protocol import connection_errors
 from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.join import JoinAnswer, JoinRequest, RenewAnswer, RenewRequest, RootCertificate
 from cluster.seams import Clock
 from cluster.states import Availability, Role
 from cluster.values.ports import host_and_port
-from manager.keys.tls import load_chain
 
 log = logging.getLogger("shoal.daemon.swarm.join")
 

@@ -13,7 +13,6 @@ from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.agent.runner import AgentRunner
 from shoal.daemon.agent.volume_managers import VolumeManagers
 from shoal.daemon.auth.users import KnownUsers
-from shoal.daemon.floating.addresses import FloatingAddresses
 from shoal.daemon.images.exchange import Exchange
 from shoal.daemon.images.publisher import Publisher
 from shoal.daemon.images.reconciler import ImageReconciler
@@ -29,6 +28,7 @@ from shoal.daemon.swarm.node import SwarmNode
 from worker.agent.state import JOURNAL
 from worker.api.image.images import image_users
 from worker.engine import Engine
+from worker.floating.addresses import FloatingAddresses
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.mirrors import Mirrors

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from cluster.api.backup import RunResult
 from cluster.objects.backup import BACKUP, Backups, BackupSettings
-from shoal.daemon.backup.manifest import find_manifest
-from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restic_process import ResticError
-from shoal.daemon.backup.run import Run
-from shoal.daemon.backup.settings import open_store
+from shoal.backup.manifest import find_manifest
+from shoal.backup.restic import Repository
+from shoal.backup.restic_process import ResticError
+from shoal.backup.run import Run
+from shoal.backup.settings import open_store
 from tests.unit.backup.runs import DAY, STORE, Contents, after, confirm, problems
 
 pytestmark = [pytest.mark.host, pytest.mark.long, pytest.mark.timeout(400)]

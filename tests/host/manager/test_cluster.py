@@ -12,10 +12,10 @@ import pytest
 
 from cluster.errors import Forbidden, Unauthorized, Unavailable
 from cluster.pki.identity import Identity, create_csr, create_root_ca, issue_certificate, parse_join_token
+from cluster.pki.tls import client_context
 from cluster.seams import SECOND
 from cluster.states import Role
 from manager.certificates import load_identity
-from manager.keys.tls import client_context
 from manager.rpc.join import JoinRefused, ask_to_be_member, posting
 from shoal.daemon.auth.users import KnownUsers
 from shoal.daemon.manager.proxy import ManagerProxy

@@ -12,10 +12,10 @@ from cluster.protocol.dataplane import DataplaneChanges
 from cluster.protocol.floating import Lease
 from netplane.kernel.leased_addresses import host_addresses, release_others
 from netplane.kernel.netns import enter_namespace
-from shoal.daemon.floating.holding import Holding
 from tests.fakes.clock import ManualClock
 from tests.host.netplane.lab_cluster import PORT, Cluster, six_underlay
 from tests.support.network_lab import Lab
+from worker.floating.holding import Holding
 
 pytestmark = [
     pytest.mark.host,

@@ -15,11 +15,11 @@ from cluster.values.ports import Protocol
 from netplane.kernel.leased_addresses import host_addresses
 from netplane.kernel.netns import enter_namespace
 from netplane.model import Attachment, HostPort, SandboxSpec
-from shoal.daemon.floating.holding import Holding
 from tests.fakes.clock import ManualClock
 from tests.host.netplane.lab_cluster import APP, INGRESS, PORT, VIP, Cluster, six, six_underlay
 from tests.support.cluster import eventually
 from tests.support.network_lab import Lab
+from worker.floating.holding import Holding
 
 pytestmark = pytest.mark.host
 

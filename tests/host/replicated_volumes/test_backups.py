@@ -6,7 +6,7 @@ import pytest
 
 from cluster.errors import ShoalError
 from cluster.volumes.backup import Host, Survey, VolumeSource, VolumeTarget
-from shoal.daemon.backup.volumes import list_volumes, read_volume, write_volume
+from shoal.backup.volumes import list_volumes, read_volume, write_volume
 from tests.host.replicated_volumes.nodes import fill, tree
 from worker.replicated_volumes.copying.link import Done
 

@@ -4,7 +4,7 @@ from typing import Any, cast
 
 import pytest
 
-from shoal.daemon.backup.restore_stack import restore_stack
+from shoal.backup.restoring.stack import restore_stack
 from shoal.daemon.manager.proxy import ManagerProxy
 from tests.unit.api.manager import Api
 

@@ -10,10 +10,10 @@ from cluster.objects.backup import BackupRun, BackupStore
 from cluster.seams import SECOND
 from manager.backup.schedule import ended
 from manager.overview.backups import backup_problems
-from shoal.daemon.backup.manifest import VolumePart
-from shoal.daemon.backup.restic import Stored
-from shoal.daemon.backup.restic_process import Locked
-from shoal.daemon.backup.run import Inventory, Source
+from shoal.backup.manifest import VolumePart
+from shoal.backup.restic import Stored
+from shoal.backup.restic_process import Locked
+from shoal.backup.run import Inventory, Source
 
 MINUTE, HOUR, DAY = 60 * SECOND, 3600 * SECOND, 86400 * SECOND
 STORE = BackupStore(repository="/backups", passphrase="a long passphrase")

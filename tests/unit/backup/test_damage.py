@@ -7,9 +7,9 @@ import pytest
 from cluster.errors import Unavailable
 from cluster.objects.backup import BACKUP, CHECK, MAY_BE_DAMAGED, Backups, BackupSettings
 from manager.backup.schedule import next_time
-from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restic_process import ResticError
-from shoal.daemon.backup.run import Run
+from shoal.backup.restic import Repository
+from shoal.backup.restic_process import ResticError
+from shoal.backup.run import Run
 from tests.unit.backup.runs import HOUR, STORE, Contents, Sink, after, confirm, problems
 
 

@@ -12,11 +12,11 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from manager.store import Transaction, View
-from shoal.daemon.backup.dump_loader import DumpLoader
-from shoal.daemon.backup.dump_plan import NotLoaded, dump_steps, too_early, volumes_to_fill
-from shoal.daemon.backup.manifest import DumpPart, Manifest, Missing
-from shoal.daemon.backup.restic import Stored
-from shoal.daemon.backup.restore_run import RECORD, Run
+from shoal.backup.manifest import DumpPart, Manifest, Missing
+from shoal.backup.restic import Stored
+from shoal.backup.restoring.dump_loader import DumpLoader
+from shoal.backup.restoring.dump_plan import NotLoaded, dump_steps, too_early, volumes_to_fill
+from shoal.backup.restoring.run import RECORD, Run
 
 NOTHING = Stored("", 0, "")
 LABELS = {LOAD.label: "psql", EXCLUDE.label: "/data"}

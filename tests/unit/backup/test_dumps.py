@@ -14,8 +14,8 @@ from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from manager.rbac.node_power import only_scales_or_restarts
 from manager.rbac.task_access import check_entry
 from manager.store import Transaction, View
-from shoal.daemon.backup.dumps import command_output
-from shoal.daemon.backup.services import mounts_left_out
+from shoal.backup.dumps import command_output
+from shoal.backup.services import mounts_left_out
 from worker.api.caller import ASKS
 
 

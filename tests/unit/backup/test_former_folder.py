@@ -8,7 +8,7 @@ import pytest
 
 from cluster.errors import FailedPrecondition
 from cluster.objects.backup import Backups, BackupSettings, BackupStore
-from shoal.daemon.backup.settings import open_own
+from shoal.backup.settings import open_own
 
 
 async def test_the_refusal_names_the_command_that_takes_the_folder_over(tmp_path: Path) -> None:

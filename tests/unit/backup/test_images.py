@@ -10,11 +10,11 @@ from cluster.objects.restore import StepKind
 from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 from manager.store.transaction import Transaction
-from shoal.daemon.backup.images import inventory_of
-from shoal.daemon.backup.manifest import ImagePart, Manifest, Missing
-from shoal.daemon.backup.restic import Stored
-from shoal.daemon.backup.restore_plan import cluster_plan, stack_plan
-from shoal.daemon.backup.run import Inventory
+from shoal.backup.images import inventory_of
+from shoal.backup.manifest import ImagePart, Manifest, Missing
+from shoal.backup.restic import Stored
+from shoal.backup.restoring.plan import cluster_plan, stack_plan
+from shoal.backup.run import Inventory
 from tests.unit.backup.samples import state
 
 NEW, OLD, MOUNTED, UNUSED = (f"shoal.internal/shop/web@sha256:{digit * 64}" for digit in "1234")

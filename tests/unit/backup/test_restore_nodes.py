@@ -14,8 +14,8 @@ from cluster.objects.node import NodeDescription
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.spec import NodeSpec
 from cluster.states import Role
-from shoal.daemon.backup.restore_nodes import of_managers, settled, warnings
-from shoal.daemon.backup.restore_run import Run
+from shoal.backup.restoring.nodes import of_managers, settled, warnings
+from shoal.backup.restoring.run import Run
 
 A = RestoreStep(kind=StepKind.VOLUME, name="data", host="a", backup="b1", services=("db",))
 B = replace(A, host="b")

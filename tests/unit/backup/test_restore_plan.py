@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import VolumeSource
-from shoal.daemon.backup.manifest import Manifest, Missing, VolumePart
-from shoal.daemon.backup.restic import Stored
-from shoal.daemon.backup.restore_plan import volume_plan, with_users
+from shoal.backup.manifest import Manifest, Missing, VolumePart
+from shoal.backup.restic import Stored
+from shoal.backup.restoring.plan import volume_plan, with_users
 
 STORED = Stored("snapshot", 1, "digest")
 DATA = VolumePart(name="data", kind="local", node="host1", time=1, stored=STORED, services=("db",))

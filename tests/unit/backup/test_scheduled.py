@@ -14,14 +14,14 @@ from cluster.objects.backup import BACKUP, BackupRun, Backups, BackupSettings, R
 from cluster.validation.backup import check_store
 from manager.audit.backups import backup_changes
 from manager.backup.schedule import BROKEN_OFF, after_restore, claimed, due, ended, next_time
+from shoal.backup.catalog import Entry, Part, list_backups
+from shoal.backup.manifest import Missing, tag_of
+from shoal.backup.restic import Repository
+from shoal.backup.restic_process import NoRepository, WrongPassphrase
+from shoal.backup.retention import kept
+from shoal.backup.run import Run
+from shoal.backup.settings import open_store
 from shoal.commands.backups.backup import backup_status
-from shoal.daemon.backup.catalog import Entry, Part, list_backups
-from shoal.daemon.backup.manifest import Missing, tag_of
-from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restic_process import NoRepository, WrongPassphrase
-from shoal.daemon.backup.retention import kept
-from shoal.daemon.backup.run import Run
-from shoal.daemon.backup.settings import open_store
 from tests.unit.backup.runs import DAY, HOUR, MINUTE, STORE, Contents, Sink, confirm
 
 

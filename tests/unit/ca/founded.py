@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from cluster.objects import Cluster, Node, NodeDescription
 from cluster.objects.formats import NEWEST_FORMAT
 from cluster.pki.identity import Identity, create_csr
+from cluster.pki.tls import MANAGER_NAME, client_context, server_context
 from cluster.protocol.join import JoinRequest
 from cluster.protocol.messages import Hello
 from cluster.seams import SECOND, SystemClock
@@ -17,7 +18,6 @@ from manager.ca.authority import Authority, found_cluster, founding_objects
 from manager.ca.external import ExternalCAs, https
 from manager.dispatcher.channel import PeerIdentity
 from manager.dispatcher.registration import register
-from manager.keys.tls import MANAGER_NAME, client_context, server_context
 from manager.store import Store, Transaction
 from tests.fakes.proposer import LocalProposer
 

@@ -6,10 +6,10 @@ import pytest
 
 from cluster.defaults import SHARED_DISK
 from cluster.errors import InvalidArgument
-from shoal.daemon.disk.contents import described, described_inodes, kept_images, measure
-from shoal.daemon.disk.watch import REST, DiskWatch, scarcer
-from shoal.daemon.settings.disk_marks import Marks, checked, marks
 from tests.fakes.clock import ManualClock
+from worker.disk.contents import described, described_inodes, kept_images, measure
+from worker.disk.marks import Marks, checked, marks
+from worker.disk.watch import REST, DiskWatch, scarcer
 
 GIB = 1 << 30
 

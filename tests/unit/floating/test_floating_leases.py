@@ -24,7 +24,7 @@ from manager.floating.decide import (
 )
 from manager.floating.standing import problems, standings
 from manager.store import Transaction, View
-from shoal.daemon.floating.asking import rules_out_a_leader
+from worker.floating.asking import rules_out_a_leader
 
 IP = "192.0.2.250"
 IDLE, SERVING = Claim(), Claim(held=True, serving=True)

@@ -14,8 +14,8 @@ from cluster.seams import SECOND
 from netplane.errors import NetworkError
 from netplane.kernel.announcing import announcements, claims, probe
 from netplane.kernel.leased_addresses import HostAddress, link_for
-from shoal.daemon.floating.command import ATTEMPTS, REST, Failure, Routing, run_once
-from shoal.daemon.floating.holding import Holding
+from worker.floating.command import ATTEMPTS, REST, Failure, Routing, run_once
+from worker.floating.holding import Holding
 
 MAC = bytes.fromhex("025300000001")
 

@@ -16,8 +16,8 @@ from cluster.system.programs import REQUIREMENTS, Ability, judge, require
 from netplane.errors import NetworkError
 from netplane.relays import http_launch
 from shoal import needs
-from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restic_process import ResticError
+from shoal.backup.restic import Repository
+from shoal.backup.restic_process import ResticError
 from shoal.daemon.main import main
 from shoal.tools.doctor.checks import tools
 from shoal.tools.doctor.findings import Level

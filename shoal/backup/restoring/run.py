@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from cluster.engine_json import Json
 from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.objects.restore import Restore, RestoreStep, StepKind
-from shoal.daemon.backup.dump_plan import too_early
-from shoal.daemon.backup.restore_nodes import check_apart, destination, warnings
+from shoal.backup.restoring.dump_plan import too_early
+from shoal.backup.restoring.nodes import check_apart, destination, warnings
 from shoal.daemon.manager.proxy import ManagerProxy
 
 STOP_SECONDS = 600.0

@@ -12,12 +12,12 @@ from cluster.values.cluster_images import short
 from cluster.volumes.backup import VolumeTarget
 from cluster.volumes.replicated import DRIVER
 from manager.store import View
+from shoal.backup.images import has_image, write_image
+from shoal.backup.manifest import Manifest, VolumePart
+from shoal.backup.restic import Repository
+from shoal.backup.restoring.run import AbsentNode
+from shoal.backup.volumes import write_volume
 from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
-from shoal.daemon.backup.images import has_image, write_image
-from shoal.daemon.backup.manifest import Manifest, VolumePart
-from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restore_run import AbsentNode
-from shoal.daemon.backup.volumes import write_volume
 from shoal.daemon.swarm.parts import SwarmParts
 
 

@@ -11,13 +11,13 @@ from cluster.engine_json import Json
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.extensions.backup import LOAD
 from cluster.objects.restore import RestoreStep, StepKind
+from shoal.backup.dumps import write_dump
+from shoal.backup.manifest import Manifest
+from shoal.backup.restic import Repository, Stored
+from shoal.backup.restoring.dump_plan import NotLoaded, volumes_to_fill
+from shoal.backup.restoring.run import PAUSE_SECONDS, read_restore
+from shoal.backup.volumes import held_volumes
 from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
-from shoal.daemon.backup.dump_plan import NotLoaded, volumes_to_fill
-from shoal.daemon.backup.dumps import write_dump
-from shoal.daemon.backup.manifest import Manifest
-from shoal.daemon.backup.restic import Repository, Stored
-from shoal.daemon.backup.restore_run import PAUSE_SECONDS, read_restore
-from shoal.daemon.backup.volumes import held_volumes
 from shoal.daemon.swarm.parts import SwarmParts
 
 START_SECONDS = 300.0

@@ -16,8 +16,8 @@ from manager.backup.holds import homes
 from manager.replicated_volumes.users import services_naming
 from manager.store import View
 from manager.store.tables import stack_of
-from shoal.daemon.backup.dump_plan import dump_steps
-from shoal.daemon.backup.manifest import Manifest, VolumePart
+from shoal.backup.manifest import Manifest, VolumePart
+from shoal.backup.restoring.dump_plan import dump_steps
 
 CLUSTER = "the cluster"
 """This is the subject of a restore of everything."""

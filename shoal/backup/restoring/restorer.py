@@ -21,16 +21,16 @@ from cluster.volumes.replicated import DRIVER, Locate, Located
 from manager.backup.file import read_backup
 from manager.backup.new_machines import on_new_machines
 from manager.store import View
-from shoal.daemon.backup import restore_plan
-from shoal.daemon.backup.dump_loader import DumpLoader
-from shoal.daemon.backup.manifest import Manifest, find_manifest, manifest_snapshots, read_manifest, tag_of
-from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restore_nodes import check_apart, check_up, check_used, of_managers, settled
-from shoal.daemon.backup.restore_parts import restore_image, restore_volume, volume_of
-from shoal.daemon.backup.restore_run import AbsentNode, Run, read_restore, ready_nodes, write_restore
-from shoal.daemon.backup.restore_stack import restore_stack
-from shoal.daemon.backup.settings import open_own, open_store, read_record
-from shoal.daemon.backup.volumes import list_volumes
+from shoal.backup.manifest import Manifest, find_manifest, manifest_snapshots, read_manifest, tag_of
+from shoal.backup.restic import Repository
+from shoal.backup.restoring import plan as restore_plan
+from shoal.backup.restoring.dump_loader import DumpLoader
+from shoal.backup.restoring.nodes import check_apart, check_up, check_used, of_managers, settled
+from shoal.backup.restoring.parts import restore_image, restore_volume, volume_of
+from shoal.backup.restoring.run import AbsentNode, Run, read_restore, ready_nodes, write_restore
+from shoal.backup.restoring.stack import restore_stack
+from shoal.backup.settings import open_own, open_store, read_record
+from shoal.backup.volumes import list_volumes
 from shoal.daemon.swarm.parts import SwarmParts
 from shoal.daemon.swarm.recovery import IN_A_CLUSTER
 from shoal.daemon.swarm.restore import RestoreRequest

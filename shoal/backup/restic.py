@@ -15,7 +15,7 @@ import msgspec
 
 from cluster.objects.backup import BackupStore
 from cluster.validation.backup import check_store
-from shoal.daemon.backup.restic_process import PIECE, Damaged, Restic, ResticError, restic
+from shoal.backup.restic_process import PIECE, Damaged, Restic, ResticError, restic
 
 OPEN_SECONDS = 45.0
 """The store has this long to show that it is there."""

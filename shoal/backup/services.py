@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from cluster.engine_json import Json
 from cluster.extensions.backup import DUMP
-from shoal.daemon.backup.manifest import Missing
+from shoal.backup.manifest import Missing
 
 
 def dump_command(service: Json) -> tuple[str, ...]:

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator
 import msgspec
 
 from cluster.errors import NotFound
-from shoal.daemon.backup.restic import Repository, Snapshot, Stored
-from shoal.daemon.backup.restic_process import ResticError
+from shoal.backup.restic import Repository, Snapshot, Stored
+from shoal.backup.restic_process import ResticError
 
 VERSION = 1
 TAG = "shoal"

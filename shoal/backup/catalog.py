@@ -7,8 +7,8 @@ from pathlib import Path
 import msgspec
 
 from cluster.values.cluster_images import short
-from shoal.daemon.backup.manifest import MANIFEST_TAG, Manifest, Missing, read_manifest
-from shoal.daemon.backup.restic import Repository, Snapshot
+from shoal.backup.manifest import MANIFEST_TAG, Manifest, Missing, read_manifest
+from shoal.backup.restic import Repository, Snapshot
 
 
 class Part(msgspec.Struct, frozen=True):

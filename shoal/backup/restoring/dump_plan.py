@@ -10,7 +10,7 @@ from cluster.objects.restore import RestoreStep, StepKind
 from cluster.volumes.replicated import DRIVER
 from manager.store import View
 from manager.store.tables import stack_of
-from shoal.daemon.backup.manifest import DumpPart, Manifest
+from shoal.backup.manifest import DumpPart, Manifest
 
 _OF_DUMPS = (StepKind.EMPTY, StepKind.DUMP)
 

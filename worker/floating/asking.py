@@ -9,9 +9,9 @@ import msgspec
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
+from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.floating import LIFETIME, RENEWAL, Answer, Report
 from cluster.seams import SECOND, Clock
-from manager.keys.tls import MANAGER_NAME, client_context
 from shoal.daemon.membership import Membership, MembershipStore
 
 RETRY = SECOND // 10

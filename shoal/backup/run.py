@@ -15,8 +15,8 @@ from cluster.api.backup import RunResult
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects.backup import BACKUP, MAY_BE_DAMAGED, BackupSettings, VolumeBackup
 from cluster.validation.backup import schedule_of
-from shoal.daemon.backup.catalog import list_backups
-from shoal.daemon.backup.manifest import (
+from shoal.backup.catalog import list_backups
+from shoal.backup.manifest import (
     STATE_FILE,
     TAG,
     DumpPart,
@@ -28,10 +28,10 @@ from shoal.daemon.backup.manifest import (
     tags,
     write_manifest,
 )
-from shoal.daemon.backup.restic import Snapshot, Stored
-from shoal.daemon.backup.restic_process import Damaged, Locked, ResticError
-from shoal.daemon.backup.retention import expired, kept
-from shoal.daemon.backup.settings import Opened
+from shoal.backup.restic import Snapshot, Stored
+from shoal.backup.restic_process import Damaged, Locked, ResticError
+from shoal.backup.retention import expired, kept
+from shoal.backup.settings import Opened
 
 SILENCE_SECONDS = 3600.0
 """A part fails if its node or its dump command sends nothing for this long."""

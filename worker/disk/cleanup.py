@@ -15,12 +15,12 @@ from cluster.seams import SECOND, Clock
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import Reference
 from shoal.daemon.agent.runner import AgentRunner
-from shoal.daemon.disk.contents import described, described_inodes, kept_images, measure
-from shoal.daemon.disk.watch import inodes_of, scarcer, space_of
 from shoal.daemon.manager.client import Managers
 from worker.agent.execution.task_images import credential
 from worker.api.image.images import image_users
 from worker.build.builder import Builder
+from worker.disk.contents import described, described_inodes, kept_images, measure
+from worker.disk.watch import inodes_of, scarcer, space_of
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.model import Image
 from worker.model.task_ids import task_id_of

@@ -9,8 +9,8 @@ from typing import Protocol
 
 from cluster.errors import ShoalError
 from cluster.seams import SECOND, Clock
-from shoal.daemon import malloc
-from shoal.daemon.settings.disk_marks import Marks
+from cluster.system import malloc
+from worker.disk.marks import Marks
 
 log = logging.getLogger("shoal.daemon.disk")
 

@@ -11,7 +11,7 @@ from netplane.kernel import announcing, leased_addresses
 from netplane.kernel.leased_addresses import HostAddress
 from netplane.kernel.netlink import conntrack
 from netplane.kernel.netlink.wire import NETFILTER, NetlinkSocket
-from shoal.daemon.floating.command import REST, Routing
+from worker.floating.command import REST, Routing
 
 log = logging.getLogger("shoal.floating")
 

@@ -20,7 +20,7 @@ async def watch_backups(swarm: "SwarmParts", clock: Clock) -> None:
         await swarm.proxy.wait_attached()
         try:
             if await swarm.proxy.call("GET", "/internal/backup/due"):
-                from shoal.daemon.backup.runner import run_due
+                from shoal.backup.runner import run_due
 
                 await run_due(swarm, clock)
         except ShoalError as error:

@@ -10,8 +10,8 @@ from cluster.api.backup import SetupRequest
 from cluster.errors import FailedPrecondition, InvalidArgument, NotFound
 from cluster.objects.backup import NOT_SET_UP, Backups, BackupSettings, BackupStore
 from cluster.validation.backup import check_settings
-from shoal.daemon.backup.restic import Repository
-from shoal.daemon.backup.restic_process import NoRepository, ResticError
+from shoal.backup.restic import Repository
+from shoal.backup.restic_process import NoRepository, ResticError
 from shoal.daemon.manager.proxy import ManagerProxy
 
 CACHE = "backup-cache"

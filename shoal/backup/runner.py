@@ -13,10 +13,10 @@ from cluster.cancellation import cancel_and_wait
 from cluster.errors import Conflict, ShoalError
 from cluster.objects.backup import BACKUP, BackupRun, Backups
 from cluster.seams import SECOND, Clock
-from shoal.daemon.backup.contents import ClusterContents
-from shoal.daemon.backup.restic import STALE_LOCK_SECONDS
-from shoal.daemon.backup.run import Run
-from shoal.daemon.backup.settings import open_store, read_record
+from shoal.backup.contents import ClusterContents
+from shoal.backup.restic import STALE_LOCK_SECONDS
+from shoal.backup.run import Run
+from shoal.backup.settings import open_store, read_record
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.swarm.parts import SwarmParts
 

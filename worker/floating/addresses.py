@@ -12,9 +12,9 @@ from cluster.seams import SECOND, Clock
 from cluster.validation.floating_address import MAX_FLOATING_ADDRESSES
 from netplane.errors import NetworkError
 from netplane.kernel.leased_addresses import host_addresses, release_others
-from shoal.daemon.floating.asking import RETRY, Asking, Outcome
-from shoal.daemon.floating.holding import Holding
 from shoal.daemon.membership import Membership, MembershipStore
+from worker.floating.asking import RETRY, Asking, Outcome
+from worker.floating.holding import Holding
 
 log = logging.getLogger("shoal.floating")
 

@@ -5,9 +5,9 @@ from datetime import datetime, tzinfo
 
 from cluster.objects.backup import Retention
 from cluster.seams import SECOND
-from shoal.daemon.backup.catalog import Entry
-from shoal.daemon.backup.manifest import MANIFEST_TAG, tag_of
-from shoal.daemon.backup.restic import Snapshot
+from shoal.backup.catalog import Entry
+from shoal.backup.manifest import MANIFEST_TAG, tag_of
+from shoal.backup.restic import Snapshot
 
 
 def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:

@@ -4,13 +4,13 @@ from collections.abc import AsyncIterator
 from functools import partial
 
 from cluster.rbac import STACK
-from shoal.daemon.backup.dumps import read_dump
-from shoal.daemon.backup.images import list_images
-from shoal.daemon.backup.manifest import DumpPart, ImagePart, Missing, VolumePart
-from shoal.daemon.backup.restic import Stored
-from shoal.daemon.backup.run import Inventory, Source
-from shoal.daemon.backup.services import dump_command, mounts_left_out
-from shoal.daemon.backup.volumes import VolumeSource, list_volumes, read_volume
+from shoal.backup.dumps import read_dump
+from shoal.backup.images import list_images
+from shoal.backup.manifest import DumpPart, ImagePart, Missing, VolumePart
+from shoal.backup.restic import Stored
+from shoal.backup.run import Inventory, Source
+from shoal.backup.services import dump_command, mounts_left_out
+from shoal.backup.volumes import VolumeSource, list_volumes, read_volume
 from shoal.daemon.swarm.parts import SwarmParts
 
 

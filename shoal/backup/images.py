@@ -8,9 +8,9 @@ from cluster.engine_json import Json
 from cluster.errors import ShoalError
 from cluster.objects import ClusterImage
 from cluster.values.cluster_images import is_cluster_image, pinned, reference_of, short
-from shoal.daemon.backup.manifest import ImagePart, Missing
-from shoal.daemon.backup.restic import Stored
-from shoal.daemon.backup.run import Inventory, Source
+from shoal.backup.manifest import ImagePart, Missing
+from shoal.backup.restic import Stored
+from shoal.backup.run import Inventory, Source
 from shoal.daemon.swarm.parts import SwarmParts
 from worker.api.caller import ASKS
 

@@ -1,0 +1,1 @@
+"""Brings a volume, a stack or the cluster back from a backup."""
