@@ -1,8 +1,14 @@
-"""These are the bodies of the routes under /shoal/backup/restore. They refuse blank values."""
+"""Bodies of the routes that restore. Those under /shoal/backup/restore refuse blank values."""
 
 import msgspec
 
 from cluster.api.backup import StoreRequest
+from cluster.spec.naming import engine_name
+
+IN_A_CLUSTER = (
+    "this node is part of a cluster, and a restored one would take its place: restore on a fresh node, or add"
+    " --force to leave the cluster that this node is in"
+)
 
 
 class ResumeRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
@@ -48,3 +54,15 @@ class ClusterRequest(StackRequest, frozen=True):
     advertise_addr: str | None = None
     data_path_addr: str | None = None
     state_only: bool = False
+
+
+class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True, rename=engine_name):
+    """These are the options of a restore. The addresses are those of POST /swarm/init."""
+
+    listen_addr: str = ""
+    advertise_addr: str = ""
+    data_path_addr: str = ""
+    passphrase: str = ""
+    """This is the backup's passphrase, or the unlock key."""
+    force: bool = False
+    """With this, the node leaves the cluster that it is in."""

@@ -115,3 +115,8 @@ def nano_cpus(text: str) -> int:
     if nanos.denominator != 1:
         raise InvalidArgument(f"{text!r} is no number of CPUs: it is too precise, nine decimals count")
     return int(nanos)
+
+
+def amount(count: int) -> str:
+    """Format a number of bytes: `512 MiB`, `1.5 GiB`."""
+    return f"{count / (1 << 30):.1f} GiB" if count >= 1 << 30 else f"{count / (1 << 20):.0f} MiB"

@@ -19,11 +19,6 @@ def span(nanoseconds: int) -> str:
     return f"{seconds / 86400:.0f} days"
 
 
-def amount(count: int) -> str:
-    """Format a number of bytes: `512 MiB`, `1.5 GiB`."""
-    return f"{count / (1 << 30):.1f} GiB" if count >= 1 << 30 else f"{count / (1 << 20):.0f} MiB"
-
-
 def many(count: int, what: str) -> str:
     """Format a count with its noun: `1 time`, `2 times`."""
     return f"{count} {what}" + ("" if count == 1 else "s")

@@ -9,9 +9,10 @@ from cluster.objects import Node, Task
 from cluster.protocol.reachability import Losses, keyed_sentences
 from cluster.protocol.usage import NodeUsage
 from cluster.states import NodeState, Role
+from cluster.values.quantities import amount
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
-from manager.explain.words import amount, host, place, sentence, span
+from manager.explain.words import host, place, sentence, span
 from manager.overview.problem import Problem
 from manager.store import View
 

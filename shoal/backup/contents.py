@@ -7,17 +7,17 @@ from cluster.rbac import STACK
 from shoal.backup.dumps import read_dump
 from shoal.backup.images import list_images
 from shoal.backup.manifest import DumpPart, ImagePart, Missing, VolumePart
+from shoal.backup.node import ThisNode
 from shoal.backup.restic import Stored
 from shoal.backup.run import Inventory, Source
 from shoal.backup.services import dump_command, mounts_left_out
 from shoal.backup.volumes import VolumeSource, list_volumes, read_volume
-from shoal.daemon.swarm.parts import SwarmParts
 
 
 class ClusterContents:
     """These are the contents of the cluster that this node manages."""
 
-    def __init__(self, swarm: SwarmParts) -> None:
+    def __init__(self, swarm: ThisNode) -> None:
         self._swarm = swarm
 
     def state(self, passphrase: str) -> AsyncIterator[bytes]:

@@ -9,15 +9,12 @@ from cluster.errors import Unavailable
 from cluster.protocol.frames import MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kind
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.values.task_output import command_exit
-from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.manager.tunnel import opened_tunnel
+from shoal.backup.node import Manager
 
 _ERROR_BYTES = 200
 
 
-async def write_dump(
-    proxy: ManagerProxy, task: str, command: tuple[str, ...], dump: AsyncIterator[bytes]
-) -> None:
+async def write_dump(proxy: Manager, task: str, command: tuple[str, ...], dump: AsyncIterator[bytes]) -> None:
     """Give a command a dump as its input. Raises ShoalError unless it takes it and exits with 0."""
     async with aclosing(read_dump(proxy, task, command, dump)) as output:
         async for _ in output:
@@ -25,11 +22,11 @@ async def write_dump(
 
 
 async def read_dump(
-    proxy: ManagerProxy, target: str, command: tuple[str, ...], stdin: AsyncIterator[bytes] | None = None
+    proxy: Manager, target: str, command: tuple[str, ...], stdin: AsyncIterator[bytes] | None = None
 ) -> AsyncGenerator[bytes, None]:
     """Yield a command's output. Raises ShoalError unless all of it has come and the exit code is 0."""
     request = TunnelRequest("exec", target, wait=True, command=command, dump=True)
-    async with opened_tunnel(proxy, request) as (link, _):
+    async with proxy.tunnel(request) as (link, _):
 
         async def send(data: bytes) -> None:
             with suppress(ConnectionError):  # the rest of the output may have arrived already

@@ -9,10 +9,9 @@ from cluster.errors import ShoalError
 from cluster.objects import ClusterImage
 from cluster.values.cluster_images import is_cluster_image, pinned, reference_of, short
 from shoal.backup.manifest import ImagePart, Missing
+from shoal.backup.node import ThisNode
 from shoal.backup.restic import Stored
 from shoal.backup.run import Inventory, Source
-from shoal.daemon.swarm.parts import SwarmParts
-from worker.api.caller import ASKS
 
 _LOST = "it is on no node that is up: bring its node back, or run `shoal deploy`, which builds it anew"
 _LOST_PREVIOUS = "it is on no node that is up, and only a rollback needs it"
@@ -22,7 +21,7 @@ _UNPINNED = (
 )
 
 
-async def list_images(node: SwarmParts) -> Inventory:
+async def list_images(node: ThisNode) -> Inventory:
     """Return the cluster images that services or their previous specs name. Raises ShoalError."""
     services = await node.proxy.call("GET", "/services")
     images = await node.proxy.call("GET", "/shoal/images")
@@ -68,30 +67,29 @@ def _names(spec: Json) -> Iterator[str]:
     return filter(None, (container.get("Image"), *mounted))
 
 
-async def read_image(node: SwarmParts, reference: str) -> AsyncGenerator[bytes, None]:
+async def read_image(node: ThisNode, reference: str) -> AsyncGenerator[bytes, None]:
     """Yield an image's archive, whose bytes are always the same, so that restic stores them once.
 
     This node first fetches an image that it lacks. Raises ShoalError, OSError.
     """
     store = node.engine.images
     if reference not in store.copies.references():
-        await node.exchange.fetch(reference)
-        node.images.wake.set()
+        await node.fetch_image(reference)
     async with contextlib.aclosing(store.save([reference])) as pieces:
         async for piece in pieces:
             yield piece
 
 
-async def has_image(node: SwarmParts, reference: str) -> bool:
+async def has_image(node: ThisNode, reference: str) -> bool:
     """Return whether a node that is up has a cluster image. Raises ShoalError."""
     images = await node.proxy.call("GET", "/shoal/images")
     return any(image["Reference"] == reference and image["Copies"] for image in images)
 
 
-async def write_image(node: SwarmParts, record: ClusterImage, chunks: AsyncIterator[bytes]) -> None:
+async def write_image(node: ThisNode, record: ClusterImage, chunks: AsyncIterator[bytes]) -> None:
     """Make an archive the cluster image that `record` describes. Raises ShoalError, OSError."""
     store, stack, service = node.engine.images, record.stack, record.service
     loaded = await store.load(chunks, private_to=(stack,))
     if [reference_of(stack, service, store.copies.manifest(each).digest) for each in loaded] != [record.id]:
         raise ShoalError("its archive holds another image")
-    await node.publisher.publish(ASKS.get(), stack, service, loaded[0].id, inputs=record.inputs)
+    await node.publish_image(record, loaded[0].id)

@@ -14,11 +14,10 @@ from cluster.errors import Conflict, ShoalError
 from cluster.objects.backup import BACKUP, BackupRun, Backups
 from cluster.seams import SECOND, Clock
 from shoal.backup.contents import ClusterContents
+from shoal.backup.node import Manager, ThisNode
 from shoal.backup.restic import STALE_LOCK_SECONDS
 from shoal.backup.run import Run
 from shoal.backup.settings import open_store, read_record
-from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.swarm.parts import SwarmParts
 
 log = logging.getLogger("shoal.daemon.backup")
 
@@ -28,7 +27,7 @@ _ATTEMPTS = 30
 T = TypeVar("T")
 
 
-async def run_due(swarm: SwarmParts, clock: Clock) -> None:
+async def run_due(swarm: ThisNode, clock: Clock) -> None:
     """Run what the leader gives this manager, if anything. Raises ShoalError if no manager answers."""
     if (membership := swarm.membership()) is None:
         return
@@ -56,7 +55,7 @@ async def run_due(swarm: SwarmParts, clock: Clock) -> None:
     await _patiently(partial(proxy.call, "POST", path, msgspec.to_builtins(result)), clock)
 
 
-async def _result(swarm: SwarmParts, cluster_id: str, claimed: BackupRun, clock: Clock) -> RunResult:
+async def _result(swarm: ThisNode, cluster_id: str, claimed: BackupRun, clock: Clock) -> RunResult:
     async def own_record() -> Backups:
         record = await _patiently(partial(read_record, swarm.proxy), clock)
         if record is None or not _runs(record, claimed.id):
@@ -89,7 +88,7 @@ def _runs(record: Backups | None, id: str) -> bool:
     return record is not None and record.running is not None and record.running.id == id
 
 
-async def _until_lost(proxy: ManagerProxy, id: str, clock: Clock) -> None:
+async def _until_lost(proxy: Manager, id: str, clock: Clock) -> None:
     """Return when the cluster has given the run up, or this node has had no manager for a while."""
     detached = 0
     while detached < _ATTEMPTS:

@@ -10,9 +10,9 @@ from cluster.api.backup import SetupRequest
 from cluster.errors import FailedPrecondition, InvalidArgument, NotFound
 from cluster.objects.backup import NOT_SET_UP, Backups, BackupSettings, BackupStore
 from cluster.validation.backup import check_settings
+from shoal.backup.node import Manager
 from shoal.backup.restic import Repository
 from shoal.backup.restic_process import NoRepository, ResticError
-from shoal.daemon.manager.proxy import ManagerProxy
 
 CACHE = "backup-cache"
 """This folder of the data root has restic's cache and the catalog's. It may be deleted at any time."""
@@ -26,7 +26,7 @@ class Opened(NamedTuple):
     catalog: Path
 
 
-async def read_record(proxy: ManagerProxy) -> Backups | None:
+async def read_record(proxy: Manager) -> Backups | None:
     """Return the cluster's confirmed record of backups, with its secrets. Raises ShoalError."""
     record = await proxy.call("GET", "/internal/backup")
     return None if record is None else msgspec.convert(record, Backups)
@@ -41,7 +41,7 @@ async def open_store(store: BackupStore, data_root: Path, expected_id: str = "")
     return Opened(repository, id, data_root / CACHE / id)
 
 
-async def open_own(proxy: ManagerProxy, node_id: str, data_root: Path) -> Opened:
+async def open_own(proxy: Manager, node_id: str, data_root: Path) -> Opened:
     """Open the cluster's repository on this manager. Raises ShoalError."""
     if (record := await read_record(proxy)) is None:
         raise NotFound(NOT_SET_UP)
@@ -49,7 +49,7 @@ async def open_own(proxy: ManagerProxy, node_id: str, data_root: Path) -> Opened
     return await open_store(record.settings.store, data_root, record.settings.repository_id)
 
 
-async def set_up(proxy: ManagerProxy, node_id: str, data_root: Path, wanted: SetupRequest) -> bool:
+async def set_up(proxy: Manager, node_id: str, data_root: Path, wanted: SetupRequest) -> bool:
     """Change the settings, and return whether a repository was created.
 
     One is created only at a new place: where the cluster's own is missing, a disk may not be mounted.
@@ -95,7 +95,7 @@ def changed(old: BackupSettings, wanted: SetupRequest, node_id: str) -> BackupSe
     return replace(old, keep=keep, **{name: text.strip() for name, text in times.items() if text is not None})
 
 
-async def _check_here(proxy: ManagerProxy, settings: BackupSettings, node_id: str) -> None:
+async def _check_here(proxy: Manager, settings: BackupSettings, node_id: str) -> None:
     if settings.node_id not in ("", node_id):
         node = (await proxy.call("GET", "/shoal/backup"))["Node"]
         raise FailedPrecondition(

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, NotFound, ShoalError, Unavailable
 from cluster.volumes.backup import Held, Host, Survey, VolumeSource, VolumeTarget
 from cluster.volumes.replicated import DRIVER, Locate, Located, Named
-from shoal.daemon.swarm.parts import SwarmParts
+from shoal.backup.node import ThisNode
 from worker.api.caller import ASKS
 from worker.replicated_volumes.copying.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.copying.pipes import PIECE
@@ -20,7 +20,7 @@ _NODES_AT_ONCE = 8
 _HELLO_SECONDS = 30.0
 
 
-async def list_volumes(node: SwarmParts) -> list[VolumeSource]:
+async def list_volumes(node: ThisNode) -> list[VolumeSource]:
     """Return each named volume that a service uses or has used, and each replicated one.
 
     Raises ShoalError.
@@ -52,7 +52,7 @@ async def list_volumes(node: SwarmParts) -> list[VolumeSource]:
     return sorted([*local, *others], key=lambda each: (each.name, each.hostname))
 
 
-async def held_volumes(node: SwarmParts) -> dict[str, Held]:
+async def held_volumes(node: ThisNode) -> dict[str, Held]:
     """Return all named local volumes of the nodes that answer, by node id. Raises ShoalError."""
     held = {}
     for host in (await _survey(node)).hosts:
@@ -65,7 +65,7 @@ async def held_volumes(node: SwarmParts) -> dict[str, Held]:
     return held
 
 
-async def read_volume(node: SwarmParts, source: VolumeSource) -> AsyncGenerator[bytes, None]:
+async def read_volume(node: ThisNode, source: VolumeSource) -> AsyncGenerator[bytes, None]:
     """Yield a tar of a volume as it is at one moment. Raises ShoalError unless the tar is whole."""
     if why := source.problem or source.left_out:
         raise Unavailable(why)
@@ -79,7 +79,7 @@ async def read_volume(node: SwarmParts, source: VolumeSource) -> AsyncGenerator[
         await link.ended()
 
 
-async def write_volume(node: SwarmParts, target: VolumeTarget, chunks: AsyncIterator[bytes]) -> Done:
+async def write_volume(node: ThisNode, target: VolumeTarget, chunks: AsyncIterator[bytes]) -> Done:
     """Make a tar a volume's data; if `chunks` raises, nothing is replaced. Raises ShoalError.
 
     `set_aside` says where the earlier data is: the id of a replicated volume's set-aside data, the name of
@@ -108,7 +108,7 @@ async def write_volume(node: SwarmParts, target: VolumeTarget, chunks: AsyncIter
     return done
 
 
-async def _survey(node: SwarmParts) -> Survey:
+async def _survey(node: ThisNode) -> Survey:
     return await node.volumes.managers.ask("/survey", Named(""), Survey)
 
 
@@ -124,7 +124,7 @@ def _named(survey: Survey, target: VolumeTarget) -> Located:
 
 
 @asynccontextmanager
-async def _ordered(node: SwarmParts, there: Located, name: str, order: Order) -> AsyncIterator[Link]:
+async def _ordered(node: ThisNode, there: Located, name: str, order: Order) -> AsyncIterator[Link]:
     async with node.volumes.managers.copy(name, there.node_id, still=False, address=there.address) as stream:
         frames, hello = aiter(stream), b""
         with suppress(TimeoutError):

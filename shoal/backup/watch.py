@@ -7,14 +7,14 @@ from cluster.errors import ShoalError
 from cluster.seams import SECOND, Clock
 
 if TYPE_CHECKING:
-    from shoal.daemon.swarm.parts import SwarmParts
+    from shoal.backup.node import ThisNode
 
 log = logging.getLogger("shoal.daemon.backup")
 
 INTERVAL = 2 * SECOND
 
 
-async def watch_backups(swarm: "SwarmParts", clock: Clock) -> None:
+async def watch_backups(swarm: "ThisNode", clock: Clock) -> None:
     """Run what is due on this manager, until cancelled."""
     while True:
         await swarm.proxy.wait_attached()

@@ -1,11 +1,13 @@
 """Adapters for shoald's part in a cluster."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 from aiohttp import web
 
+from cluster.protocol.tunnels import TunnelRequest
 from cluster.seams import Clock, Random
 from shoal.daemon.agent.layer_sharing import Sharing
 from shoal.daemon.agent.node_port import NodePort
@@ -90,3 +92,10 @@ def load(flags: dict[str, Any], config_file: Path | None) -> DaemonConfig:
             str(each).lower() if isinstance(each, bool) else str(each) for each in values
         ]
     return loading.load(texts, config_file)
+
+
+@asynccontextmanager
+async def opened_tunnel(proxy: ManagerProxy, wanted: TunnelRequest) -> AsyncGenerator[Any]:
+    """Open a tunnel, as `ManagerProxy.tunnel` does."""
+    async with proxy.tunnel(wanted) as opened:
+        yield opened

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from shoal.client.engine.requests import Json
-from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
 from tests.support.cluster import Cluster, eventually, playground
+from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
 pytestmark = pytest.mark.playground
 

@@ -6,16 +6,15 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from threading import Event
+from typing import Protocol
 
 from cluster.cancellation import whole
 from cluster.errors import Conflict, NotFound, ShoalError
-from cluster.objects import Task
+from cluster.objects import Task, TaskStatus
 from cluster.protocol.images import Unused
 from cluster.seams import SECOND, Clock
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import Reference
-from shoal.daemon.agent.runner import AgentRunner
-from shoal.daemon.manager.client import Managers
 from worker.agent.execution.task_images import credential
 from worker.api.image.images import image_users
 from worker.build.builder import Builder
@@ -39,6 +38,27 @@ Removable = tuple[int, Callable[[], Awaitable[None]]]
 """This pairs the time (ns) of a thing's arrival or last use with its removal."""
 
 
+class Agents(Protocol):
+    """The node's agent knows the tasks, and removes their containers."""
+
+    @property
+    def tasks(self) -> Sequence[tuple[Task, TaskStatus]]:
+        """Return this node's tasks."""
+
+    def task(self, id: str) -> Task | None:
+        """Return the task with this id, if it is assigned to this node."""
+
+    async def remove_container(self, task: Task) -> None:
+        """Remove an ended task's container."""
+
+
+class Managers(Protocol):
+    """The managers know which images the cluster still needs."""
+
+    async def ask(self, part: str, path: str, request: Unused, kind: type[Unused]) -> Unused:
+        """Return a manager's answer. Raises ShoalError."""
+
+
 def sources(image: Image) -> list[Reference]:
     """Return the digests by which an image may be got again. There are none if it was never in a registry or
     the cluster, or has a tag of another repository, which a pull would not bring back."""
@@ -50,7 +70,7 @@ def sources(image: Image) -> list[Reference]:
 class Cleanup:
     """The cleanup implements `watch.Cleaner`. It never removes a volume or a standalone container."""
 
-    def __init__(self, builder: Builder, agents: AgentRunner, managers: Managers, clock: Clock) -> None:
+    def __init__(self, builder: Builder, agents: Agents, managers: Managers, clock: Clock) -> None:
         self._builder, self._engine = builder, builder.engine
         self._agents, self._managers, self._clock = agents, managers, clock
         self._unconfirmed: dict[str, int] = {}

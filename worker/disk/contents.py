@@ -7,7 +7,7 @@ from pathlib import Path
 from stat import S_ISDIR
 from threading import Event
 
-from manager.explain.words import amount
+from cluster.values.quantities import amount
 
 _FOLDERS = {
     "images": "images and build steps",

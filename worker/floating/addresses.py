@@ -8,12 +8,12 @@ from contextlib import suppress
 from functools import partial
 
 from cluster.protocol.floating import LEASE, LIFETIME, RENEWAL, Answer, Report
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND, Clock
 from cluster.validation.floating_address import MAX_FLOATING_ADDRESSES
 from netplane.errors import NetworkError
 from netplane.kernel.leased_addresses import host_addresses, release_others
-from shoal.daemon.membership import Membership, MembershipStore
-from worker.floating.asking import RETRY, Asking, Outcome
+from worker.floating.asking import RETRY, Asking, IdentityStore, Outcome
 from worker.floating.holding import Holding
 
 log = logging.getLogger("shoal.floating")
@@ -29,7 +29,7 @@ class FloatingAddresses:
 
     def __init__(
         self,
-        store: MembershipStore,
+        store: IdentityStore,
         membership: Callable[[], Membership | None],
         clock: Clock,
         hostname: Callable[[], str],

@@ -2,20 +2,28 @@
 
 import asyncio
 import errno
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import aiohttp
 import msgspec
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
+from cluster.pki.identity import Identity
 from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.floating import LIFETIME, RENEWAL, Answer, Report
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND, Clock
-from shoal.daemon.membership import Membership, MembershipStore
 
 RETRY = SECOND // 10
 _TIMEOUT = aiohttp.ClientTimeout(total=(LIFETIME - RENEWAL) / SECOND, sock_connect=1)
+
+
+class IdentityStore(Protocol):
+    """The store has the node's certificate, which is renewed now and then."""
+
+    def identity(self) -> Identity:
+        """Return the present certificate, key and root CA. Raises OSError, ShoalError."""
 
 
 class Outcome(NamedTuple):
@@ -34,7 +42,7 @@ def rules_out_a_leader(leaderless: int, managers: int) -> bool:
 class Asking:
     """This client keeps its connections to the managers."""
 
-    def __init__(self, store: MembershipStore, clock: Clock) -> None:
+    def __init__(self, store: IdentityStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
         self._http: aiohttp.ClientSession | None = None

@@ -12,6 +12,9 @@ from worker.volumes.store import Volume
 MAX_REPORTED = 256
 """A node's description names at most so many volumes: the newest."""
 
+VOLUMES_INTERVAL_SECONDS = 2.0
+"""A node looks this often whether its volumes have changed."""
+
 
 def with_content(volumes: Iterable[Volume], known: Mapping[str, int]) -> dict[str, int]:
     """Return name → creation time (ns) of the named volumes in folders of this node that hold anything.

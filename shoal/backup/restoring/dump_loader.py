@@ -13,12 +13,12 @@ from cluster.extensions.backup import LOAD
 from cluster.objects.restore import RestoreStep, StepKind
 from shoal.backup.dumps import write_dump
 from shoal.backup.manifest import Manifest
+from shoal.backup.node import ThisNode
 from shoal.backup.restic import Repository, Stored
 from shoal.backup.restoring.dump_plan import NotLoaded, volumes_to_fill
 from shoal.backup.restoring.run import PAUSE_SECONDS, read_restore
 from shoal.backup.volumes import held_volumes
-from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
-from shoal.daemon.swarm.parts import SwarmParts
+from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
 START_SECONDS = 300.0
 """A service has this long to run its task."""
@@ -40,7 +40,7 @@ class DumpLoader:
     """
 
     def __init__(
-        self, swarm: SwarmParts, has_data: Callable[[str], Awaitable[bool]], say: Callable[[str], None]
+        self, swarm: ThisNode, has_data: Callable[[str], Awaitable[bool]], say: Callable[[str], None]
     ) -> None:
         self._swarm, self._proxy, self._has_data, self._say = swarm, swarm.proxy, has_data, say
         self._found: dict[str, _Empty | NotLoaded] = {}

@@ -14,11 +14,11 @@ from cluster.volumes.replicated import DRIVER
 from manager.store import View
 from shoal.backup.images import has_image, write_image
 from shoal.backup.manifest import Manifest, VolumePart
+from shoal.backup.node import ThisNode
 from shoal.backup.restic import Repository
 from shoal.backup.restoring.run import AbsentNode
 from shoal.backup.volumes import write_volume
-from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
-from shoal.daemon.swarm.parts import SwarmParts
+from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
 
 def volume_of(step: RestoreStep, manifest: Manifest) -> VolumePart:
@@ -27,7 +27,7 @@ def volume_of(step: RestoreStep, manifest: Manifest) -> VolumePart:
 
 
 async def restore_image(
-    swarm: SwarmParts,
+    swarm: ThisNode,
     repository: Repository,
     reference: str,
     manifest: Manifest,
@@ -46,7 +46,7 @@ async def restore_image(
 
 
 async def restore_volume(
-    swarm: SwarmParts,
+    swarm: ThisNode,
     repository: Repository,
     part: VolumePart,
     name: str,

@@ -10,7 +10,14 @@ from tempfile import TemporaryDirectory
 
 from msgspec.structs import replace
 
-from cluster.api.restore import ClusterRequest, ResumeRequest, StackRequest, VolumeRequest
+from cluster.api.restore import (
+    IN_A_CLUSTER,
+    ClusterRequest,
+    RestoreRequest,
+    ResumeRequest,
+    StackRequest,
+    VolumeRequest,
+)
 from cluster.engine_json import Json
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
 from cluster.ids import new_id
@@ -22,6 +29,7 @@ from manager.backup.file import read_backup
 from manager.backup.new_machines import on_new_machines
 from manager.store import View
 from shoal.backup.manifest import Manifest, find_manifest, manifest_snapshots, read_manifest, tag_of
+from shoal.backup.node import ThisNode
 from shoal.backup.restic import Repository
 from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring.dump_loader import DumpLoader
@@ -31,9 +39,6 @@ from shoal.backup.restoring.run import AbsentNode, Run, read_restore, ready_node
 from shoal.backup.restoring.stack import restore_stack
 from shoal.backup.settings import open_own, open_store, read_record
 from shoal.backup.volumes import list_volumes
-from shoal.daemon.swarm.parts import SwarmParts
-from shoal.daemon.swarm.recovery import IN_A_CLUSTER
-from shoal.daemon.swarm.restore import RestoreRequest
 from worker.volumes.store import check_name
 
 NO_RESTORE = "no restore is under way"
@@ -43,7 +48,7 @@ READY_SECONDS = 60.0
 class Restorer:
     """A restorer serves one request. Its methods raise ShoalError, and return what is left to do."""
 
-    def __init__(self, swarm: SwarmParts, say: Callable[[str], None]) -> None:
+    def __init__(self, swarm: ThisNode, say: Callable[[str], None]) -> None:
         self._swarm, self._proxy, self._say = swarm, swarm.proxy, say
         self._manifests: dict[str, Manifest] = {}
         self._states: dict[str, View] = {}
@@ -114,7 +119,7 @@ class Restorer:
         if not asked.state_only:
             check_apart(local, asked.nodes, {})
         plan = replace(plan, run=_new_run(), hosts=asked.nodes)
-        with TemporaryDirectory(prefix="restore.", dir=self._swarm.node.data_root) as directory:
+        with TemporaryDirectory(prefix="restore.", dir=self._swarm.engine.data_root) as directory:
             file = Path(directory) / "backup"
             await asyncio.to_thread(file.write_bytes, await self._sealed(backups[0]))
             prepare = None if asked.state_only else lambda found: on_new_machines(found, plan, time.time_ns())
@@ -279,7 +284,7 @@ class Restorer:
             await asyncio.sleep(0.3)
 
 
-async def abort(swarm: SwarmParts) -> list[str]:
+async def abort(swarm: ThisNode) -> list[str]:
     """End the restore, and return the services that start without all of their data. Raises ShoalError."""
     if (restore := await read_restore(swarm.proxy)) is None:
         raise NotFound(NO_RESTORE)
@@ -287,7 +292,7 @@ async def abort(swarm: SwarmParts) -> list[str]:
     return sorted(restore.held)
 
 
-async def status(swarm: SwarmParts) -> Json | None:
+async def status(swarm: ThisNode) -> Json | None:
     """Return the unfinished restore as the API shows it."""
     if (restore := await read_restore(swarm.proxy)) is None:
         return None

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from cluster.engine_json import Json
 from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.objects.restore import Restore, RestoreStep, StepKind
+from shoal.backup.node import Manager
 from shoal.backup.restoring.dump_plan import too_early
 from shoal.backup.restoring.nodes import check_apart, destination, warnings
-from shoal.daemon.manager.proxy import ManagerProxy
 
 STOP_SECONDS = 600.0
 """Held services have this long to stop."""
@@ -27,19 +27,19 @@ class AbsentNode(ShoalError):
     """A step needs a node that is not there."""
 
 
-async def read_restore(proxy: ManagerProxy) -> Restore | None:
+async def read_restore(proxy: Manager) -> Restore | None:
     """Return the record of the unfinished restore, if there is one."""
     record = await proxy.call("GET", RECORD)
     return None if record is None else msgspec.convert(record, Restore)
 
 
-async def write_restore(proxy: ManagerProxy, expected: str, restore: Restore | None) -> list[str]:
+async def write_restore(proxy: Manager, expected: str, restore: Restore | None) -> list[str]:
     """Replace the record of the run `expected`, and return the held services that have yet to stop."""
     change = {"expected": expected, "restore": msgspec.to_builtins(restore)}
     return list(await proxy.call("POST", RECORD, change))
 
 
-async def ready_nodes(proxy: ManagerProxy) -> dict[str, Json]:
+async def ready_nodes(proxy: Manager) -> dict[str, Json]:
     """Return the nodes that are up, by hostname."""
     ready = (node for node in await proxy.call("GET", "/nodes") if node["Status"]["State"] == "ready")
     return {node["Description"]["Hostname"]: node for node in ready}
@@ -48,7 +48,7 @@ async def ready_nodes(proxy: ManagerProxy) -> dict[str, Json]:
 class Run:
     """A run takes all steps that can be taken now. One that fails keeps only its own services waiting."""
 
-    def __init__(self, proxy: ManagerProxy, restore: Restore, take: Take, say: Callable[[str], None]) -> None:
+    def __init__(self, proxy: Manager, restore: Restore, take: Take, say: Callable[[str], None]) -> None:
         self._proxy = proxy
         self._restore = restore
         self._take = take

@@ -13,12 +13,12 @@ from manager.orchestrator.rollout import as_good
 from manager.store import View
 from manager.store.tables import references, stack_of
 from manager.versions.payloads import OF
-from shoal.daemon.manager.proxy import ManagerProxy
+from shoal.backup.node import Manager
 
 _PATHS: dict[Any, str] = {Network: "/networks", Secret: "/secrets", Config: "/configs"}
 
 
-async def restore_stack(proxy: ManagerProxy, state: View, stack: str, say: Callable[[str], None]) -> None:
+async def restore_stack(proxy: Manager, state: View, stack: str, say: Callable[[str], None]) -> None:
     """Give the stack's services the specs in `state`, and create what they lack. Raises ShoalError.
 
     Networks, secrets and configs that exist stay as they are.

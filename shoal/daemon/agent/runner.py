@@ -40,14 +40,20 @@ from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import needs
 from worker.usage import by_service, count
-from worker.volumes.inventory import host_volumes, last_uses, volume_stacks, with_content, without_content
+from worker.volumes.inventory import (
+    VOLUMES_INTERVAL_SECONDS,
+    host_volumes,
+    last_uses,
+    volume_stacks,
+    with_content,
+    without_content,
+)
 
 log = logging.getLogger("shoal.daemon.agent")
 
 LOOK_SECONDS = 10.0
 TELL_SECONDS = 1.0
 """A shutdown waits no longer than this for a session that takes no message."""
-VOLUMES_INTERVAL_SECONDS = 2.0
 
 
 class AgentRunner:

@@ -19,7 +19,6 @@ from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.protocol.tunnels import NODE_HEADER, TASK_HEADER, TunnelRequest
 from cluster.validation.tunnel import check_tunnel
 from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.manager.tunnel import opened_tunnel
 from worker.api.http import add_route
 from worker.api.shielded import while_client_waits
 from worker.http.hijack import Done, Hijacked
@@ -44,7 +43,7 @@ def routes(app: web.Application, proxy: ManagerProxy, *, web_page: bool) -> None
         check_tunnel(wanted)
         if request.headers.get("Upgrade", "").lower() != "tcp":
             raise InvalidArgument("a tunnel needs the headers `Connection: Upgrade` and `Upgrade: tcp`")
-        async with opened_tunnel(proxy, wanted) as (manager, opened):
+        async with proxy.tunnel(wanted) as (manager, opened):
             _notice_loss(request)
             headers = {TASK_HEADER: quote(opened.task_name), NODE_HEADER: quote(opened.node_name)}
             with suppress(ConnectionError, asyncio.CancelledError):  # the client has gone
@@ -77,7 +76,7 @@ def routes(app: web.Application, proxy: ManagerProxy, *, web_page: bool) -> None
         _notice_loss(request)
         with suppress(ConnectionError, asyncio.CancelledError):  # the client has gone
             try:
-                async with opened_tunnel(proxy, wanted) as (manager, opened):
+                async with proxy.tunnel(wanted) as (manager, opened):
                     await client.send_json({"Task": opened.task_name, "Node": opened.node_name})
                     await _carry(_Browser(client), manager)
             except ShoalError as error:

@@ -15,12 +15,12 @@ from cluster.cancellation import cancel_and_wait
 from cluster.engine_json import Json
 from cluster.errors import ShoalError, Unavailable
 from cluster.volumes.replicated import Locate, Located, options
-from shoal.daemon.agent.runner import VOLUMES_INTERVAL_SECONDS
 from worker.api.caller import ASKS
 from worker.api.http import add_route, answer
 from worker.replicated_volumes.copying.link import BROKEN, HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.copying.pipes import PIECE
 from worker.replicated_volumes.managers import Managers
+from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 from worker.volumes.store import check_name
 
 

@@ -7,11 +7,13 @@ from collections.abc import AsyncGenerator, Mapping
 from typing import Any
 
 import aiohttp
+import msgspec
 from aiohttp import web
 from multidict import CIMultiDict
 
 from cluster import earlier_messages
 from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
+from cluster.protocol.tunnels import Opened, TunnelRequest
 from cluster.rbac import CALLER
 from cluster.telemetry.tracing import TRACEPARENT
 from manager.rpc.leader import error_message
@@ -161,6 +163,21 @@ class ManagerProxy:
             raise Unavailable(_restarting(error)) from error
         async with socket:
             yield socket
+
+    @contextlib.asynccontextmanager
+    async def tunnel(
+        self, wanted: TunnelRequest
+    ) -> AsyncGenerator[tuple[aiohttp.ClientWebSocketResponse, Opened]]:
+        """Ask the manager for a tunnel to a task. Raises RemoteError, Unavailable."""
+        async with self.websocket("/internal/tunnel") as manager:
+            await manager.send_bytes(msgspec.json.encode(wanted))
+            answer = await manager.receive()
+            if answer.type is not aiohttp.WSMsgType.BINARY:
+                raise Unavailable("the manager of this node has stopped: try again shortly")
+            opened = msgspec.json.decode(answer.data, type=Opened)
+            if opened.error:
+                raise RemoteError(opened.status, opened.error)
+            yield manager, opened
 
     async def call(self, method: str, path: str, body: Any = None, *, timeout: float = 30) -> Any:
         """Send shoald's own request to the manager, and decode its JSON answer. Raises RemoteError,

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from cluster.api.restore import RestoreRequest
 from cluster.defaults import DATA_PATH_PORT
 from cluster.errors import Conflict, Unavailable
 from cluster.ids import new_id
@@ -25,7 +26,7 @@ from shoal.daemon.swarm.node_state import NodeState
 from shoal.daemon.swarm.recovery import Recovery
 from shoal.daemon.swarm.renewal import Renewal
 from shoal.daemon.swarm.requests import InitRequest, JoinRequest, addresses
-from shoal.daemon.swarm.restore import Prepare, RestoreRequest
+from shoal.daemon.swarm.restore import Prepare
 
 log = logging.getLogger("shoal.daemon.swarm")
 

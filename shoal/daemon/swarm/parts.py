@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from cluster.objects import ClusterImage
 from cluster.objects.user import team_stacks
 from cluster.seams import Clock, Random
 from cluster.values import text_file
@@ -26,6 +27,7 @@ from shoal.daemon.settings.manager_account import manager_account
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.node import SwarmNode
 from worker.agent.state import JOURNAL
+from worker.api.caller import ASKS
 from worker.api.image.images import image_users
 from worker.engine import Engine
 from worker.floating.addresses import FloatingAddresses
@@ -99,6 +101,15 @@ class SwarmParts:
     def membership(self) -> Membership | None:
         """Return the node's membership, or None outside of a cluster."""
         return self.node.membership
+
+    async def fetch_image(self, reference: str) -> None:
+        """Get a cluster image from the nodes that have it. Raises ShoalError, OSError."""
+        await self.exchange.fetch(reference)
+        self.images.wake.set()
+
+    async def publish_image(self, record: ClusterImage, image_id: str) -> None:
+        """Make a local image the cluster image that `record` describes, in the caller's name."""
+        await self.publisher.publish(ASKS.get(), record.stack, record.service, image_id, inputs=record.inputs)
 
     def _tunnel_place(self) -> tuple[str, int] | None:
         membership = self.membership()

@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
+from cluster.api.restore import IN_A_CLUSTER, RestoreRequest
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import Clock, Random
@@ -21,7 +22,7 @@ from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.addressing import moved
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.requests import InitRequest, addresses, listening
-from shoal.daemon.swarm.restore import Prepare, RestoreRequest, check_listening, stage, verified
+from shoal.daemon.swarm.restore import Prepare, check_listening, stage, verified
 from shoal.daemon.swarm.system_addresses import own_addresses, resolve
 
 log = logging.getLogger("shoal.daemon.swarm.recovery")
@@ -37,10 +38,6 @@ NOTHING_LOST = (
 )
 ANSWER_WITHIN_SECONDS = 5.0
 RESTARTING = "the manager of this node starts again, for a new cluster: try again in a moment"
-IN_A_CLUSTER = (
-    "this node is part of a cluster, and a restored one would take its place: restore on a fresh node, or add"
-    " --force to leave the cluster that this node is in"
-)
 
 
 class Recovery:

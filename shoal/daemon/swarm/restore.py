@@ -15,10 +15,10 @@ from pathlib import Path
 import msgspec
 from aiohttp import web
 
+from cluster.api.restore import RestoreRequest
 from cluster.errors import InvalidArgument
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import Clock, Random
-from cluster.spec.naming import engine_name
 from cluster.states import Role
 from manager.backup.file import Contents, read_backup
 from manager.keys.locks import lock_of
@@ -31,18 +31,6 @@ log = logging.getLogger("shoal.daemon.swarm.restore")
 _MAX_OPTIONS = 1 << 16
 Prepare = Callable[[Contents], Contents]
 """This changes a backup's state before a manager starts with it."""
-
-
-class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True, rename=engine_name):
-    """These are the options of a restore. The addresses are those of POST /swarm/init."""
-
-    listen_addr: str = ""
-    advertise_addr: str = ""
-    data_path_addr: str = ""
-    passphrase: str = ""
-    """This is the backup's passphrase, or the unlock key."""
-    force: bool = False
-    """With this, the node leaves the cluster that it is in."""
 
 
 async def receive(request: web.Request, file: Path) -> RestoreRequest:

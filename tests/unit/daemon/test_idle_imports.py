@@ -12,6 +12,7 @@ UNUSED = {
     "shoal.daemon.main, shoal.daemon.daemon": (
         *("manager.explain", "manager.orchestrator", "manager.raft.engine", "manager.scheduler"),
         *("pyroute2.ipdb", "pyroute2.ndb", "worker.buildkit", "worker.csi.driver"),
+        *("shoal.backup.node", "shoal.backup.restic", "shoal.backup.restoring", "worker.disk.cleanup"),
     ),
     "manager.main": ("click", "netplane", "pyroute2.netlink", "worker"),
 }

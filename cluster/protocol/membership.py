@@ -1,0 +1,38 @@
+"""What a node knows of its cluster, and keeps across restarts."""
+
+import msgspec
+
+from cluster.defaults import DATA_PATH_PORT
+from cluster.protocol.messages import ManagerAddress
+from cluster.states import Role
+
+
+class Membership(msgspec.Struct, frozen=True, kw_only=True):
+    """A membership says what a node knows of its cluster. Addresses are "ip:port" unless noted."""
+
+    node_id: str
+    cluster_id: str
+    role: Role
+    listen_address: str
+    advertise_address: str
+    data_path_address: str  # an IP
+    advertise_local: bool = False
+    """This says that the advertised address was this machine's own; once it is gone, the node has moved."""
+    data_path_port: int = DATA_PATH_PORT
+    managers: tuple[ManagerAddress, ...] = ()
+    former_managers: tuple[str, ...] = ()
+
+    @property
+    def address(self) -> str:
+        """Return the node's own IP address, as other nodes reach it."""
+        return self.advertise_address.rpartition(":")[0].strip("[]")
+
+    def nearest(self, address: str) -> str:
+        """Return where this node dials the manager at an address; its own manager is reached locally.
+
+        Behind address translation the advertised address may be of use to others only.
+        """
+        if address != self.advertise_address:
+            return address
+        host, _, port = self.listen_address.rpartition(":")
+        return {"0.0.0.0": f"127.0.0.1:{port}", "[::]": f"[::1]:{port}"}.get(host, self.listen_address)
