@@ -51,9 +51,9 @@ def role_named(word: str) -> str:
     return known
 
 
-def rights_named(words: Iterable[str]) -> tuple[str, ...]:
+def rights_named(items: Iterable[str]) -> tuple[str, ...]:
     """Return rights in their stored form. Raises InvalidArgument."""
-    named = {word.strip().lower() for word in words}
+    named = {word.strip().lower() for word in items}
     if unknown := sorted(named - {*RIGHTS}):
         raise InvalidArgument(f"invalid right {unknown[0]!r}: {', '.join(RIGHTS[:-1])} or {RIGHTS[-1]}")
     return tuple(right for right in RIGHTS if right in named)

@@ -77,10 +77,10 @@ class ClusterHealth(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     advice: Sequence[str]
 
 
-def judge(own: str, members: Mapping[str, str], found: Iterable[ManagerHealth], now: int) -> ClusterHealth:
+def judge(own: str, members: Mapping[str, str], reports: Iterable[ManagerHealth], now: int) -> ClusterHealth:
     """Judge the cluster's health. members: the voters' addresses by node id. found: an answer, or none, of
     each manager; `own` is the one that asked them. now: Unix time, ns."""
-    answers = list(found)
+    answers = list(reports)
     furthest = max((manager.last_index for manager in answers), default=0)
     behind = [
         msgspec.structs.replace(m, lag=furthest - m.last_index) if m.role != "unreachable" else m

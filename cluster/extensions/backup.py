@@ -35,7 +35,7 @@ def excludes(spec: ServiceSpec, mount: Mount) -> bool:
     return normpath(mount.target) in (EXCLUDE.get(spec.labels) or ())
 
 
-def _doubts(spec: ServiceSpec) -> Iterator[str]:
+def _warnings(spec: ServiceSpec) -> Iterator[str]:
     container = spec.task_template.container_spec
     targets = {normpath(mount.target) for mount in (container.mounts if container else None) or ()}
     for path in EXCLUDE.get(spec.labels) or ():
@@ -66,5 +66,5 @@ LOAD = Option(
     sensitive=True,
 )
 BACKUP = Extension(
-    "Backups", "how-to/backup.md#what-is-backed-up", [EXCLUDE, DUMP, LOAD], who=Who.TEAM, doubts=_doubts
+    "Backups", "how-to/backup.md#what-is-backed-up", [EXCLUDE, DUMP, LOAD], who=Who.TEAM, doubts=_warnings
 )

@@ -89,13 +89,13 @@ def _read(part: str) -> Dependency:
     return parsed
 
 
-def _doubt(dependencies: tuple[Dependency, ...]) -> str:
+def _warning(dependencies: tuple[Dependency, ...]) -> str:
     odd = next((each.name for each in dependencies if len(each.name.split()) > 1), "")
     return odd and f"no service can be named {odd!r}: did you mean {','.join(odd.split())}?"
 
 
 _DEPENDENCIES = Option(
-    LABEL, read, "Service to wait for", f"db:{HEALTHY}", form=Form.LIST, from_flag=dependency, doubt=_doubt
+    LABEL, read, "Service to wait for", f"db:{HEALTHY}", form=Form.LIST, from_flag=dependency, doubt=_warning
 )
 START_ORDER = Extension(
     "Start order", "how-to/stacks.md#start-order", [_DEPENDENCIES], who=Who.TEAM, carried=True

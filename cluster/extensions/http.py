@@ -358,7 +358,7 @@ def _rate(text: str) -> tuple[int, int] | None:
     return int(match[1]), _SECONDS[match[2][0]]
 
 
-def _doubts(spec: ServiceSpec) -> Iterator[str]:
+def _warnings(spec: ServiceSpec) -> Iterator[str]:
     routes = http_routes(spec)
     for route in routes:
         if route.strip_prefix and route.path == "/":
@@ -406,7 +406,7 @@ HTTP = Extension(
     switch=HOST,
     build=_build,
     flag="--http",
-    doubts=_doubts,
+    doubts=_warnings,
     carried=True,
     grouped=True,
 )

@@ -33,11 +33,11 @@ def needs_plain(one: NodeDiagnosis, other: NodeDiagnosis) -> bool:
     return not set(one.plain_networks).isdisjoint(other.plain_networks)
 
 
-def losses(found: ClusterDiagnosis) -> Losses:
+def losses(diagnosis: ClusterDiagnosis) -> Losses:
     """Return the paths that networks need, and on which no probe arrived although one was sent in time."""
-    nodes = {node.id: node for node in found.nodes}
+    nodes = {node.id: node for node in diagnosis.nodes}
     plain, encrypted = set(), set()
-    for source in found.nodes:
+    for source in diagnosis.nodes:
         if (sent := source.report) is None:
             continue
         tunnels = set(sent.tunnels)
@@ -65,7 +65,7 @@ def _in_time(sender: ProbeTimes | None, receiver: ProbeTimes | None, late: int, 
 def sentences(
     lost: Losses, name: Callable[[str], str], public_address: Callable[[str], str], port: int
 ) -> Iterator[str]:
-    """Yield each problem with its cure, beginning with the node that misses most others.
+    """Yield each problem with its advice, beginning with the node that misses most others.
 
     Args: name, public_address: of a node, by its id; the latter is "" without NAT. port: VXLAN's.
     """
@@ -75,7 +75,7 @@ def sentences(
 def keyed_sentences(
     lost: Losses, name: Callable[[str], str], public_address: Callable[[str], str], port: int
 ) -> Iterator[tuple[str, str, str]]:
-    """Yield the key ("vxlan/ID" or "wireguard/ID"), the text and the cure of each of the `sentences`."""
+    """Yield the key ("vxlan/ID" or "wireguard/ID"), the text and the advice of each of the `sentences`."""
     for worst, others in _by_node(lost.plain):
         behind = [worst] if public_address(worst) and len(others) > 1 else [worst, *sorted(others)]
         translated = {name(id): public_address(id) for id in behind if public_address(id)}
@@ -87,7 +87,7 @@ def keyed_sentences(
             ),
             (
                 f"See that firewalls, switches and cables let {port}/udp through."
-                + (f" {plain_cure(translated, port)}." if translated else "")
+                + (f" {plain_advice(translated, port)}." if translated else "")
             ),
         )
     for worst, others in _by_node(lost.encrypted):
@@ -97,11 +97,11 @@ def keyed_sentences(
                 f"Node {name(worst)} has no WireGuard tunnel to {_names(map(name, others))}: containers in "
                 "encrypted networks don't reach each other there."
             ),
-            f"{tunnel_cure(port)}.",
+            f"{tunnel_advice(port)}.",
         )
 
 
-def plain_cure(translated: dict[str, str], port: int) -> str:
+def plain_advice(translated: dict[str, str], port: int) -> str:
     """Say how nodes behind NAT (name → public address) get overlay networks."""
     who = _names(f"{name} ({address})" for name, address in translated.items())
     return (
@@ -111,7 +111,7 @@ def plain_cure(translated: dict[str, str], port: int) -> str:
     )
 
 
-def tunnel_cure(port: int) -> str:
+def tunnel_advice(port: int) -> str:
     """Say what a WireGuard tunnel needs. `port` is VXLAN's."""
     ports = " and ".join(f"{tunnel_port(port, epoch)}/udp" for epoch in (0, 1))
     return (

@@ -273,8 +273,8 @@ class Ask(msgspec.Struct, frozen=True):
     """Of all its folders, also those that it can't open; None: its release tells none."""
 
 
-class Duty(msgspec.Struct, frozen=True):
-    """A duty tells a node to keep a copy of another node's volume from `source`; or, if `removed`, to remove
+class CopyAssignment(msgspec.Struct, frozen=True):
+    """Tells a node to keep a copy of another node's volume from `source`; or, if `removed`, to remove
     the folder; or neither."""
 
     volume: str
@@ -295,11 +295,11 @@ class Duty(msgspec.Struct, frozen=True):
     """The data is that of this conversion, so a new copy takes the place of one from before it."""
 
 
-class Duties(msgspec.Struct, frozen=True):
+class CopyAssignments(msgspec.Struct, frozen=True):
     """The managers answer an `Ask`. `owned` has the generations of the node's volumes, `names` all volumes of
     the cluster."""
 
-    duties: tuple[Duty, ...] = ()
+    duties: tuple[CopyAssignment, ...] = ()
     owned: dict[str, int] = {}
     names: tuple[str, ...] = ()
     sync: tuple[str, ...] = ()

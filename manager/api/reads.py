@@ -61,13 +61,13 @@ def seen(request: web.Request, view: View) -> View:
     return request.app[VISIBLE].of(view, caller(request).stacks)
 
 
-def describe(found: Read, access: Access) -> str:
+def describe(state: Read, access: Access) -> str:
     """Return the value of the consistency header."""
-    index, leader = f"index={found.view.index}", f"leader={found.managers.leader or 'none'}"
-    if found.confirmed:
+    index, leader = f"index={state.view.index}", f"leader={state.managers.leader or 'none'}"
+    if state.confirmed:
         return f"{CONFIRMED}; {index}; {leader}"
-    role = "leader" if found.managers.leader == access.node_id else "follower"
-    return f"{role}; {index}; {leader}; age={_seconds(found.age)}"
+    role = "leader" if state.managers.leader == access.node_id else "follower"
+    return f"{role}; {index}; {leader}; age={_seconds(state.age)}"
 
 
 def _seconds(age: int | None) -> str:

@@ -79,7 +79,7 @@ def restore(
         )
     )
     leave_behind(tx, {node_id}, generation)
-    _doubt_nodes(tx)
+    _mark_nodes_unknown(tx)
     _pause_backups(tx)
     view, _ = tx.commit(index, clock.now())
     members = {node_id: place.advertise}
@@ -101,7 +101,7 @@ def _pause_backups(tx: Transaction) -> None:
         tx.update(replace(cluster, backups=after_restore(cluster.backups)))
 
 
-def _doubt_nodes(tx: Transaction) -> None:
+def _mark_nodes_unknown(tx: Transaction) -> None:
     """Let no node count as up until it connects: a volume is not safe on one that was up at the backup."""
     for node in list(tx.all(Node)):
         if node.status.state is NodeState.READY:

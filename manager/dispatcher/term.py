@@ -153,7 +153,7 @@ class Term:
         self.inquiries.closed(session)
         node = self._view.get(Node, session.node_id)
         expected = session.node_id if node is not None and _ready(node) else ""
-        self._go_on(lambda rounds: rounds.closed(session.id, expected))
+        self._proceed(lambda rounds: rounds.closed(session.id, expected))
 
     def received(self, session: Session, message: AgentMessage) -> None:
         """Handle a message from an agent; any message counts as a heartbeat."""
@@ -169,7 +169,7 @@ class Term:
                 self._report(session, message)
             case Applied(sequence=sequence):
                 session.applied = max(session.applied, sequence)
-                self._go_on(lambda rounds: rounds.applied(session.id, sequence))
+                self._proceed(lambda rounds: rounds.applied(session.id, sequence))
             case DescriptionChanged():
                 self._descriptions.take(session.node_id, message.description)
             case Visited(services=services):
@@ -246,7 +246,7 @@ class Term:
             self.sessions.touch_all(self._index.peer_log, begun)
             async for session in self._store.turns.paced(self.sessions.due(), self._clock, TELLING):
                 self.sessions.tell(session, self._view, self._index, self._withdrawals.held)
-            self._go_on(lambda rounds: rounds.tell(self.sessions, self._away, self._index.networks_of))
+            self._proceed(lambda rounds: rounds.tell(self.sessions, self._away, self._index.networks_of))
             took = self._clock.monotonic() - begun
             if self.sessions.peers_changed:
                 self._news.set()
@@ -317,7 +317,7 @@ class Term:
         self.sessions.touch(delta)
         self._news.set()
 
-    def _go_on(self, step: Callable[[Rounds], list[str]]) -> None:
+    def _proceed(self, step: Callable[[Rounds], list[str]]) -> None:
         """Do with the tasks that a step of their round sets free what they waited for."""
         for session, updates in self._admissions.take(step(self._admissions)):
             self.statuses.take(session, updates)
@@ -385,7 +385,7 @@ class Term:
             if (retried := self._index.retry(self._view)) is not None:
                 self._touch(retried)
                 self.sessions.touch_tasks(self.sessions)
-            self._go_on(partial(Rounds.expire, now=now))
+            self._proceed(partial(Rounds.expire, now=now))
             if silent := self._liveness.silent(now):
                 self._hear(silent, silent=True)
             if lost := self._liveness.expired(now):

@@ -5,27 +5,27 @@ from datetime import UTC, datetime
 from cluster.extensions.cron import OVERLAP_LABEL, schedule
 from cluster.objects import JobProblem, Service, Task
 from cluster.seams import SECOND
-from manager.explain.runs import cure, how_it_ended
+from manager.explain.runs import failure_advice, how_it_ended
 from manager.explain.words import host, place
 from manager.orchestrator.jobs.job_outcome import FAILED, OVERLAP, STOPPED, Problems, silent_hosts
 from manager.store import View
 
 
-def job_reasons(view: View, service: Service, found: Problems) -> list[str]:
+def job_reasons(view: View, service: Service, faults: Problems) -> list[str]:
     """Return a sentence for each of a job's problems, the failure first."""
     reasons = []
-    if (failure := found.failure) is not None:
+    if (failure := faults.failure) is not None:
         reasons.append(f"its run of {_time(service, failure)} failed: {_cause(view, failure)}")
-    if (missed := found.missed) is not None:
+    if (missed := faults.missed) is not None:
         reasons.append(f"its run of {_time(service, missed)} was missed: {missed.cause}")
     return reasons
 
 
-def job_advice(view: View, service: Service, found: Problems, *, runs: bool) -> list[str]:
+def job_advice(view: View, service: Service, faults: Problems, *, runs: bool) -> list[str]:
     """Return what to do about a job's problems. `runs`: a run is under way."""
-    causes = {each.cause for each in found if each is not None}
-    task = view.get(Task, found.failure.task_id) if found.failure is not None else None
-    advice = [cure(task)] if task is not None else []
+    causes = {each.cause for each in faults if each is not None}
+    task = view.get(Task, faults.failure.task_id) if faults.failure is not None else None
+    advice = [failure_advice(task)] if task is not None else []
     if causes & {OVERLAP, STOPPED}:
         advice.append(f"Give its runs more time between them, or see {OVERLAP_LABEL}.")
     if causes and not runs:

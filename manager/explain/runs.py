@@ -75,7 +75,7 @@ def how_it_ended(view: View, task: Task) -> list[str]:
     return reasons
 
 
-def cure(task: Task) -> str:
+def failure_advice(task: Task) -> str:
     """Return what to do about a task that failed or was rejected; "" for others."""
     if task.status.state == TaskState.FAILED:
         if task.status.known_reason == TaskReason.OUT_OF_MEMORY:

@@ -11,7 +11,7 @@ from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
 from cluster.volumes.replicated import volumes_of
 from manager.explain.failover import left_data_of, wait_for
-from manager.explain.runs import cure, ended_before, how_it_ended, siblings
+from manager.explain.runs import ended_before, failure_advice, how_it_ended, siblings
 from manager.explain.snapshot import NoChance, snapshot_of
 from manager.explain.words import host, many, place, span
 from manager.orchestrator.jobs.global_job import is_global_job
@@ -157,7 +157,7 @@ def _restarted(report: TaskExplanation, view: View, now: int) -> None:
         f"{often if streak > 1 else 'the task before it has ended'}: {how_it_ended(view, before)[0]}"
     )
     report.ended = before
-    report.advice += filter(None, (cure(before),))
+    report.advice += filter(None, (failure_advice(before),))
 
 
 def _pending(report: TaskExplanation, nodes: Nodes) -> None:
@@ -263,7 +263,7 @@ def _ended(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None
     _successor(report, view, snapshot)
     if status.state in ENDED_BY_ITSELF:
         report.ended = task
-        report.advice += filter(None, (cure(task),))
+        report.advice += filter(None, (failure_advice(task),))
 
 
 def _successor(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None) -> None:

@@ -24,9 +24,9 @@ def with_volume_problems(report: TaskExplanation, view: View, now: int) -> TaskE
     return report
 
 
-def add_problems(found: Iterable[Problem], why: list[str], advice: list[str]) -> None:
+def add_problems(troubles: Iterable[Problem], why: list[str], advice: list[str]) -> None:
     """Append what the lists do not say yet."""
-    for problem in found:
+    for problem in troubles:
         if problem.text not in why:
             why.append(problem.text)
         if problem.advice and problem.advice not in advice:

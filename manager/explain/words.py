@@ -35,6 +35,6 @@ def place(task: Task) -> str:
     return task.name.removesuffix(f".{task.id}")
 
 
-def sentence(words: str) -> str:
+def sentence(text: str) -> str:
     """Return the words as a sentence: first letter large, a full stop at the end."""
-    return words[:1].upper() + words[1:] + ("" if words.endswith((".", "?")) else ".")
+    return text[:1].upper() + text[1:] + ("" if text.endswith((".", "?")) else ".")

@@ -49,9 +49,9 @@ def standings(view: View, reports: Reports, now: int, *, admin: bool = False) ->
     return listed
 
 
-def problems(found: Sequence[Standing]) -> Iterator[tuple[str, str]]:
+def problems(addresses: Sequence[Standing]) -> Iterator[tuple[str, str]]:
     """Yield each address that has problems, with a sentence."""
-    for each in found:
+    for each in addresses:
         if each.problems:
             yield each.address, f"Floating address {each.address}: {'; '.join(each.problems)}."
 

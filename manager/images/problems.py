@@ -17,7 +17,7 @@ _MAX_NAMED = 5
 
 
 class Shortage(NamedTuple):
-    """A shortage says what is wrong with an image's copies, and the cure."""
+    """A shortage says what is wrong with an image's copies, and the advice."""
 
     text: str
     advice: str

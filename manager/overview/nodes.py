@@ -28,11 +28,11 @@ _REFUSED = "remove that cause; `journalctl -u shoald` there shows the node's att
 
 def why_down(view: View, node: Node, observed: Observed) -> str:
     """Return why a node is down, as far as the managers and the other nodes can tell, and what to do."""
-    cause, advice = _cause_and_cure(view, node, observed)
+    cause, advice = _cause_and_advice(view, node, observed)
     return f"{cause.rstrip('.')}: {advice}"
 
 
-def _cause_and_cure(view: View, node: Node, observed: Observed) -> tuple[str, str]:
+def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, str]:
     if node.id in observed.refused:
         return observed.refused[node.id], _REFUSED
     if node.id in observed.left or _joined_anew(view, node):
@@ -114,7 +114,7 @@ def _lost(view: View, nodes: Iterable[Node], observed: Observed) -> Iterator[Pro
         if node.status.state is not NodeState.READY:
             manager = ", a manager" if acting_role(node) is Role.MANAGER else ""
             where = f" ({node.status.address}{manager})" if node.status.address else ""
-            cause = node.status.state.value, *_cause_and_cure(view, node, observed)
+            cause = node.status.state.value, *_cause_and_advice(view, node, observed)
             by_cause.setdefault(cause, {})[node.id] = f"{host(view, node.id)}{where}"
     for (state, why, advice), names in by_cause.items():
         parts = tuple(

@@ -33,13 +33,13 @@ def service_reasons(report: ServiceExplanation, lines: Mapping[str, str]) -> Rea
 
 
 def with_job_reasons(
-    rest: Reasons, view: View, service: Service, run: Run, found: Problems, lines: Mapping[str, str]
+    rest: Reasons, view: View, service: Service, run: Run, faults: Problems, lines: Mapping[str, str]
 ) -> Reasons:
     """Return a job's failed and missed runs before the `rest` of its reasons."""
-    why = job_reasons(view, service, found)
-    if found.failure is not None:
-        why[0] = with_last_line(why[0], lines.get(found.failure.task_id, ""))
-    advice = map(sentence, job_advice(view, service, found, runs=run.active is not None))
+    why = job_reasons(view, service, faults)
+    if faults.failure is not None:
+        why[0] = with_last_line(why[0], lines.get(faults.failure.task_id, ""))
+    advice = map(sentence, job_advice(view, service, faults, runs=run.active is not None))
     return Reasons(
         (*map(sentence, why), *rest.why)[:_MAX_REASONS],
         tuple(dict.fromkeys((*advice, *rest.advice)))[:_MAX_ADVICE],

@@ -12,14 +12,14 @@ from cluster.objects import LeftBehind, Node, ReplicatedVolume, Service, Task
 from cluster.protocol.messages import ManagerMessage, VolumesChanged
 from cluster.seams import Clock
 from cluster.states import NodeState
-from cluster.volumes.replicated import Duty, follows, volumes_of
+from cluster.volumes.replicated import CopyAssignment, follows, volumes_of
 from manager.audit.records import record_own
 from manager.controller.base import Controller
 from manager.controller.events import node_matters
 from manager.controller.plan import Change, Plan
 from manager.failover.downtime import Downtime
 from manager.replicated_volumes import failover
-from manager.replicated_volumes.decide import duty, has_its_copies
+from manager.replicated_volumes.decide import assignment, has_its_copies
 from manager.replicated_volumes.leases import delay_of
 from manager.replicated_volumes.outage import wait
 from manager.replicated_volumes.receivers import receivers
@@ -146,7 +146,7 @@ class ReplicationController(Controller):
         super().__init__(store, clock)
         self.log = logging.getLogger("shoal.orchestrator.volumes")
         self._tell = tell
-        self._duties: dict[str, Mapping[str, Duty]] = {}
+        self._assigned: dict[str, Mapping[str, CopyAssignment]] = {}
         self._downtime = Downtime()
         self._names = self.subjects(store.view())
 
@@ -174,7 +174,7 @@ class ReplicationController(Controller):
         volume = view.get(ReplicatedVolume, subject)
         self._announce(view, subject, exists=volume is not None and not volume.removed)
         if volume is None or volume.sync is not None:
-            self._duties.pop(subject, None)
+            self._assigned.pop(subject, None)
         elif settled(view, volume, now) != volume:
             plan.do(Settle(subject, now))
         else:
@@ -201,17 +201,17 @@ class ReplicationController(Controller):
             for node in view.all(Node):
                 self._tell(node.id, VolumesChanged())
 
-    def _notify(self, volume: ReplicatedVolume, asked: Mapping[str, Duty]) -> None:
+    def _notify(self, volume: ReplicatedVolume, asked: Mapping[str, CopyAssignment]) -> None:
         """Tell the nodes that have to do something else than before."""
-        before = self._duties.get(volume.id, {})
-        self._duties[volume.id] = asked
+        before = self._assigned.get(volume.id, {})
+        self._assigned[volume.id] = asked
         for node_id in sorted(before.keys() | asked.keys()):
             if before.get(node_id) != asked.get(node_id):
                 self._tell(node_id, VolumesChanged())
 
 
-def _asked(view: View, volume: ReplicatedVolume) -> dict[str, Duty]:
+def _asked(view: View, volume: ReplicatedVolume) -> dict[str, CopyAssignment]:
     """Return what the nodes are to do about a volume, by node id."""
     nodes = {*volume.folders, *volume.receivers}
-    orders = {node_id: duty(view, volume, node_id) for node_id in nodes}
-    return {node_id: order for node_id, order in orders.items() if order is not None}
+    wanted = {node_id: assignment(view, volume, node_id) for node_id in nodes}
+    return {node_id: each for node_id, each in wanted.items() if each is not None}

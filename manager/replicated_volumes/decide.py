@@ -10,7 +10,7 @@ from cluster.objects import LeftBehind, Node, ReplicatedVolume, Service, Task, V
 from cluster.objects.replicated_volume import UNKNOWN_OWNER
 from cluster.seams import SECOND
 from cluster.volumes.empty_volumes import FLAG
-from cluster.volumes.replicated import Answer, Disown, Duty, Verdict, Wanted, volumes_of
+from cluster.volumes.replicated import Answer, CopyAssignment, Disown, Verdict, Wanted, volumes_of
 from manager.replicated_volumes.nodes import address, host, knows_leases, reached
 from manager.replicated_volumes.outage import blocked, unfinished
 from manager.replicated_volumes.users import using
@@ -19,7 +19,7 @@ from manager.store import View
 MAX_ERROR = 500
 """Characters of a node's error that are kept."""
 LAST_COPY_EVERY = 2 * SECOND
-"""No volume has so short an interval, so this makes a new duty, which begins with a copy in every release."""
+"""No volume has so short an interval, so this is a new assignment: every release begins it with a copy."""
 
 
 def take(
@@ -149,19 +149,21 @@ def gone(volume: ReplicatedVolume, node_id: str) -> ReplicatedVolume:
     )
 
 
-def duty(view: View, volume: ReplicatedVolume, node_id: str) -> Duty | None:
+def assignment(view: View, volume: ReplicatedVolume, node_id: str) -> CopyAssignment | None:
     """Say what a node is to do about a volume: keep a copy, remove its folder, keep that, or nothing."""
     nodes = view.by_id(Node)
     if volume.sync is not None:
         return None
     if volume.removed:
         return (
-            Duty(volume.id, generation=volume.generation, removed=True) if node_id in volume.folders else None
+            CopyAssignment(volume.id, generation=volume.generation, removed=True)
+            if node_id in volume.folders
+            else None
         )
     modern = knows_leases(nodes, node_id)
     if volume.node_id in ("", node_id) or (node_id in volume.overtaken and not modern):
         return None  # the latter would overwrite what it has to set aside
-    keep = Duty(
+    keep = CopyAssignment(
         volume.id, generation=volume.generation, owner=volume.node_id, converted_from=volume.converted_from
     )
     if not reached(nodes, volume.node_id):

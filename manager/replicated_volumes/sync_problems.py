@@ -13,14 +13,14 @@ from manager.replicated_volumes.sync_status import capacity, progress, state
 
 _REPLACED = ". If that lasts for `rebuild-after`, another node takes its place if one can"
 
-_Found = tuple[
+_Fault = tuple[
     Literal["unavailable", "owner", "secondary", "one-copy", "resync", "verification", "nearly-full"],
     str,
     str,
 ]
 
 
-def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Iterator[_Found]:
+def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Iterator[_Fault]:
     """Yield each problem's kind, text and advice; the text of an outage includes its advice."""
     if not volume.node_id:
         return
@@ -54,7 +54,7 @@ def sync_problems(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
         )
 
 
-def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Iterator[_Found]:
+def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Iterator[_Fault]:
     primary, secondary = host(nodes, volume.node_id), host(nodes, mirror.secondary)
     alone = f"volume {volume.id} has only one copy, on {primary}"
     match state(nodes, volume.node_id, mirror):
@@ -87,7 +87,7 @@ def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
             )
 
 
-def _of_verification(name: str, mirror: Mirror) -> Iterator[_Found]:
+def _of_verification(name: str, mirror: Mirror) -> Iterator[_Fault]:
     last = mirror.verification
     if last is None:
         return

@@ -41,7 +41,7 @@ _NAMES = (
     "disk",
     "DRBD",
 )
-_WORDS = {
+_PHRASES = {
     READY: ("1 node not available for new tasks", "{} nodes not available for new tasks"),
     RESOURCES: ("insufficient resources on 1 node", "insufficient resources on {} nodes"),
     PLUGINS: ("missing plugin on 1 node", "missing plugin on {} nodes"),
@@ -246,7 +246,7 @@ def explain(
     details = {ENCRYPTION: errors, VOLUMES: of_volumes}
     reasons = sorted(Counter(refusals).items(), key=lambda item: (-item[1], item[0]))
     phrases = [
-        _WORDS[filter][0 if nodes == 1 else 1].format(nodes) + _why(details.get(filter, ()))
+        _PHRASES[filter][0 if nodes == 1 else 1].format(nodes) + _why(details.get(filter, ()))
         for filter, nodes in reasons
         if nodes
     ]

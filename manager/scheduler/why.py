@@ -194,13 +194,13 @@ _ADVICE = {
 }
 
 
-def advice(found: list[NodeVerdict]) -> list[str]:
+def advice(judged: list[NodeVerdict]) -> list[str]:
     """Return what to do so that a task fits: a sentence for each filter that refuses nodes, the commonest
     first. Of equals, nodes that are away come last: that is told of the nodes themselves."""
     counts: dict[str, int] = {}
-    for verdict in found:
+    for verdict in judged:
         if verdict.filter:
             counts[verdict.filter] = counts.get(verdict.filter, 0) + 1
-    if not found:
+    if not judged:
         return ["Join a node to the cluster (`docker swarm join-token worker`)."]
     return [_ADVICE[name] for name in sorted(counts, key=lambda name: (-counts[name], name == "ready", name))]

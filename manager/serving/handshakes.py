@@ -40,7 +40,7 @@ class Handshakes:
         self._line.append(sock)
         if len(self._line) > MAX_LINE:
             self._line.popleft().close()
-        self._go_on()
+        self._admit_next()
 
     def close(self) -> None:
         """End all that is not through."""
@@ -51,7 +51,7 @@ class Handshakes:
         if self._look is not None:
             self._look.cancel()
 
-    def _go_on(self) -> None:
+    def _admit_next(self) -> None:
         while self._line and self._has_room():
             sock = self._line.popleft()
             if _hung_up(sock):
@@ -63,7 +63,7 @@ class Handshakes:
         def done(task: asyncio.Task[None]) -> None:
             self._begun.pop(task, None)
             self._stalled.discard(task)
-            self._go_on()
+            self._admit_next()
 
         task = owning(sock, self._shake)
         self._begun[task] = asyncio.get_running_loop().time()
@@ -81,7 +81,7 @@ class Handshakes:
             return True
         if self._look is not None:
             self._look.cancel()
-        self._look = loop.call_at(begun + STALLED_SECONDS, self._go_on)
+        self._look = loop.call_at(begun + STALLED_SECONDS, self._admit_next)
         return False
 
 

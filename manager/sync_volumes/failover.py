@@ -46,7 +46,7 @@ def by_hand(
 
     A secondary that is in sync is only asked to take over. Raises FailedPrecondition.
     """
-    volume, nodes = restored.doubted(view, volume), view.by_id(Node)
+    volume, nodes = restored.awaiting_nodes(view, volume), view.by_id(Node)
     sync, owner = mirror(volume), owner_host(nodes, volume)
     if reached(nodes, volume.node_id) and volume.node_id not in sync.unusable and not sync.unheard:
         raise FailedPrecondition(

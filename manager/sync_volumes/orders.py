@@ -8,12 +8,12 @@ from manager.replicated_volumes.users import using
 from manager.store import View
 from manager.sync_volumes.failover import due
 from manager.sync_volumes.records import members, mirror
-from manager.sync_volumes.restored import doubted
+from manager.sync_volumes.restored import awaiting_nodes
 
 
 def order(view: View, volume: ReplicatedVolume, node_id: str) -> Order:
     """Return a node's order. Only the answer to a report can add `alone`."""
-    sync = mirror(doubted(view, volume))
+    sync = mirror(awaiting_nodes(view, volume))
     if sync.unheard:
         return no_order(volume.id)
     role, redundant = _role(volume, node_id), _redundant(volume)

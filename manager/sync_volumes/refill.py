@@ -19,7 +19,7 @@ from manager.replicated_volumes.users import using
 from manager.store import View
 from manager.sync_volumes import records
 from manager.sync_volumes.orders import no_order
-from manager.sync_volumes.restored import doubted
+from manager.sync_volumes.restored import awaiting_nodes
 
 
 def refilled(
@@ -132,7 +132,7 @@ def _converted(view: View, volume: ReplicatedVolume, asked: Refill, now: int) ->
         converted_from=asked.source,
     )
     if volume.sync is not None:
-        if records.mirror(doubted(view, volume)).unheard:
+        if records.mirror(awaiting_nodes(view, volume)).unheard:
             raise Conflict(f"the managers have not heard from the nodes of volume {name}: try again later")
         # Restored managers compare epochs with generations, to tell which kind of data is the later one.
         ended = max(volume.sync.epoch + 1, after.generation, now // SECOND)

@@ -26,7 +26,9 @@ def reported(
     view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int
 ) -> tuple[ReplicatedVolume, Order]:
     """Return the record after a node's report, and the node's order."""
-    awaited = node_id in mirror(restored.doubted(view, volume)).unheard  # the last of them raises the epoch
+    awaited = (
+        node_id in mirror(restored.awaiting_nodes(view, volume)).unheard
+    )  # the last of them raises the epoch
     was_member = node_id in members(volume)
     volume, alone = restored.heard(view, volume, node_id, report, now), False
     volume = _met(volume, node_id, report, adopted=not was_member and node_id in members(volume))

@@ -25,7 +25,7 @@ UNKNOWN_TWIN = "(unknown)"
 """This stands for the other node of a volume that was removed while its own node was out of the cluster."""
 
 
-def doubted(view: View, volume: ReplicatedVolume) -> ReplicatedVolume:
+def awaiting_nodes(view: View, volume: ReplicatedVolume) -> ReplicatedVolume:
     """Return the record with both nodes unheard, if the managers were restored since it was checked."""
     sync, generation = mirror(volume), records.cluster_generation(view)
     if sync.cluster_generation == generation:
@@ -39,7 +39,7 @@ def as_brought(view: View, report: Report) -> Report:
     return report if _may_name(view, report.twin) else replace(report, twin=UNKNOWN_TWIN)
 
 
-def found(view: View, node_id: str, report: Report, now: int) -> ReplicatedVolume | None:
+def adopted(view: View, node_id: str, report: Report, now: int) -> ReplicatedVolume | None:
     """Return a record for a volume that a node brings, or that was created after the backup; else None."""
     if not _names_pair(node_id, report) or report.room <= 0 or not _may_name(view, report.twin):
         return None
@@ -55,7 +55,7 @@ def converted(
     """Return an async volume's record with a mirror, if a report shows that it got one after the backup."""
     later = report.epoch > max(volume.generation, volume.mirror_ended) and records.cluster_generation(view)
     trusted = node_id in holders(volume)
-    if not (later and trusted and exists(volume)) or (new := found(view, node_id, report, now)) is None:
+    if not (later and trusted and exists(volume)) or (new := adopted(view, node_id, report, now)) is None:
         return volume
     return replace(
         with_folder(volume, node_id),
@@ -73,7 +73,7 @@ def converted(
 
 def heard(view: View, volume: ReplicatedVolume, node_id: str, report: Report, now: int) -> ReplicatedVolume:
     """Return the record with what a report shows of the time since a backup."""
-    volume = _joined_anew(view, doubted(view, volume), node_id, report)
+    volume = _joined_anew(view, awaiting_nodes(view, volume), node_id, report)
     sync = mirror(volume)
     member, later = node_id in members(volume), report.epoch > sync.epoch
     if later and _names_pair(node_id, report):

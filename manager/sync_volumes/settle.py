@@ -18,7 +18,7 @@ from manager.sync_volumes.records import members, mirror
 
 def settled(view: View, volume: ReplicatedVolume, now: int) -> ReplicatedVolume | None:
     """Return the record as it should be now; None: nothing is left of a removed volume."""
-    volume = restored.doubted(view, volume)
+    volume = restored.awaiting_nodes(view, volume)
     for node_id in volume.folders:
         if view.get(Node, node_id) is None:
             volume = gone(volume, node_id)

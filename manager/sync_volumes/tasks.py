@@ -50,7 +50,7 @@ def no_room(view: View, volume: ReplicatedVolume, task: Task, spare: int | None,
 
 def find(view: View, volume: ReplicatedVolume, task: Task, now: int) -> tuple[ReplicatedVolume, Answer]:
     """Answer a task that is being prepared: it waits until its node has all of the data."""
-    volume, nodes = restored.doubted(view, volume), view.by_id(Node)
+    volume, nodes = restored.awaiting_nodes(view, volume), view.by_id(Node)
     sync = mirror(volume)
     unused = not (sync.formatted or sync.unheard or volume.unfinished)
     if unused and not reached(nodes, volume.node_id):

@@ -79,7 +79,7 @@ class Balancers:
 
     def start(self, segments: Collection[Segment], sandboxes: Iterable[SandboxRecord]) -> None:
         """Keep the tables of an earlier run, so that published ports go on until the records arrive."""
-        self.host.tell_proxies(self.keeper.found())
+        self.host.tell_proxies(self.keeper.running_ports())
         self.host.start(segments, sandboxes)
 
     def take_lost(self) -> LostBackends:

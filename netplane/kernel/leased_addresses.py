@@ -68,10 +68,10 @@ def _parsed(replies: Sequence[bytes]) -> Iterator[HostAddress]:
             yield HostAddress(index, ip_interface((packed, prefix)), leased, marked)
 
 
-def link_for(address: str, found: Sequence[HostAddress], interface: str = "", beside: str = "") -> int:
+def link_for(address: str, present: Sequence[HostAddress], interface: str = "", beside: str = "") -> int:
     """Return the link for an address: `interface`, else the one with its subnet, else the one that has the
     address `beside`. Raises NetworkError if there is none, it is down, or it is one of Shoal's own."""
-    wanted, own = ip_address(address), [each for each in found if not each.leased]
+    wanted, own = ip_address(address), [each for each in present if not each.leased]
     if any(each.address.ip == wanted for each in own):
         raise NetworkError("the address is configured on it permanently: take it out of its network settings")
     near = [each.link for each in own if wanted in each.address.network]
@@ -92,14 +92,14 @@ def link_for(address: str, found: Sequence[HostAddress], interface: str = "", be
     return index
 
 
-def source_for(address: str, found: Sequence[HostAddress]) -> str:
+def source_for(address: str, present: Sequence[HostAddress]) -> str:
     """Return the host's own address from which to connect to a leased one, which the kernel would make the
     source: one of its subnet, else of its link, else any. Return "" for other addresses, or without one."""
     wanted = ip_address(address)
-    links = {each.link for each in found if each.leased and each.address.ip == wanted}
+    links = {each.link for each in present if each.leased and each.address.ip == wanted}
     own = [
         each
-        for each in found
+        for each in present
         if links and not each.leased and each.address.version == wanted.version
         if not each.address.ip.is_loopback and not each.address.ip.is_link_local
     ]
@@ -107,13 +107,13 @@ def source_for(address: str, found: Sequence[HostAddress]) -> str:
     return str(own[0].address.ip) if own else ""
 
 
-def hold(address: str, index: int, seconds: int, found: Sequence[HostAddress]) -> None:
+def hold(address: str, index: int, seconds: int, present: Sequence[HostAddress]) -> None:
     """Add an address to a link or renew it, for so many seconds. Raises NetworkError."""
     wanted = ip_address(address)
-    on_link = [each for each in found if each.link == index and each.address.version == 4]
+    on_link = [each for each in present if each.link == index and each.address.version == 4]
     behind = on_link[next((n for n, each in enumerate(on_link) if each.address.ip == wanted), len(on_link)) :]
     first_own = next((each for each in on_link if not each.leased), None)
-    release(address, [each for each in found if each.link != index or first_own in behind])
+    release(address, [each for each in present if each.link != index or first_own in behind])
     lifetimes = attribute(_IFA_CACHEINFO, struct.pack("=IIII", 0, seconds, 0, 0))
     flags = u32(_IFA_FLAGS, _NOPREFIXROUTE | (_NODAD if wanted.version == 6 else 0))
     body = _body(address, index) + lifetimes + flags + u32(_IFA_RT_PRIORITY, _MARK)
@@ -134,19 +134,19 @@ def forget_holder(address: str, index: int) -> None:
         kernel.execute([request], "forgetting the former holder", ignore=(errno.ENOENT,))
 
 
-def release(address: str, found: Sequence[HostAddress]) -> None:
+def release(address: str, present: Sequence[HostAddress]) -> None:
     """Remove a leased address from the links that have it. Raises NetworkError."""
-    links = [each.link for each in found if each.leased and str(each.address.ip) == address]
+    links = [each.link for each in present if each.leased and str(each.address.ip) == address]
     if links:
         with closing(NetlinkSocket(ROUTE)) as kernel:
             requests = [message(_DELADDR, 0, _body(address, index)) for index in links]
             kernel.execute(requests, "removing the address", ignore=(errno.EADDRNOTAVAIL, errno.ENODEV))
 
 
-def release_others(kept: Collection[str], found: Sequence[HostAddress]) -> None:
+def release_others(kept: Collection[str], present: Sequence[HostAddress]) -> None:
     """Remove the addresses that `hold` gave, except those in `kept`. Raises NetworkError."""
-    for address in {str(each.address.ip) for each in found if each.marked}.difference(kept):
-        release(address, found)
+    for address in {str(each.address.ip) for each in present if each.marked}.difference(kept):
+        release(address, present)
 
 
 def _body(address: str, index: int) -> bytes:

@@ -19,21 +19,21 @@ class MadeLink:
     shared: bool = False  # a user's own, unless it says that Shoal made it
 
 
-def flaw(made: MadeLink, found: Link | None, addresses: Collection[str] | None = None) -> str:
+def flaw(made: MadeLink, actual: Link | None, addresses: Collection[str] | None = None) -> str:
     """Describe how others changed a link; return "" if it is intact.
 
     Args: found: the link with that index; addresses: its current addresses, or None to skip that check.
     """
     name = made.name
-    if found is None:
+    if actual is None:
         return f"{name} is gone"
-    if not found.up:
+    if not actual.up:
         return f"{name} is down"
-    if made.mac and found.mac != made.mac:
-        return f"{name} has the MAC address {found.mac} instead of {made.mac}"
-    if made.mtu and found.mtu != made.mtu:
-        return f"{name} has an MTU of {found.mtu} instead of {made.mtu}"
-    if made.master and found.master != made.master:
+    if made.mac and actual.mac != made.mac:
+        return f"{name} has the MAC address {actual.mac} instead of {made.mac}"
+    if made.mtu and actual.mtu != made.mtu:
+        return f"{name} has an MTU of {actual.mtu} instead of {made.mtu}"
+    if made.master and actual.master != made.master:
         return f"{name} is no port of its bridge any more"
     missing = [each for each in made.addresses if addresses is not None and each not in addresses]
     return f"{name} lost the address {missing[0]}, or the route to it" if missing else ""

@@ -37,7 +37,7 @@ class Relays:
 
     async def start(self) -> None:
         """Adopt the IPv6 relay of an earlier run."""
-        await self._work.run(self._balancers.host.tell_relay, self.ipv6.found())
+        await self._work.run(self._balancers.host.tell_relay, self.ipv6.running_ports())
         self._work.later(self.ipv6.follow())
 
     async def close(self) -> None:

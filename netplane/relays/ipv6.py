@@ -44,9 +44,9 @@ class Ipv6Relay:
         self._lingering = False
         self.linger_seconds = LINGER_SECONDS
 
-    def found(self) -> Mapping[str, int]:
+    def running_ports(self) -> Mapping[str, int]:
         """Return the ports of a running relay, also one from an earlier run; empty if there is none."""
-        return self._supervisor.found()
+        return self._supervisor.running_ports()
 
     @property
     def runs(self) -> bool:
@@ -73,7 +73,7 @@ class Ipv6Relay:
             # Also if the last port went while the process came up: who took it saw none to end.
             if not soon and not self._wanted() and not self._lingering:
                 self._lingering = True
-                self._do_later(self._retire(self.linger_seconds if self.found() else 0.0))
+                self._do_later(self._retire(self.linger_seconds if self.running_ports() else 0.0))
 
     def _ensure(self) -> Mapping[str, int]:
         ports = self._supervisor.ensure()

@@ -84,14 +84,14 @@ class RelaySupervisor:
         self.pid = 0
         """This is the relay's process id, or 0 while there is none."""
 
-    def found(self) -> Mapping[str, int]:
+    def running_ports(self) -> Mapping[str, int]:
         """Return the ports of a running relay, also one from an earlier run; empty if there is none."""
         relay = self._adopt() if self._descriptor < 0 else self._read()
         return relay[1] if relay is not None and self._alive() else {}
 
     def ensure(self) -> Mapping[str, int]:
         """Start the relay unless it is running, and return its ports by name. Raises NetworkError."""
-        if ports := self.found():
+        if ports := self.running_ports():
             return ports
         try:
             return self._start()

@@ -76,9 +76,9 @@ def parse_target(text: str) -> Target:
     return target
 
 
-def listens(found: Collection[str], address: str) -> bool:
+def listens(sockets: Collection[str], address: str) -> bool:
     """Return whether one of these listeners accepts connections to an address."""
-    return address in found or ("::" if ":" in address else "0.0.0.0") in found
+    return address in sockets or ("::" if ":" in address else "0.0.0.0") in sockets
 
 
 def within(address: str, subnet: str) -> bool:

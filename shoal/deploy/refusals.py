@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from cluster.errors import Conflict
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.affinity import affinity
-from cluster.volumes.empty_volumes import FLAG, GO_ON
+from cluster.volumes.empty_volumes import FLAG, HOW_TO_CONFIRM
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import ComposeError, Node
@@ -40,7 +40,7 @@ def check_hidden(services: Sequence[str], *, allowed: bool) -> None:
 def check_losses(losses: Sequence[str], *, allowed: bool) -> None:
     """Raise Conflict with these sentences about data that an update would lose."""
     if losses and not allowed:
-        raise Conflict("\n".join([*losses, GO_ON]))
+        raise Conflict("\n".join([*losses, HOW_TO_CONFIRM]))
 
 
 def check_groups(engine: Engine, stack: Stack) -> None:

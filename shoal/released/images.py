@@ -163,7 +163,7 @@ def lines_of_stage(lines: Lines, stage: Stage, steps: int) -> Any:
 
 
 def line_of_pull(lines: StageLines, message: Mapping[str, Any]) -> None:
-    lines._say(message)
+    lines._queue_line(message)
 
 
 def progress_of_stage(progress: Progress, stage: Stage, _: int) -> StageProgress:

@@ -14,7 +14,7 @@ from itertools import groupby
 from cluster.api.spec_json import spec_json
 from cluster.errors import Conflict
 from cluster.extensions.depends_on import COMPLETED, Dependency
-from cluster.volumes.empty_volumes import ALLOW, GO_ON, HEADER
+from cluster.volumes.empty_volumes import ALLOW, HEADER, HOW_TO_CONFIRM
 from shoal.cli.output import print_line
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.client.observing import naming_removal
@@ -169,7 +169,7 @@ class Deployment:
         if wrong:
             raise ComposeError.of(wrong)
         if empty and not self.options.allow_empty_volumes:
-            raise Conflict("\n".join([*(each["Message"] for each in empty), GO_ON]))
+            raise Conflict("\n".join([*(each["Message"] for each in empty), HOW_TO_CONFIRM]))
         for each in empty:
             self.options.warn(each["Message"])
 

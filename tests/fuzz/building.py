@@ -16,7 +16,7 @@ from worker.build.sources.stack_files import StackFiles, check_listings
 from worker.build.syntax import dockerfile, stages
 from worker.buildkit.filesync import DATA, FINISH, STAT, Receiver
 from worker.buildkit.messages import wire
-from worker.images.changes import Words
+from worker.images.changes import Expander
 from worker.images.oci.manifest import Platform
 
 _MACHINE = Platform("amd64", "linux")
@@ -30,7 +30,7 @@ def read_dockerfile(data: bytes) -> None:
     read.needed(read.target(""))
     for instruction in found.instructions:
         if instruction.name in ("ADD", "COPY"):
-            local_sources(instruction, Words(read.arguments, found.escape))
+            local_sources(instruction, Expander(read.arguments, found.escape))
 
 
 DOCKERFILES = (

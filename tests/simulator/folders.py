@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, NotFound
 from cluster.objects import SetAside
 from cluster.volumes.leases import Grant
-from cluster.volumes.replicated import DRIVER, FOLDER, IMAGE, Duty
+from cluster.volumes.replicated import DRIVER, FOLDER, IMAGE, CopyAssignment
 from tests.simulator.loop import PROCESS
 from tests.simulator.runtime import File
 from worker.model.task_ids import container_id
@@ -227,7 +227,7 @@ class Folders:
     def __init__(self, machine: "Machine") -> None:
         self._machine = machine
         self.by_name: dict[str, Folder] = {}
-        self.duties: tuple[Duty, ...] = ()
+        self.duties: tuple[CopyAssignment, ...] = ()
         """The last that have reached this node."""
 
     def all(self) -> list[Folder]:

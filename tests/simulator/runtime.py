@@ -93,8 +93,8 @@ class File:
         self._files.update(msgspec.msgpack.decode(content))
 
 
-def made_of(images: File) -> CheckpointMetadata:
-    """Stands in for worker.runtime.checkpoint.made_of."""
+def metadata_of(images: File) -> CheckpointMetadata:
+    """Stands in for worker.runtime.checkpoint.metadata_of."""
     return msgspec.json.decode((images / "made-of").read_bytes(), type=CheckpointMetadata)
 
 

@@ -64,7 +64,7 @@ def simulated(story: Story, many: int = relays.MANY) -> Iterator[None]:
         (snapshot, "_clear", _nothing),
         (memory, "give", streams.give),
         (memory, "take", streams.take),
-        (memory, "made_of", runtime.made_of),
+        (memory, "metadata_of", runtime.metadata_of),
         (memory, "thaw", runtime.thaw),
         (memory, "_check_programs", _nothing),
         *seam.stand_ins(lambda: PROCESS.get().machine.kernel),

@@ -12,7 +12,7 @@ import msgspec
 
 from cluster.errors import Conflict, Unavailable
 from cluster.volumes.leases import Holder, Leases, Promise
-from cluster.volumes.replicated import Duties
+from cluster.volumes.replicated import CopyAssignments
 from shoal.daemon.agent.volume_managers import _DIRECT_TIMEOUT_SECONDS, VolumeManagers
 from tests.simulator.http import Caller, Request, Socket
 from tests.simulator.loop import Process
@@ -52,7 +52,7 @@ class SimManagers(VolumeManagers):
     async def ask(self, path: str, request: msgspec.Struct, kind: Any, *, patient: bool = True) -> Any:
         answer = await super().ask(path, request, kind, patient=patient)
         machine = self._store.identity().process.machine
-        if isinstance(answer, Duties):
+        if isinstance(answer, CopyAssignments):
             machine.folders.duties = answer.duties
         for grant in answer.grants if isinstance(answer, Leases) else ():
             if grant.volume in machine.folders.by_name:

@@ -150,14 +150,14 @@ class LeaderFinder:
             for task in knocking:
                 self._own(self._end(task))
 
-    async def again(self, found: LeaderConnection, period: int) -> LeaderConnection:
+    async def again(self, leader: LeaderConnection, period: int) -> LeaderConnection:
         """Reach the next leader through a manager that keeps the connection and searches itself. Raises
         SessionClosed when it finds none, or does not answer in time."""
-        knocking = asyncio.ensure_future(self._introduce(found.address, found.channel))
+        knocking = asyncio.ensure_future(self._introduce(leader.address, leader.channel))
         try:
-            await self._answers({knocking: found.address}, max(SEARCH_TIMEOUT, 2 * period))
+            await self._answers({knocking: leader.address}, max(SEARCH_TIMEOUT, 2 * period))
             if not knocking.done():
-                raise SessionClosed(f"manager {found.address} finds no other leader")
+                raise SessionClosed(f"manager {leader.address} finds no other leader")
             answer = knocking.result()
         finally:
             if not knocking.done():
@@ -165,7 +165,7 @@ class LeaderFinder:
         if isinstance(answer, LeaderConnection):
             return answer
         self._learnt(answer.managers)
-        raise SessionClosed(f"manager {found.address} names {answer.leader or 'nobody'}")
+        raise SessionClosed(f"manager {leader.address} names {answer.leader or 'nobody'}")
 
     async def _answers(
         self, knocking: dict["asyncio.Task[LeaderConnection | SessionRedirect]", str], longest: int

@@ -101,7 +101,7 @@ class Session:
         self.leader = ""
         self.error = ""
         self._channel: Channel | None = None
-        self._found: LeaderConnection | None = None  # the next session, already open
+        self._opened: LeaderConnection | None = None  # the next session, already open
         self._kept: LeaderConnection | None = (
             None  # the last one's connection, whose manager finds the next leader
         )
@@ -142,18 +142,18 @@ class Session:
         try:
             while True:
                 try:
-                    leader = self._found or await self._next()
+                    leader = self._opened or await self._next()
                     delay = RETRY_MIN
                     await self._session(leader)
                 except SessionClosed as error:
                     self.error = str(error)
                     log.info("session ended", extra={"reason": str(error)})
-                if self.leader or self._found or self._kept:
+                if self.leader or self._opened or self._kept:
                     continue
                 await self._clock.sleep(delay // 2 + self._rng.randrange(max(delay, self._spread())))
                 delay = min(2 * delay, self._longest_pause)
         finally:
-            for leader in filter(None, (self._found, self._kept)):
+            for leader in filter(None, (self._opened, self._kept)):
                 self._seeker.close_soon(leader.channel)
             await self._seeker.stop()
 
@@ -187,7 +187,7 @@ class Session:
         return [*addresses[start:], *addresses[:start]]
 
     async def _session(self, leader: LeaderConnection) -> None:
-        self._found = None
+        self._opened = None
         self._channel = leader.channel
         try:
             if isinstance(leader.first, Removed):
@@ -260,7 +260,7 @@ class Session:
             await channel.send(Heartbeat())
 
     async def _look_elsewhere(self, address: str) -> None:
-        """Return when the manager at `address` is silent and another one leads: its session is `_found`.
+        """Return when the manager at `address` is silent and another one leads: its session is `_opened`.
 
         A leader that lost power closes nothing. One that is only slow keeps its session: the others name it.
         Raises SessionClosed when it seems to hang.
@@ -274,7 +274,7 @@ class Session:
             if self._handling or silent <= max_silence:
                 continue
             try:
-                self._found = await self._seeker.seek(*self._addresses(), but=address, period=self._period)
+                self._opened = await self._seeker.seek(*self._addresses(), but=address, period=self._period)
             except SessionClosed as error:
                 log.debug("the leader is silent", extra={"manager": address, "elsewhere": str(error)})
             else:

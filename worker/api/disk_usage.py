@@ -100,27 +100,27 @@ def _cached(entry: Entry, size: int) -> dict[str, Any]:
     }
 
 
-def summed(found: dict[str, Any], kinds: set[str]) -> dict[str, Any]:
+def summed(report: dict[str, Any], kinds: set[str]) -> dict[str, Any]:
     """Return the total, active and reclaimable usage of each kind. As in Go, zeros are omitted."""
     usage: dict[str, Any] = {}
     if "image" in kinds:
-        images = found["Images"]
+        images = report["Images"]
         unused = [image["Size"] - image["SharedSize"] for image in images if not image["Containers"]]
-        usage["ImageUsage"] = _sum(images, len(images) - len(unused), sum(unused), found["LayersSize"])
+        usage["ImageUsage"] = _sum(images, len(images) - len(unused), sum(unused), report["LayersSize"])
     if "container" in kinds:
-        containers = found["Containers"]
+        containers = report["Containers"]
         idle = [each["SizeRw"] for each in containers if each["State"] not in _ACTIVE]
         total = sum(each["SizeRw"] for each in containers)
         usage["ContainerUsage"] = _sum(containers, len(containers) - len(idle), sum(idle), total)
     if "volume" in kinds:
-        volumes = found["Volumes"]
+        volumes = report["Volumes"]
         sizes = [(each["UsageData"]["RefCount"], max(0, each["UsageData"]["Size"])) for each in volumes]
         free = [size for users, size in sizes if not users]
         total = sum(size for _, size in sizes)
         usage["VolumeUsage"] = _sum(volumes, len(volumes) - len(free), sum(free), total)
     if "build-cache" in kinds:
-        cached = sum(entry["Size"] for entry in found["BuildCache"])
-        usage["BuildCacheUsage"] = _sum(found["BuildCache"], 0, cached, cached)
+        cached = sum(entry["Size"] for entry in report["BuildCache"])
+        usage["BuildCacheUsage"] = _sum(report["BuildCache"], 0, cached, cached)
     return usage
 
 

@@ -23,15 +23,15 @@ _NEVER_OF_AN_IMAGE = (
 )  # fmt: skip
 
 
-def container_without(found: Mapping[str, Any]) -> dict[str, Any]:
+def container_without(shown: Mapping[str, Any]) -> dict[str, Any]:
     """Return the body of GET /containers/{id}/json without its legacy fields."""
-    config = {name: value for name, value in found["Config"].items() if name != "MacAddress"}
+    config = {name: value for name, value in shown["Config"].items() if name != "MacAddress"}
     if not config.get("OnBuild"):
         config.pop("OnBuild", None)
     return {
-        **found,
+        **shown,
         "Config": config,
-        "NetworkSettings": _without(found["NetworkSettings"], _NETWORK_SETTINGS),
+        "NetworkSettings": _without(shown["NetworkSettings"], _NETWORK_SETTINGS),
     }
 
 
@@ -42,11 +42,11 @@ def image_without(found: Mapping[str, Any]) -> dict[str, Any]:
     return {**_without(shown, ("VirtualSize",)), "Config": _without(config, _NEVER_OF_AN_IMAGE)}
 
 
-def info_without(found: Mapping[str, Any]) -> dict[str, Any]:
+def info_without(shown: Mapping[str, Any]) -> dict[str, Any]:
     """Return the body of GET /info without its legacy fields."""
     return {
-        **_without(found, _INFO),
-        "RuncCommit": _without(found["RuncCommit"], ("Expected",)),
+        **_without(shown, _INFO),
+        "RuncCommit": _without(shown["RuncCommit"], ("Expected",)),
     }
 
 

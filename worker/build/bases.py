@@ -26,22 +26,22 @@ class Bases:
     def __init__(self, images: ImageStore, order: BuildOptions, reports: Reports, stack: ExitStack) -> None:
         self._images, self._order, self._reports, self._stack = images, order, reports, stack
         self._locks: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._found: dict[tuple[str, str], Image] = {}
+        self._resolved: dict[tuple[str, str], Image] = {}
 
     async def resolve(self, name: str, platform: Platform) -> Image:
         """Return the node's image if it is for the platform, or else pull it. Raises ShoalError, OSError."""
         key = name, str(platform)
         async with self._locks[key]:
-            if key not in self._found:
+            if key not in self._resolved:
                 with self._reports.loading(name) as progress:
                     kept = await self._kept(name, platform, progress)
-                    self._found[key] = image = kept or await self._find(name, platform, progress)
+                    self._resolved[key] = image = kept or await self._find(name, platform, progress)
                 self._stack.enter_context(self._images.held(image))
-        return self._found[key]
+        return self._resolved[key]
 
     def found(self) -> list[tuple[str, Image]]:
         """Return the names that were resolved, in order, with their images."""
-        return [(key[0], self._found[key]) for key in sorted(self._found)]
+        return [(key[0], self._resolved[key]) for key in sorted(self._resolved)]
 
     async def _kept(self, name: str, platform: Platform, progress: Progress) -> Image | None:
         """Return the image that the stack's earlier builds had for a name, if this node's is another."""

@@ -16,7 +16,7 @@ from worker.build.syntax import stages
 from worker.build.syntax.dockerfile import Dockerfile, Instruction, inline, raw_words
 from worker.build.syntax.patterns import NOTHING, Ignored, has_wildcards
 from worker.build.syntax.stages import SCRATCH, Stage
-from worker.images.changes import Words, exec_form
+from worker.images.changes import Expander, exec_form
 from worker.images.dockerfile_words import expanded
 
 Findings = Iterator[tuple[int, str, str]]
@@ -83,7 +83,7 @@ def use(file: Dockerfile, around: CheckContext) -> Findings:
         for each in stage.instructions:
             asked = _Asked(scope.known)
             try:
-                _take(each, scope, Words(asked, file.escape), parsed.arguments, around)
+                _take(each, scope, Expander(asked, file.escape), parsed.arguments, around)
                 files = list(_left_out(each, file.escape, scope, around.ignored))
             except InvalidArgument:
                 continue
@@ -108,7 +108,7 @@ def _bases(file: Dockerfile) -> Findings:
             if each.name != "FROM":
                 continue
             begun, written = True, each.text.split()[0]
-            base = Words(defaults, file.escape).one(written)
+            base = Expander(defaults, file.escape).one(written)
         except (InvalidArgument, IndexError):
             return
         try:
@@ -128,7 +128,7 @@ def _begin(stage: Stage, before: list[_Scope], around: CheckContext) -> _Scope:
 
 
 def _take(
-    each: Instruction, scope: _Scope, expander: Words, before: Mapping[str, str], around: CheckContext
+    each: Instruction, scope: _Scope, expander: Expander, before: Mapping[str, str], around: CheckContext
 ) -> None:
     """Read an instruction's variables, and add those that it sets."""
     for flag, given in each.flags:
@@ -156,7 +156,7 @@ def _left_out(each: Instruction, escape: str, scope: _Scope, ignored: Ignored) -
     listed = exec_form(each.text)
     written = raw_words(each.text, escape) if listed is None else listed
     for word in written[:-1]:
-        path = Words(scope.known, escape).one(word)
+        path = Expander(scope.known, escape).one(word)
         if inline(word, each.heredocs) is not None or is_remote(path) or has_wildcards(path):
             continue
         path = normpath(f"/{path}").lstrip("/")

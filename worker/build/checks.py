@@ -175,7 +175,7 @@ def _stages(file: Dockerfile) -> Findings:
         if platform in ("$TARGETPLATFORM", "${TARGETPLATFORM}"):
             what = f"Setting platform to predefined {platform} in FROM is redundant as this is the default"
             yield each.line, "RedundantTargetPlatform", f"{what} behavior"
-        elif platform and "$" not in platform and not _says(name, platform):
+        elif platform and "$" not in platform and not _names_platform(name, platform):
             what = f'FROM --platform flag should not use constant value "{platform}"'
             yield each.line, "FromPlatformFlagConstDisallowed", what
         names.add("")
@@ -195,7 +195,7 @@ def _stages(file: Dockerfile) -> Findings:
         names.add(name.lower())
 
 
-def _says(name: str, platform: str) -> bool:
+def _names_platform(name: str, platform: str) -> bool:
     """A stage that is called by its platform means it."""
     return any(part in name.lower() for part in platform.lower().split("/") if part)
 

@@ -19,7 +19,7 @@ from worker.build.syntax.dockerfile import Instruction, inline, raw_words
 from worker.build.syntax.modes import of_folders, parse
 from worker.build.syntax.patterns import NOTHING, Ignored
 from worker.build.workspace import Workspaces
-from worker.images.changes import Words, exec_form
+from worker.images.changes import Expander, exec_form
 from worker.images.dockerfile_words import expanded
 from worker.images.model import Image
 from worker.images.tar.upper import Upper
@@ -72,7 +72,7 @@ class Files:
     async def read(
         self,
         instruction: Instruction,
-        words: Words,
+        expander: Expander,
         origin: Tree,
         working_dir: str,
         scratch: Path,
@@ -81,23 +81,23 @@ class Files:
     ) -> Copy:
         """Parse a COPY or ADD, and put its heredocs and downloads into `scratch`."""
         listed = exec_form(instruction.text)
-        given = raw_words(instruction.text, words.escape) if listed is None else list(listed)
+        given = raw_words(instruction.text, expander.escape) if listed is None else list(listed)
         if len(given) < 2:
             raise InvalidArgument(
                 f"{instruction.name} requires at least two arguments, but only one was provided. Destination "
                 "could not be determined"
             )
         *sources, place = given
-        place = words.one(place)
+        place = expander.one(place)
         taken: list[tuple[Tree, tuple[str, ...]]] = []
         inlined: list[tuple[Tree, tuple[str, ...]]] = []
         texts: list[str] = []
         for word in sources:
             heredoc = inline(word, instruction.heredocs)
-            source = words.one(word) if heredoc is None else heredoc.name
+            source = expander.one(word) if heredoc is None else heredoc.name
             if heredoc is not None:
                 text = heredoc.text
-                text = expanded(text, words.variables, quotes=False) if heredoc.expands else text
+                text = expanded(text, expander.variables, quotes=False) if heredoc.expands else text
                 inlined.append(await asyncio.to_thread(_written, scratch, source, text))
                 texts.append(f"<<{source}")
             elif is_remote(source):
@@ -111,7 +111,7 @@ class Files:
                 fetched = await self._fetcher.fetch(
                     source,
                     Path(tempfile.mkdtemp(dir=scratch)),
-                    checksum=words.one(instruction.flag("checksum")),
+                    checksum=expander.one(instruction.flag("checksum")),
                     keep_git=instruction.switched("keep-git-dir"),
                 )
                 download = Tree(fetched.folder, unpacks=instruction.switched("unpack"))
@@ -122,15 +122,15 @@ class Files:
                 taken[-1] = (origin, (*taken[-1][1], source))
             else:
                 taken.append((origin, (source,)))
-        mode = words.one(instruction.flag("chmod"))
+        mode = expander.one(instruction.flag("chmod"))
         how = CopyOptions(
             mode=parse(mode) if mode else None,
             folder_mode=of_folders(mode),
-            excluded=_excluded([words.one(each) for each in instruction.values("exclude")]),
+            excluded=_excluded([expander.one(each) for each in instruction.values("exclude")]),
             unpack=instruction.switched("unpack", default=instruction.name == "ADD"),
         )
-        owner = words.one(instruction.flag("chown"))
-        named = [words.one(word) for word in sources if inline(word, instruction.heredocs) is None]
+        owner = expander.one(instruction.flag("chown"))
+        named = [expander.one(word) for word in sources if inline(word, instruction.heredocs) is None]
         return Copy(
             (*taken, *inlined),
             _place(working_dir, place),
@@ -160,7 +160,7 @@ class Files:
         if lasting and asked in self._digests:
             return self._digests[asked]
         with self._opened(origin) as root:
-            digest = tree.digest(root, _found(root, origin, sources, parents), excluded, dated=dated)
+            digest = tree.digest(root, _matches(root, origin, sources, parents), excluded, dated=dated)
         if lasting:
             self._digests[asked] = digest
             if len(self._digests) > _DIGESTS:
@@ -183,7 +183,7 @@ class Files:
             with opened(made) as target, ExitStack() as stack:
                 roots = [stack.enter_context(self._opened(origin)) for origin, _ in copy.taken]
                 paths = [
-                    _found(root, origin, sources, copy.parents)
+                    _matches(root, origin, sources, copy.parents)
                     for root, (origin, sources) in zip(roots, copy.taken, strict=True)
                 ]
                 several = sum(map(len, paths)) > 1
@@ -225,11 +225,11 @@ class Files:
             yield root
 
 
-def local_sources(instruction: Instruction, words: Words) -> list[str]:
+def local_sources(instruction: Instruction, expander: Expander) -> list[str]:
     """Return the expanded sources of a COPY or ADD that are neither heredocs nor URLs."""
     listed = exec_form(instruction.text)
-    given = raw_words(instruction.text, words.escape) if listed is None else listed
-    named = [words.one(word) for word in given[:-1] if inline(word, instruction.heredocs) is None]
+    given = raw_words(instruction.text, expander.escape) if listed is None else listed
+    named = [expander.one(word) for word in given[:-1] if inline(word, instruction.heredocs) is None]
     return [source for source in named if not is_remote(source)]
 
 
@@ -241,7 +241,7 @@ def _excluded(patterns: Sequence[str]) -> Ignored:
     return Ignored(patterns)
 
 
-def _found(root: Root, origin: Tree, sources: Sequence[str], parents: bool) -> list[str]:
+def _matches(root: Root, origin: Tree, sources: Sequence[str], parents: bool) -> list[str]:
     matches = [tree.find(root, source, parents=parents, where=origin.where) for source in sources]
     return [path for paths in matches for path in paths]
 

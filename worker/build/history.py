@@ -11,7 +11,7 @@ from cluster.errors import InvalidArgument
 from cluster.values.quantities import duration_text
 from worker.build.state import State
 from worker.build.syntax.dockerfile import Instruction
-from worker.images.changes import Words, exec_form, ports
+from worker.images.changes import Expander, exec_form, ports
 from worker.images.oci.config import ImageConfig
 
 EPOCH = "SOURCE_DATE_EPOCH"
@@ -36,12 +36,12 @@ def dated(config: ImageConfig, inherited: int, seconds: int) -> ImageConfig:
     return replace(config, created=date, history=(*config.history[:inherited], *own))
 
 
-def of_setting(instruction: Instruction, after: ImageConfig, words: Words) -> str:
+def of_setting(instruction: Instruction, after: ImageConfig, expander: Expander) -> str:
     """Return the history text of an instruction that changes only the configuration."""
     name, text = instruction.name, instruction.text
     match name:
         case "ENV" | "LABEL":
-            said = " ".join(f"{key}={value}" for key, value in words.pairs(text).items())
+            said = " ".join(f"{key}={value}" for key, value in expander.pairs(text).items())
         case "CMD":
             said = _quoted(after.cmd)
         case "ENTRYPOINT":
@@ -49,9 +49,11 @@ def of_setting(instruction: Instruction, after: ImageConfig, words: Words) -> st
         case "SHELL":
             said = _listed(after.shell)
         case "EXPOSE":
-            said = _listed(ports(port for word in sorted(text.split()) for port in words.one(word).split()))
+            said = _listed(
+                ports(port for word in sorted(text.split()) for port in expander.one(word).split())
+            )
         case "VOLUME":
-            said = _listed(exec_form(text) or words.split(text))
+            said = _listed(exec_form(text) or expander.split(text))
         case "HEALTHCHECK" if after.healthcheck is not None:
             check = after.healthcheck
             times = [
@@ -65,7 +67,7 @@ def of_setting(instruction: Instruction, after: ImageConfig, words: Words) -> st
             ]
             said = f"{{Test:{_listed(check.test or ())} {' '.join(times)} Retries:{check.retries}}}"
         case _:
-            said = words.one(text)
+            said = expander.one(text)
     return f"{name} {said}"
 
 

@@ -23,7 +23,7 @@ from worker.build.syntax.patterns import has_wildcards
 from worker.build.syntax.run_mounts import mounts_of, sources
 from worker.build.syntax.stages import SCRATCH, Source, Stage, Stages
 from worker.build.tree import clean
-from worker.images.changes import Words
+from worker.images.changes import Expander
 from worker.images.model import Image
 from worker.images.oci.manifest import Platform, parse_platform
 
@@ -135,7 +135,7 @@ class _Planner:
         for instruction in (*triggers, *stage.instructions):
             try:
                 support.check_flags(instruction)
-                reads = _reads(instruction, Words(state.variables, self._settings.escape))
+                reads = _reads(instruction, Expander(state.variables, self._settings.escape))
                 by_name = {name: self._source(name, stage) for name in reads if name}
                 if instruction.name not in ("ADD", "COPY", "RUN", "WORKDIR"):
                     state = self._settings.apply(state, instruction)
@@ -184,7 +184,7 @@ class _Planner:
         return None if name == SCRATCH else await self._resolve(name, platform)
 
 
-def _reads(instruction: Instruction, expander: Words) -> dict[str, list[str]]:
+def _reads(instruction: Instruction, expander: Expander) -> dict[str, list[str]]:
     """Return the paths that an instruction reads, by the `from` that has them."""
     reads: dict[str, list[str]] = {}
     if instruction.name in ("ADD", "COPY"):

@@ -10,7 +10,7 @@ from worker.build import history
 from worker.build.state import State
 from worker.build.syntax.dockerfile import Instruction
 from worker.build.syntax.stages import declare
-from worker.images.changes import CHANGES, Words, exec_form
+from worker.images.changes import CHANGES, Expander, exec_form
 from worker.images.changes import changed as configured
 
 
@@ -26,7 +26,7 @@ class Settings:
         """Return the state after an instruction that touches no files. Raises InvalidArgument."""
         if instruction.name == "ARG":
             return self._declare(state, instruction)
-        return _set(state, instruction, Words(state.variables, self.escape))
+        return _set(state, instruction, Expander(state.variables, self.escape))
 
     def _declare(self, state: State, instruction: Instruction) -> State:
         known, said = dict(state.variables), []
@@ -40,7 +40,7 @@ class Settings:
         return state.remember(f"ARG {' '.join(said)}")
 
 
-def _set(state: State, instruction: Instruction, expander: Words) -> State:
+def _set(state: State, instruction: Instruction, expander: Expander) -> State:
     """An instruction that changes the configuration only."""
     name, text, config = instruction.name, instruction.text, state.config
     known: Mapping[str, str] = state.variables

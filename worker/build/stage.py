@@ -22,7 +22,7 @@ from worker.build.state import State, inherited
 from worker.build.syntax.dockerfile import DockerfileError, Instruction
 from worker.build.syntax.run_mounts import RunMount, mounts_of
 from worker.build.workspace import in_threads
-from worker.images.changes import Words
+from worker.images.changes import Expander
 from worker.images.changes import changed as configured
 from worker.images.tar.upper import Upper
 
@@ -106,7 +106,7 @@ class StageBuild:
         self._report.made(state.files.id if state.files is not None else "")
 
     async def _do(self, state: State, instruction: Instruction, trees: Mapping[str, Tree]) -> State:
-        expander = Words(state.variables, self._build.settings.escape)
+        expander = Expander(state.variables, self._build.settings.escape)
         match instruction.name:
             case "RUN":
                 return await self._run(state, instruction, expander, trees)
@@ -117,7 +117,7 @@ class StageBuild:
         return self._build.settings.apply(state, instruction)
 
     async def _run(
-        self, state: State, instruction: Instruction, expander: Words, trees: Mapping[str, Tree]
+        self, state: State, instruction: Instruction, expander: Expander, trees: Mapping[str, Tree]
     ) -> State:
         build, order = self._build, self._order
         if state.files is None:
@@ -169,7 +169,7 @@ class StageBuild:
         state = await self._layer(state, key(state.key, "RUN", *parts), said, make)
         return state.remember(said, layer=True)
 
-    async def _copy(self, state: State, instruction: Instruction, expander: Words, origin: Tree) -> State:
+    async def _copy(self, state: State, instruction: Instruction, expander: Expander, origin: Tree) -> State:
         build = self._build
         copy = await build.files.read(
             instruction,
@@ -196,7 +196,7 @@ class StageBuild:
         make = partial(in_threads, partial(build.files.copied, copy, below))
         return (await self._layer(state, what, said, make)).remember(said, layer=True)
 
-    async def _work_in(self, state: State, instruction: Instruction, expander: Words) -> State:
+    async def _work_in(self, state: State, instruction: Instruction, expander: Expander) -> State:
         config = configured(state.config, "WORKDIR", instruction.text, expander)
         place, user = config.working_dir, config.user
         if (written := expander.one(instruction.text)).startswith("/"):

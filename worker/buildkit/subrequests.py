@@ -17,7 +17,7 @@ from worker.build.syntax import dockerfile, stages
 from worker.build.syntax.dockerfile import Dockerfile, Instruction, raw_words
 from worker.build.syntax.run_mounts import mounts_of
 from worker.build.syntax.stages import Stage, Stages
-from worker.images.changes import Words
+from worker.images.changes import Expander
 from worker.images.oci.manifest import Platform
 
 Json = dict[str, Any]
@@ -140,7 +140,7 @@ def _mounts(asked: _Asked, needed: Sequence[Stage], kind: str) -> list[Json]:
     by_id = {}
     for stage in needed:
         for each in stage.instructions:
-            for mount in mounts_of(each, Words({}, asked.file.escape)):
+            for mount in mounts_of(each, Expander({}, asked.file.escape)):
                 if mount.kind == kind:
                     name = mount.id or mount.source or mount.target.rpartition("/")[2] or "default"
                     by_id[name] = _whole(

@@ -66,7 +66,7 @@ class Checkpoints(Membership):
         place = self._folder(self.find(container)[0], folder)
         if folder and not place.is_dir():
             raise NotFound(f"there is no directory {folder}")
-        return checkpoint.found(place)
+        return checkpoint.names(place)
 
     async def remove_checkpoint(self, container: str, name: str, folder: str = "") -> None:
         """Remove a checkpoint."""

@@ -30,8 +30,8 @@ def changed_config(
 def _with(image: ImageConfig, settings: Settings) -> ImageConfig:
     return replace(
         image,
-        cmd=_words(settings.cmd) or image.cmd,
-        entrypoint=_words(settings.entrypoint) or image.entrypoint,
+        cmd=_arguments(settings.cmd) or image.cmd,
+        entrypoint=_arguments(settings.entrypoint) or image.entrypoint,
         env=tuple(settings.env or image.env),
         labels={**image.labels, **settings.labels},
         user=settings.user or image.user,
@@ -46,5 +46,5 @@ def _with(image: ImageConfig, settings: Settings) -> ImageConfig:
     )
 
 
-def _words(text: list[str] | str | None) -> tuple[str, ...]:
+def _arguments(text: list[str] | str | None) -> tuple[str, ...]:
     return (text,) if isinstance(text, str) and text else tuple(text or ())

@@ -33,7 +33,7 @@ from worker.containers.restart import Restarts, restarts, restarts_with_daemon
 from worker.engine import Engine
 from worker.model.container import ContainerConfig, ContainerState, ContainerStatus
 from worker.model.edits import Edits
-from worker.runtime.checkpoint import made_of
+from worker.runtime.checkpoint import metadata_of
 from worker.runtime.launch import ContainerStartFailed
 from worker.runtime.mounts.view import JustExited
 from worker.runtime.rootfs import Root
@@ -145,7 +145,7 @@ class Lifecycle:
             record = replace(standalone(config), stopped_by_user=False, stopped_with_machine=False)
             try:
                 self._check_not_halting()
-                before = made_of(checkpoint).addresses if checkpoint else {}
+                before = metadata_of(checkpoint).addresses if checkpoint else {}
                 opened = await self._connected(config, record, number, before)
                 await self._runtime.note(with_record(opened, record))
                 loop = asyncio.get_running_loop()

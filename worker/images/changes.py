@@ -23,8 +23,8 @@ _FIRST_PAIR = re.compile(r"""(?:"[^"=]*+"|'[^'=]*+'|\\\s|[^\s=])*+=""")
 """The first word has a `=`. Spaces in quotes or behind a backslash don't end the word."""
 
 
-class Words(NamedTuple):
-    """Words parses an instruction's arguments with these variables and this escape character."""
+class Expander(NamedTuple):
+    """Parses an instruction's arguments with these variables and this escape character."""
 
     variables: Mapping[str, str]
     escape: str = BACKSLASH
@@ -58,7 +58,7 @@ def _pair(name: str, value: str | None) -> tuple[str, str]:
     return name, value
 
 
-Change = Callable[[ImageConfig, str, Words], ImageConfig]
+Change = Callable[[ImageConfig, str, Expander], ImageConfig]
 
 
 def apply_changes(config: ImageConfig, changes: Iterable[str]) -> ImageConfig:
@@ -68,16 +68,16 @@ def apply_changes(config: ImageConfig, changes: Iterable[str]) -> ImageConfig:
             instruction, _, rest = line.partition(" ")
             if instruction.upper() not in CHANGES:
                 raise InvalidArgument(f"{instruction} is not a valid change command")
-            expander = Words(variables(config))
+            expander = Expander(variables(config))
             config = changed(config, instruction.upper(), rest.strip(), expander)
     return config
 
 
-def changed(config: ImageConfig, instruction: str, text: str, words: Words) -> ImageConfig:
+def changed(config: ImageConfig, instruction: str, text: str, expander: Expander) -> ImageConfig:
     """Return the configuration after one of `CHANGES`. Raises InvalidArgument."""
     if not text:
         raise InvalidArgument(f"{instruction} requires at least one argument")
-    return CHANGES[instruction](config, text, words)
+    return CHANGES[instruction](config, text, expander)
 
 
 def variables(config: ImageConfig) -> Mapping[str, str]:
@@ -111,19 +111,19 @@ def with_env(config: ImageConfig, pairs: Mapping[str, str]) -> ImageConfig:
     return replace(config, env=(*env, *(f"{key}={value}" for key, value in left.items())))
 
 
-def ports(words: Iterable[str]) -> list[str]:
+def ports(items: Iterable[str]) -> list[str]:
     """Expand EXPOSE's ports and ranges to `PORT/PROTOCOL`; the default protocol is TCP.
     Of `HOST:PORT` only the container's port counts."""
-    exposed = [container_port(word.rpartition(":")[2]) for word in words]
+    exposed = [container_port(word.rpartition(":")[2]) for word in items]
     return [f"{port}/{protocol.value}" for numbers, protocol in exposed for port in numbers]
 
 
-def _expose(config: ImageConfig, text: str, expander: Words) -> ImageConfig:
+def _expose(config: ImageConfig, text: str, expander: Expander) -> ImageConfig:
     exposed = {*config.exposed_ports, *ports(expander.one(text).split())}
     return replace(config, exposed_ports=tuple(sorted(exposed)))
 
 
-def _volume(config: ImageConfig, text: str, expander: Words) -> ImageConfig:
+def _volume(config: ImageConfig, text: str, expander: Expander) -> ImageConfig:
     listed = exec_form(text)
     places = expander.split(text) if listed is None else [expander.one(each.strip()) for each in listed]
     if "" in places:
@@ -136,13 +136,13 @@ def _text(field: str) -> Change:
     return lambda config, text, words: replace(config, **{field: words.one(text)})
 
 
-def _workdir(config: ImageConfig, text: str, expander: Words) -> ImageConfig:
+def _workdir(config: ImageConfig, text: str, expander: Expander) -> ImageConfig:
     """A relative one continues the one before."""
     place = posixpath.join("/", config.working_dir, expander.one(text))
     return replace(config, working_dir=posixpath.normpath(f"/{place.lstrip('/')}"))
 
 
-def _healthcheck(config: ImageConfig, text: str, expander: Words) -> ImageConfig:
+def _healthcheck(config: ImageConfig, text: str, expander: Expander) -> ImageConfig:
     """`[--interval=30s …] CMD command`, or `NONE`."""
     settings: dict[str, Any] = {}
     while text.startswith("--"):

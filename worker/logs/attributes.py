@@ -45,9 +45,9 @@ def tag_or_id(config: ContainerConfig) -> str:
         return config.id[:12]
 
 
-def in_a_line(found: Mapping[str, str]) -> str:
+def in_a_line(values: Mapping[str, str]) -> str:
     """Format attributes as dockerd writes them before a line, sorted by name."""
-    return ",".join(f"{quote_plus(key)}={quote_plus(found[key])}" for key in sorted(found))
+    return ",".join(f"{quote_plus(key)}={quote_plus(values[key])}" for key in sorted(values))
 
 
 def _chosen(values: Mapping[str, str], options: Mapping[str, str], which: str) -> dict[str, str]:

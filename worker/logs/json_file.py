@@ -46,9 +46,9 @@ def remove(path: Path) -> None:
         path.parent.rmdir()
 
 
-def attrs_member(found: Mapping[str, str]) -> str:
+def attrs_member(values: Mapping[str, str]) -> str:
     """Return the member `attrs` of a line with its comma, or "" without attributes."""
-    return f'"attrs":{msgspec.json.encode(found, order="sorted").decode()},' if found else ""
+    return f'"attrs":{msgspec.json.encode(values, order="sorted").decode()},' if values else ""
 
 
 def json_line(entry: LogEntry, attrs: str) -> bytes:

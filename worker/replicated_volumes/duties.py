@@ -1,4 +1,4 @@
-"""A node has duties for other nodes' replicated volumes: it keeps copies, promises their owners not to take
+"""A node's assignments for other nodes' volumes: it keeps copies, promises their owners not to take
 over, sets superseded data aside, and removes what nobody needs."""
 
 import asyncio
@@ -8,7 +8,17 @@ from contextlib import suppress
 from cluster.errors import Conflict, ShoalError
 from cluster.seams import SECOND, Clock
 from cluster.volumes.leases import Promise, Release
-from cluster.volumes.replicated import DRIVER, Ask, Copied, CopyError, Duties, Duty, Folder, Named, Wanted
+from cluster.volumes.replicated import (
+    DRIVER,
+    Ask,
+    Copied,
+    CopyAssignment,
+    CopyAssignments,
+    CopyError,
+    Folder,
+    Named,
+    Wanted,
+)
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers, Nothing
 from worker.replicated_volumes.receiver import CopyReceiver, Source
@@ -29,18 +39,18 @@ def next_copy(every: int, took: int, failures: int) -> int:
     return max(left, MIN_PAUSE)
 
 
-def _newer(state: State, order: Duty) -> bool:
+def _newer(state: State, assigned: CopyAssignment) -> bool:
     """Tell whether a removed volume's folder is of a later time than what the user has removed. The removal
     has a generation of its own, which a move that the managers don't know of has, too."""
-    return state.generation + (state.role == "present") > order.generation
+    return state.generation + (state.role == "present") > assigned.generation
 
 
-class VolumeDuties:
-    """This class runs one task for each duty that the managers assign."""
+class AssignedCopies:
+    """Runs one task for each assignment that the managers give."""
 
     def __init__(self, local: LocalVolumes, managers: Managers, taking: CopyReceiver, clock: Clock) -> None:
         self._local, self._managers, self._taking, self._clock = local, managers, taking, clock
-        self._tasks: dict[Duty, asyncio.Task[None]] = {}
+        self._tasks: dict[CopyAssignment, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self._asking = asyncio.Lock()
         """The managers never hear how a folder was after they have heard what has become of it."""
@@ -48,25 +58,29 @@ class VolumeDuties:
         self._promised: dict[str, int] = {}
         self._started = clock.monotonic()
 
-    async def fetch(self) -> Duties:
+    async def fetch(self) -> CopyAssignments:
         """Tell the managers of this node's folders, and do what they answer. Raises ShoalError."""
         async with self._asking:
-            answer = Duties()
+            answer = CopyAssignments()
             if self._managers.present:
                 names = [each.name for each in self._local.all()]
                 folders = await asyncio.to_thread(self._folders, names)
-                answer = await self._managers.ask("/duties", Ask(folders, tuple(names)), Duties)
-            for order in [each for each in self._tasks if each not in answer.duties]:
-                self._cancel(order)
-            for order in answer.duties:
-                if order not in self._tasks or (self._tasks[order].done() and order.removed):
-                    self._tasks[order] = asyncio.create_task(self._keep(order), name=f"volume {order.volume}")
-                elif self._tasks[order].done():
-                    self._tasks[order].result()  # one that died of an error takes the daemon with it, loudly
+                answer = await self._managers.ask("/duties", Ask(folders, tuple(names)), CopyAssignments)
+            for assigned in [each for each in self._tasks if each not in answer.duties]:
+                self._cancel(assigned)
+            for assigned in answer.duties:
+                if assigned not in self._tasks or (self._tasks[assigned].done() and assigned.removed):
+                    self._tasks[assigned] = asyncio.create_task(
+                        self._keep(assigned), name=f"volume {assigned.volume}"
+                    )
+                elif self._tasks[assigned].done():
+                    self._tasks[
+                        assigned
+                    ].result()  # one that died of an error takes the daemon with it, loudly
             return answer
 
-    def _cancel(self, order: Duty) -> None:
-        self._ending.add(task := self._tasks.pop(order))
+    def _cancel(self, assigned: CopyAssignment) -> None:
+        self._ending.add(task := self._tasks.pop(assigned))
         task.add_done_callback(self._ending.discard)
         task.cancel()
 
@@ -80,9 +94,9 @@ class VolumeDuties:
         """Promise a volume's owner not to take over for a time. Raises Conflict."""
         name = asked.volume
         state = self._local.contents(name).state if self._local.driver(name) == DRIVER else None
-        known = [order for order in self._tasks if order.volume == name]
-        given_up = any(order.lost_at or order.owner != owner for order in known)
-        latest = max((order.generation for order in known), default=0)
+        known = [assigned for assigned in self._tasks if assigned.volume == name]
+        given_up = any(assigned.lost_at or assigned.owner != owner for assigned in known)
+        latest = max((assigned.generation for assigned in known), default=0)
         if given_up or (
             state and (state.released or (state.role == "present" and state.generation >= latest))
         ):
@@ -103,8 +117,8 @@ class VolumeDuties:
                 await blocking(contents.discard, each.id)
         async with self._asking:
             # A copy that is still due would make the folder anew, and the managers would not know of it.
-            for order in [each for each in self._tasks if each.volume == name and each.source]:
-                self._cancel(order)
+            for assigned in [each for each in self._tasks if each.volume == name and each.source]:
+                self._cancel(assigned)
             await self._local.remove(name)
             await self._managers.ask("/gone", Named(name), Nothing)
 
@@ -132,96 +146,98 @@ class VolumeDuties:
                 log.debug("a volume is not reported", extra={"volume": name, "reason": str(error)})
         return tuple(folders)
 
-    async def _keep(self, order: Duty) -> None:
-        """Fulfil a duty: a copy again and again, any other until that succeeds."""
+    async def _keep(self, assigned: CopyAssignment) -> None:
+        """Fulfil an assignment: a copy again and again, any other until that succeeds."""
         failures = 0
         while True:
             begun = self._clock.monotonic()
             try:
-                await self._fulfil(order)
-                self._errors.pop(order.volume, None)
-                if not order.source:
+                await self._fulfil(assigned)
+                self._errors.pop(assigned.volume, None)
+                if not assigned.source:
                     return
                 failures = 0
             except (ShoalError, OSError) as error:
                 failures += 1
                 if failures > 1:  # a task that starts, or a new leader, breaks one copy off
-                    await self._tell(order, str(error) or type(error).__name__)
-            await self._clock.sleep(next_copy(order.every, self._clock.monotonic() - begun, failures))
+                    await self._tell(assigned, str(error) or type(error).__name__)
+            await self._clock.sleep(next_copy(assigned.every, self._clock.monotonic() - begun, failures))
 
-    async def _fulfil(self, order: Duty) -> None:
-        name = order.volume
+    async def _fulfil(self, assigned: CopyAssignment) -> None:
+        name = assigned.volume
         if self._local.is_sync(name):
             raise Conflict("this node still has a sync volume of that name")
-        if order.lost_at:
+        if assigned.lost_at:
             state = self._local.contents(name).state if self._local.driver(name) == DRIVER else None
-            if state and state.role == "present" and state.generation > order.generation:
+            if state and state.role == "present" and state.generation > assigned.generation:
                 async with self._local.lock(name):
-                    await self._taking.show_newer(name, order.generation)
-            await self._release(order)
+                    await self._taking.show_newer(name, assigned.generation)
+            await self._release(assigned)
             return
         async with self._local.lock(name):
             here = self._local.driver(name) == DRIVER
             if here:
                 await self._note_released(name, released=False)
-            if order.source:
-                await self._renew(order)
-            elif here and order.owner:
-                await self._tidy(order)
-            elif here and _newer(self._local.contents(name).state, order):
+            if assigned.source:
+                await self._renew(assigned)
+            elif here and assigned.owner:
+                await self._tidy(assigned)
+            elif here and _newer(self._local.contents(name).state, assigned):
                 raise Conflict("this node's data is newer than any that the managers know")
-            elif order.removed:
+            elif assigned.removed:
                 await self.remove(name)
 
-    async def _renew(self, order: Duty) -> None:
+    async def _renew(self, assigned: CopyAssignment) -> None:
         wanted, source = (
-            Wanted(labels=order.labels, plain=order.plain),
-            Source(order.source, order.address, order.generation),
+            Wanted(labels=assigned.labels, plain=assigned.plain),
+            Source(assigned.source, assigned.address, assigned.generation),
         )
-        moment = await self._taking.copy(order.volume, wanted, source, "renew")
+        moment = await self._taking.copy(assigned.volume, wanted, source, "renew")
         async with self._asking:
             age = self._clock.monotonic() - moment
-            await self._managers.ask("/copied", Copied(order.volume, order.generation, age), Nothing)
-        await blocking(self._local.contents(order.volume).discard_former_copies, order.converted_from)
+            await self._managers.ask("/copied", Copied(assigned.volume, assigned.generation, age), Nothing)
+        await blocking(self._local.contents(assigned.volume).discard_former_copies, assigned.converted_from)
 
-    async def _tidy(self, order: Duty) -> None:
+    async def _tidy(self, assigned: CopyAssignment) -> None:
         """Set aside what is overtaken; if the folder is not needed, remove all but that."""
-        await self._taking.make_way(order.volume, order.generation)
-        contents = self._local.contents(order.volume)
-        if not order.removed:
+        await self._taking.make_way(assigned.volume, assigned.generation)
+        contents = self._local.contents(assigned.volume)
+        if not assigned.removed:
             return
         if not contents.is_empty():  # an ended container may keep the folder for long
-            await self._managers.ask("/vacate", Named(order.volume), Nothing)
+            await self._managers.ask("/vacate", Named(assigned.volume), Nothing)
             await blocking(contents.empty)
-        await blocking(contents.discard_former_copies, order.converted_from)
+        await blocking(contents.discard_former_copies, assigned.converted_from)
         if not contents.set_aside():
-            await self.remove(order.volume)
+            await self.remove(assigned.volume)
 
-    async def _release(self, order: Duty) -> None:
+    async def _release(self, assigned: CopyAssignment) -> None:
         """Promise the owner nothing more, and tell the managers when all earlier promises have run out. Those
         of an earlier shoald are not known, so they may have been made just before this one started."""
-        name, now = order.volume, self._clock.monotonic()
+        name, now = assigned.volume, self._clock.monotonic()
         if self._local.driver(name) != DRIVER:
             return
         await self._note_released(name, released=True)
-        promised = min(self._promised.get(name, 0), now + order.leased)
-        await self._clock.sleep(max(promised, self._started + order.leased) - self._clock.monotonic())
+        promised = min(self._promised.get(name, 0), now + assigned.leased)
+        await self._clock.sleep(max(promised, self._started + assigned.leased) - self._clock.monotonic())
         await self._local.open(name)  # a copy that can't be mounted takes nothing over
-        await self._managers.ask("/release", Release(name, order.lost_at), Nothing)
+        await self._managers.ask("/release", Release(name, assigned.lost_at), Nothing)
 
     async def _note_released(self, name: str, *, released: bool) -> None:
         contents = self._local.contents(name)
         if contents.state.released != released:
             await blocking(contents.release, released=released)
 
-    async def _tell(self, order: Duty, reason: str) -> None:
+    async def _tell(self, assigned: CopyAssignment, reason: str) -> None:
         """Log an error once, and tell the managers why there is no new copy."""
-        if self._errors.get(order.volume) != reason:
-            self._errors[order.volume] = reason
-            if order.source:
-                log.warning("volume %s is not copied to this node: %s", order.volume, reason)
+        if self._errors.get(assigned.volume) != reason:
+            self._errors[assigned.volume] = reason
+            if assigned.source:
+                log.warning("volume %s is not copied to this node: %s", assigned.volume, reason)
             else:  # as long as there is an ended container that had it
-                log.info("a folder stays for now", extra={"volume": order.volume, "reason": reason})
-        if order.source:
+                log.info("a folder stays for now", extra={"volume": assigned.volume, "reason": reason})
+        if assigned.source:
             with suppress(ShoalError):
-                await self._managers.ask("/failed", CopyError(order.volume, reason), Nothing, patient=False)
+                await self._managers.ask(
+                    "/failed", CopyError(assigned.volume, reason), Nothing, patient=False
+                )

@@ -33,7 +33,7 @@ from worker.node import memory
 from worker.replicated_volumes.connections import Connections, Network
 from worker.replicated_volumes.copying.rsync import CopyFailed, Stream, give, take
 from worker.runtime import restore
-from worker.runtime.checkpoint import made_of
+from worker.runtime.checkpoint import metadata_of
 from worker.runtime.oci import OCIRuntime
 from worker.runtime.resources.cgroups import thaw
 from worker.runtime.rootfs import private_directory
@@ -111,7 +111,7 @@ class LiveMigrations:
                 if said != _HERE:
                     raise Conflict(f"the task can't move with its memory: {said.decode(errors='replace')}")
                 await take(stream, place / _IMAGES, (), changing=False)
-            await self._connections.expect(id, task, made_of(place / _IMAGES))
+            await self._connections.expect(id, task, metadata_of(place / _IMAGES))
             closed = place / _IMAGES / _CLOSED
             self._going_on[id] = closed.read_text() if closed.exists() else ""
         except BaseException:
@@ -197,7 +197,7 @@ class LiveMigrations:
                 await self._runtime.pause(id)
             await self._write(id, place / _IMAGES, addresses, within=connections)
         except BaseException:
-            await asyncio.shield(self._go_on(id))
+            await asyncio.shield(self._resume(id))
             raise
         return place / _IMAGES
 
@@ -228,7 +228,7 @@ class LiveMigrations:
                 return
             with suppress(ShoalError):
                 if (await self._standing(pair)).stays:
-                    await self._go_on(id)
+                    await self._resume(id)
                     return
             await self._clock.sleep(_POLL)
 
@@ -240,7 +240,7 @@ class LiveMigrations:
             return False
         with suppress(ShoalError):
             if (await self._standing(pair)).stays:
-                await self._go_on(id)
+                await self._resume(id)
                 return False
         groups, path = self._runtime.cgroup(id)
         for process in groups.processes(path):
@@ -252,7 +252,7 @@ class LiveMigrations:
         self._mark(id).unlink(missing_ok=True)
         return True
 
-    async def _go_on(self, id: str) -> None:
+    async def _resume(self, id: str) -> None:
         await self._connections.let_go(id)
         with suppress(ShoalError):  # it has ended, or did not stand still yet
             await self._runtime.resume(id)

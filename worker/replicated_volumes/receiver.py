@@ -64,7 +64,7 @@ class CopyReceiver:
         if self._local.running(name):
             raise CopyFailed("a container of this node uses the copy")
         if not replaceable(contents.state, verdict) and not contents.is_empty():
-            await whole(self._set_aside(name, contents))  # a new duty cancels this one at any time
+            await whole(self._set_aside(name, contents))  # a new assignment cancels this one at any time
         return verdict.lineage if verdict else 0
 
     async def _set_aside(self, name: str, contents: Contents) -> None:

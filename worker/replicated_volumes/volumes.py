@@ -15,7 +15,7 @@ from worker.model.task_ids import container_id
 from worker.replicated_volumes.copying.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
 from worker.replicated_volumes.disk import spare
-from worker.replicated_volumes.duties import RETRY, VolumeDuties, next_copy
+from worker.replicated_volumes.duties import RETRY, AssignedCopies, next_copy
 from worker.replicated_volumes.freezer import Freezer, let_go
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes, blocking
@@ -38,7 +38,7 @@ __all__ = ["Managers", "ReplicatedVolumes", "UserOrders", "next_copy"]
 log = logging.getLogger("shoal.volumes")
 
 ASK_EVERY = 60 * SECOND
-"""A node polls the managers for its duties at this interval, unless it is notified sooner."""
+"""A node polls the managers for its assignments at this interval, unless it is notified sooner."""
 _PENDING = SECOND
 _ATTEMPTS = 6
 """Of the last copy, while nobody has the volume."""
@@ -94,8 +94,8 @@ class ReplicatedVolumes:
         self.sync_orders: Callable[..., UserOrders] | None = None
         """This makes the orders of sync volumes when first needed, from `Orders`' arguments and `changed`."""
         self._sync_orders: UserOrders | None = None
-        self._duties = VolumeDuties(local, managers, self._taking, clock)
-        self.promise = self._duties.promise
+        self._assigned = AssignedCopies(local, managers, self._taking, clock)
+        self.promise = self._assigned.promise
         self._changed, self._owns = asyncio.Event(), asyncio.Event()
         self._polling = asyncio.Lock()
         self._owned: dict[str, int] = {}
@@ -201,11 +201,11 @@ class ReplicatedVolumes:
                     let_go(volume.path)
                     await self._tried(volume.name, self._local.recover(volume.name))
                 group.create_task(self._mind_owned(), name="owned volumes")
-                await self._follow_duties()
+                await self._follow_assignments()
         finally:
             for task in self._serving:
                 task.cancel()
-            await asyncio.gather(self._duties.stop(), *self._serving, return_exceptions=True)
+            await asyncio.gather(self._assigned.stop(), *self._serving, return_exceptions=True)
 
     def stop_with_daemon(self) -> None:
         """Have the devices of sync volumes stopped when `run` ends, because the machine stops."""
@@ -238,30 +238,32 @@ class ReplicatedVolumes:
             self._local.mirrors.follow(names)
 
     def changed(self, sync: str = "") -> None:
-        """Fetch this node's duties again, and the orders of all sync volumes, or only that of `sync`."""
+        """Fetch this node's assignments again, and the orders of all sync volumes, or only that of `sync`."""
         self._follow_mirrors(sync)
         self._changed.set()
 
     def reconnected(self) -> None:
-        """Fetch the duties again after a time without a session, if the cluster has replicated volumes."""
+        """Fetch assignments again after a time without a session, if the cluster has replicated volumes."""
         if self.any or self.gate.names:
             self.changed()
 
-    async def _follow_duties(self) -> None:
+    async def _follow_assignments(self) -> None:
         while True:
             self._changed.clear()
             pause = ASK_EVERY
             try:
                 await self._fetch()
             except ShoalError as error:
-                log.debug("can't fetch the volume duties from the managers", extra={"reason": str(error)})
+                log.debug(
+                    "can't fetch the volume assignments from the managers", extra={"reason": str(error)}
+                )
                 pause = RETRY if self.any else ASK_EVERY
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause / SECOND):
                     await self._changed.wait()
 
     async def _fetch(self) -> None:
-        answer = await self._duties.fetch()
+        answer = await self._assigned.fetch()
         self.gate.learn(answer.names)
         if answer.sync:
             self._local.mirrors.include(answer.sync)
@@ -410,7 +412,7 @@ class ReplicatedVolumes:
                     await self._remove_sync(name)
                     return True
                 with suppress(Conflict):  # an ended task's container had it: the folder goes with that
-                    await self._duties.remove(name)
+                    await self._assigned.remove(name)
         return known
 
     async def _remove_sync(self, name: str) -> None:

@@ -25,7 +25,7 @@ from worker.runtime.mounts import mountinfo
 from worker.runtime.mounts.mountinfo import MountEntry
 
 FILES = "files.tar"
-_MADE_OF = "made-of.json"
+_METADATA = "made-of.json"
 _DESCRIPTORS = "descriptors.json"
 """Where runc and crun look for the names of the standard streams."""
 _INVENTORY = "inventory.img"
@@ -58,7 +58,7 @@ def check(config: ContainerConfig) -> None:
         )
 
 
-def found(folder: Path) -> list[str]:
+def names(folder: Path) -> list[str]:
     """Return the names of the checkpoints in a folder."""
     return sorted(path.parent.name for path in folder.glob(f"[!.]*/{_INVENTORY}"))
 
@@ -68,15 +68,15 @@ def exists(checkpoint: Path) -> bool:
     return (checkpoint / _INVENTORY).exists()
 
 
-def made_of(checkpoint: Path) -> CheckpointMetadata:
+def metadata_of(checkpoint: Path) -> CheckpointMetadata:
     """Return a checkpoint's metadata; it is empty for one that another engine made."""
     try:
-        return msgspec.json.decode((checkpoint / _MADE_OF).read_bytes(), type=CheckpointMetadata)
+        return msgspec.json.decode((checkpoint / _METADATA).read_bytes(), type=CheckpointMetadata)
     except FileNotFoundError:
         return CheckpointMetadata()
     except UNREADABLE as error:
         raise NotFound(
-            f"checkpoint {checkpoint.name} is damaged: {checkpoint / _MADE_OF}: {error}"
+            f"checkpoint {checkpoint.name} is damaged: {checkpoint / _METADATA}: {error}"
         ) from error
 
 
@@ -98,7 +98,7 @@ def write(
     pid: int,
     paths: ContainerPaths,
     checkpoint: Path,
-    made_of: CheckpointMetadata,
+    metadata: CheckpointMetadata,
     *,
     leave_running: bool,
     with_files: bool,
@@ -117,20 +117,20 @@ def write(
         spec = json.loads((paths.bundle / "config.json").read_bytes())
         streams = [os.readlink(f"/proc/{pid}/fd/{number}") for number in range(3)]
         (unfinished / _DESCRIPTORS).write_text(json.dumps(streams))
-        (unfinished / _MADE_OF).write_bytes(msgspec.json.encode(made_of))
+        (unfinished / _METADATA).write_bytes(msgspec.json.encode(metadata))
         finish.write_text(
             finishing_script(unfinished, checkpoint, paths.home / "upper" if with_files else None)
         )
         finish.chmod(0o700)
         command = [
-            *(_enter(pid) if made_of.within else ()),
+            *(_enter(pid) if metadata.within else ()),
             *(criu, "dump", "--tree", str(pid), "--images-dir", str(unfinished)),
             *("--work-dir", str(paths.bundle), "--log-file", _LOG, "-v2"),
             *("--manage-cgroups", "--file-locks", "--ext-unix-sk"),
             *("--link-remap", "--ghost-limit", _GHOSTS),
             *_searched(pid),
-            *(_KEEP_CONNECTIONS if made_of.connections else ("--tcp-close",)),
-            *(() if made_of.within else _leave_out_network(pid)),
+            *(_KEEP_CONNECTIONS if metadata.connections else ("--tcp-close",)),
+            *(() if metadata.within else _leave_out_network(pid)),
             *_external(pid, spec),
             *("--action-script", str(finish)),
             *(("--shell-job", "--skip-mnt", "/dev/console") if spec["process"]["terminal"] else ()),

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from worker import syscalls
 from worker.runtime import spawn
-from worker.runtime.checkpoint import criu_errors, made_of
+from worker.runtime.checkpoint import criu_errors, metadata_of
 from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.directory import ContainerPaths, write_spec
 from worker.runtime.mounts import mounting
@@ -41,7 +41,7 @@ def environment(checkpoint: Path, paths: ContainerPaths, netns: Path | None) -> 
     """Return the environment in which the OCI runtime finds CRIU. If the checkpoint was made in the
     container's network namespace, a wrapper enters it first; the runtime itself must stay outside."""
     criu = Path(spawn.find_program("criu"))
-    if netns is not None and made_of(checkpoint).within:
+    if netns is not None and metadata_of(checkpoint).within:
         within = paths.home / "criu"  # below /run it might not be run
         within.mkdir(mode=0o700, exist_ok=True)
         command = shlex.join([spawn.find_program("nsenter"), f"--net={netns}", str(criu)])
@@ -55,7 +55,7 @@ def environment(checkpoint: Path, paths: ContainerPaths, netns: Path | None) -> 
 def prepared(checkpoint: Path, paths: ContainerPaths, cgroups: Cgroups, cgroup: str) -> Iterator[list[str]]:
     """Prepare a bundle for a restore from a checkpoint, and yield the options that conmon needs."""
     configuration = paths.bundle / "criu.conf"
-    connections = "tcp-established" if made_of(checkpoint).connections else "tcp-close"
+    connections = "tcp-established" if metadata_of(checkpoint).connections else "tcp-close"
     options = (connections, *_criu_options(cgroups, cgroup))
     configuration.write_text("".join(f"{line}\n" for line in options))
     spec = json.loads((paths.bundle / "config.json").read_bytes())
@@ -64,7 +64,7 @@ def prepared(checkpoint: Path, paths: ContainerPaths, cgroups: Cgroups, cgroup: 
     images = mounting.make_place(paths.mounts / "checkpoint", directory=True)
     syscalls.mount(str(checkpoint), str(images), "", syscalls.MS_BIND)
     try:
-        before = made_of(checkpoint).cgroup
+        before = metadata_of(checkpoint).cgroup
         if before and before != cgroup:
             changed = paths.bundle / _CGROUPS
             changed.write_bytes(
@@ -80,7 +80,7 @@ def reason(paths: ContainerPaths, checkpoint: Path, image: str) -> str:
     """Return why CRIU could not restore a container of this image; "" if its log says nothing."""
     log = paths.bundle / "restore.log"
     why = criu_errors(log.read_text(errors="replace")) if log.exists() else ""
-    other = made_of(checkpoint).image
+    other = metadata_of(checkpoint).image
     if why and other not in ("", image):
         why += f" (the checkpoint is of image {other}, the container of {image})"
     return why

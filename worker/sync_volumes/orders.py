@@ -38,7 +38,7 @@ class SyncOrders:
         clock: Clock,
         changed: Callable[[], None],
     ) -> None:
-        """`changed` makes the node fetch its duties."""
+        """`changed` makes the node fetch its copy assignments."""
         self._local, self._managers, self._ownership = local, managers, ownership
         self._moments, self._clock, self._changed = moments, clock, changed
         self._busy: set[str] = set()

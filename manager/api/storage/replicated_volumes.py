@@ -57,7 +57,7 @@ async def inspect_volume(request: web.Request) -> web.Response:
     """Show a replicated volume, with its copies, failovers and problems."""
     view, name = (await read(request)).view, request.match_info["name"]
     visible = seen(request, view)
-    volume = _found(next((each for each in visible_volumes(view, visible) if each.id == name), None), name)
+    volume = _existing(next((each for each in visible_volumes(view, visible) if each.id == name), None), name)
     return answer(_volume_json(view, volume, services_naming(visible, name), request.app[ACCESS].clock.now()))
 
 
@@ -73,7 +73,7 @@ async def fail_over(request: web.Request) -> web.Response:
     wanted = await body(request, _FailoverRequest)
 
     def write(tx: Transaction) -> Json:
-        volume = _found(tx.get(ReplicatedVolume, name), name)
+        volume = _existing(tx.get(ReplicatedVolume, name), name)
         node_id = find_node(tx, wanted.node).id if wanted.node else ""
         if volume.sync is not None:
             from manager.sync_volumes import failover
@@ -100,7 +100,7 @@ async def acknowledge(request: web.Request) -> web.Response:
     await confirm(request)  # with nothing to acknowledge there is no write that would confirm the state
 
     def write(tx: Transaction) -> list[Failover]:
-        volume = _found(tx.get(ReplicatedVolume, name), name)
+        volume = _existing(tx.get(ReplicatedVolume, name), name)
         marked = {
             each.generation: replace(each, acknowledged_at=clock.now(), acknowledged_by=who.name)
             for each in volume.failovers
@@ -115,7 +115,7 @@ async def acknowledge(request: web.Request) -> web.Response:
     return answer({"Failovers": list(map(_failover_json, await writes(request).update_retrying(write)))})
 
 
-def _found(volume: ReplicatedVolume | None, name: str) -> ReplicatedVolume:
+def _existing(volume: ReplicatedVolume | None, name: str) -> ReplicatedVolume:
     if volume is None or volume.removed:
         raise NotFound(f"replicated volume {name} not found: `shoal volume ls` shows them")
     return volume

@@ -37,7 +37,7 @@ async def resize(request: web.Request) -> web.Response:
     await confirm(request)  # with the same size there is no write that would confirm the state
 
     def write(tx: Transaction) -> None:
-        volume, mirror = _found(tx, request.match_info["name"], "has no size: it grows with its data")
+        volume, mirror = _existing(tx, request.match_info["name"], "has no size: it grows with its data")
         check_size(replace(volume, sync=replace(mirror, size=_reached(volume.node_id, mirror))), size)
         if size != mirror.size:
             tx.update(replace(volume, sync=replace(mirror, size=size)))
@@ -55,7 +55,7 @@ async def verify(request: web.Request) -> web.Response:
     await confirm(request)
 
     def write(tx: Transaction) -> int:
-        volume, mirror = _found(tx, request.match_info["name"], "has no copy that must equal it")
+        volume, mirror = _existing(tx, request.match_info["name"], "has no copy that must equal it")
         if not mirror.in_sync:
             raise Conflict(f"volume {volume.id} has no secondary in sync: try again when it has")
         if mirror.verification is not None and not mirror.verification.ended_at:
@@ -79,7 +79,7 @@ async def repair(request: web.Request) -> web.Response:
     await confirm(request)
 
     def write(tx: Transaction) -> str:
-        volume, mirror = _found(tx, request.match_info["name"], "has no copy that must equal it")
+        volume, mirror = _existing(tx, request.match_info["name"], "has no copy that must equal it")
         last, nodes = mirror.verification, tx.by_id(Node)
         if last is None or not last.different or not last.ended_at:
             raise Conflict(f"no finished `shoal volume verify {volume.id}` has found its copies to differ")
@@ -100,7 +100,7 @@ def _reached(primary: str, mirror: Mirror) -> int:
     return min(mirror.size, max(mirror.grown, min(rooms)))
 
 
-def _found(view: View, name: str, otherwise: str) -> tuple[ReplicatedVolume, Mirror]:
+def _existing(view: View, name: str, otherwise: str) -> tuple[ReplicatedVolume, Mirror]:
     volume = view.get(ReplicatedVolume, name)
     if volume is None or volume.removed:
         raise NotFound(f"replicated volume {name} not found: `shoal volume ls` shows them")

@@ -20,7 +20,7 @@ from cluster.spec import ServiceSpec
 from cluster.spec.sent_objects import sent_objects
 from cluster.states import TaskState
 from cluster.validation.specs import mode_word
-from cluster.volumes.empty_volumes import ALLOW, GO_ON, HEADER, REFUSE
+from cluster.volumes.empty_volumes import ALLOW, HEADER, HOW_TO_CONFIRM, REFUSE
 from manager.admission.lookup import find_service
 from manager.admission.references import named
 from manager.admission.revisions import login_warnings, with_credential
@@ -130,7 +130,7 @@ def volume_warnings(request: web.Request, tx: Transaction, old: Service | None, 
     warnings = empty_volumes(tx, old, new)
     if warnings and request.headers.get(HEADER) == REFUSE:
         check_changes(tx, caller(request))  # who may not make the change learns nothing of the volumes
-        raise Conflict("\n".join([*warnings, GO_ON]))
+        raise Conflict("\n".join([*warnings, HOW_TO_CONFIRM]))
     return warnings + out_of_reach(tx, old, new)
 
 

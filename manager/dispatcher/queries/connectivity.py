@@ -36,6 +36,6 @@ class Paths:
         return lost.also_in(losses(await self._diagnoses.exchange(store, sessions))) if any(lost) else lost
 
 
-def lost_ways(found: ClusterDiagnosis) -> frozenset[NodePath]:
+def lost_ways(diagnosis: ClusterDiagnosis) -> frozenset[NodePath]:
     """Return the paths on which no unencrypted probe arrived, although both nodes took part."""
-    return losses(found).plain
+    return losses(diagnosis).plain

@@ -12,7 +12,7 @@ from manager.raft.peers.wire import Hello, Refused
 
 log = logging.getLogger("shoal.raft.transport")
 
-_SAY_AGAIN = 30 * SECOND
+_LOG_INTERVAL = 30 * SECOND
 LEFT_BEHIND = (
     "a new cluster was forced on manager {here}, and manager {node} was left behind: it takes no part. "
     'If its node does not become a worker by itself, run "docker swarm leave --force" on it and join again'
@@ -86,6 +86,6 @@ class Admission(EngineTransport):  # type: ignore[misc]
         if len(self._said) > 1000:
             self._said.clear()
         last = self._said.get(about)
-        if last is None or last[0] != text or now - last[1] > _SAY_AGAIN:
+        if last is None or last[0] != text or now - last[1] > _LOG_INTERVAL:
             self._said[about] = (text, now)
             log.warning(text, extra={"node": self._node_id})

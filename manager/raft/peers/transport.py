@@ -208,7 +208,7 @@ class PeerTransport(Admission):
         try:
             await self._network.accept(sock, _Incoming(self))
         except (OSError, TimeoutError) as error:
-            self.complain(f"from {peer_name}", f"refused a connection from {peer_name}: {_words(error)}")
+            self.complain(f"from {peer_name}", f"refused a connection from {peer_name}: {_reason(error)}")
 
     async def _keep_dialling(self, peer: Peer) -> None:
         pause_refused = RETRY_REFUSED
@@ -217,7 +217,7 @@ class PeerTransport(Admission):
             try:
                 await self._network.dial(peer.address, stream)
             except (OSError, TimeoutError) as error:
-                self.complain(peer.id, f"can't reach manager {peer.id} at {peer.address}: {_words(error)}")
+                self.complain(peer.id, f"can't reach manager {peer.id} at {peer.address}: {_reason(error)}")
             else:
                 await stream.lost.wait()
             pause = self._own(self._clock.sleep(pause_refused if stream.refused else RETRY))
@@ -352,7 +352,7 @@ class PeerTransport(Admission):
         """Do nothing: this is pysyncobj's synchronous close, and `close` does the work."""
 
 
-def _words(error: Exception) -> str:
+def _reason(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 

@@ -244,7 +244,7 @@ class Snapshots:
                 sending = self._outgoing[node_id] = _Outgoing(self._content()[0], self.index)
             data, sending.held = sending.held, sending.file.read(CHUNK)
         except RaftCorrupt as error:
-            self._found_damaged(node_id, str(error))
+            self._on_damage(node_id, str(error))
             return None
         last = not sending.held
         chunk = SnapshotChunk(term, sending.index, sending.check.offset, data, last)
@@ -252,11 +252,11 @@ class Snapshots:
         if last:
             self.cancelTransmisstion(node_id)
             if not sending.check.intact():
-                self._found_damaged(node_id, "its checksum is wrong")
+                self._on_damage(node_id, "its checksum is wrong")
                 return None
         return chunk
 
-    def _found_damaged(self, node_id: str, reason: str) -> None:
+    def _on_damage(self, node_id: str, reason: str) -> None:
         log.error(
             "this manager's own snapshot is damaged; taking another",
             extra={"index": self.index, "reason": reason},

@@ -17,9 +17,9 @@ from cluster.volumes.replicated import (
     Answer,
     Ask,
     Copied,
+    CopyAssignments,
     CopyError,
     Disown,
-    Duties,
     Folder,
     Named,
     Peer,
@@ -59,7 +59,7 @@ def routes(
         "/find": find,
         "/take": take,
         "/sync": sync,
-        "/duties": duties,
+        "/duties": assignments,
         "/copied": copied,
         "/remove": volume_users.remove,
         "/gone": gone,
@@ -143,7 +143,7 @@ async def sync(request: web.Request) -> web.Response:
     return answer(await sync_volumes.report(request.app[ACCESS], node_id, said))
 
 
-async def duties(request: web.Request) -> web.Response:
+async def assignments(request: web.Request) -> web.Response:
     """Record a node's volume folders, and return what it must do with them (POST …/duties)."""
     asked, node_id, access = await body(request, Ask), request.match_info["node_id"], request.app[ACCESS]
     view, now = await access.confirmed(), access.clock.now()
@@ -163,10 +163,10 @@ async def duties(request: web.Request) -> web.Response:
         view = access.store.view()
     volumes = list(view.all(ReplicatedVolume))
     there = (each for each in volumes if node_id in (*each.receivers, *each.folders))
-    orders = (decide.duty(view, volume, node_id) for volume in there)
+    copies = (decide.assignment(view, volume, node_id) for volume in there)
     return answer(
-        Duties(
-            duties=tuple(order for order in orders if order is not None),
+        CopyAssignments(
+            duties=tuple(each for each in copies if each is not None),
             owned={each.id: each.generation for each in volumes if _owns(node_id, each)},
             sync=tuple(each.id for each in volumes if each.sync is not None and node_id in each.folders),
             names=tuple(each.id for each in volumes if operations.exists(each)),
@@ -261,8 +261,8 @@ async def vacate(request: web.Request) -> web.Response:
     said, node_id = await body(request, Named), request.match_info["node_id"]
 
     def change(tx: Transaction, known: ReplicatedVolume) -> ReplicatedVolume:
-        order = decide.duty(tx, known, node_id)
-        if order is None or not order.removed:
+        assigned = decide.assignment(tx, known, node_id)
+        if assigned is None or not assigned.removed:
             raise Conflict(f"this node's folder of volume {known.id} is needed after all")
         return known.without(node_id)
 

@@ -28,7 +28,7 @@ async def report(access: Access, node_id: str, received: Report) -> Order | Answ
     def decide(view: View, volume: ReplicatedVolume | None) -> Decision:
         now, said = access.clock.now(), received if volume else restored.as_brought(view, received)
         if volume is None and _may_create(view) and not records.unsupported(view, said.volume, node_id):
-            volume = restored.found(view, node_id, said, now)
+            volume = restored.adopted(view, node_id, said, now)
         if volume is None:
             return volume, no_order(said.volume)
         if foreign.is_foreign(view, volume, node_id, said):

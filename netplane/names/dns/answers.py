@@ -50,18 +50,18 @@ def answers(
     return (wire.answer(data, query),) if known else None
 
 
-_Found = tuple[Sequence[bytes], Sequence[bytes]] | None
+_Records = tuple[Sequence[bytes], Sequence[bytes]] | None
 """Records and what goes with them; None: the zone does not know the name."""
 
 
-def _pointers(zone: Zone, name: bytes, kind: int) -> _Found:
+def _pointers(zone: Zone, name: bytes, kind: int) -> _Records:
     target = zone.pointers.get(wire.pointer_address(name) or "")
     if target is None:
         return None
     return [wire.pointer_record(target)] if kind in (wire.PTR, wire.ANY) else (), ()
 
 
-def _records(zone: Zone, name: bytes, kind: int) -> _Found:
+def _records(zone: Zone, name: bytes, kind: int) -> _Records:
     if name in zone.services:
         if kind not in (wire.SRV, wire.ANY):
             return (), ()

@@ -46,18 +46,18 @@ class _Names:
     """Names while they are gathered, each with the addresses that it means."""
 
     def __init__(self) -> None:
-        self._found: dict[str, list[bytes]] = {}
+        self._cached: dict[str, list[bytes]] = {}
 
     def add(self, name: str, addresses: Iterable[bytes]) -> None:
         """A name means these addresses, too."""
         if name:
-            listed = self._found.setdefault(name.lower(), [])
+            listed = self._cached.setdefault(name.lower(), [])
             listed.extend(address for address in addresses if address not in listed)
 
     def full(self, network: str) -> dict[bytes, tuple[bytes, ...]]:
         """All names, each also with `.network` appended."""
         suffix = b"." + network.lower().encode()
-        plain = {name.encode(): tuple(listed) for name, listed in self._found.items()}
+        plain = {name.encode(): tuple(listed) for name, listed in self._cached.items()}
         return {**plain, **{name + suffix: listed for name, listed in plain.items()}}
 
 

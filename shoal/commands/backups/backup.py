@@ -202,9 +202,9 @@ def _row(entry: Json) -> Record:
     return Record(dict(zip(_BACKUPS.headings, cells, strict=True)))
 
 
-def backup_status(found: Json) -> str:
+def backup_status(entry: Json) -> str:
     """Return what a listed backup lacks, or "complete"."""
-    return ", ".join(f"{len(found[key])} {word}" for word, key in _LACKS if found[key]) or "complete"
+    return ", ".join(f"{len(entry[key])} {word}" for word, key in _LACKS if entry[key]) or "complete"
 
 
 def _time(text: str) -> str:

@@ -9,7 +9,7 @@ from shoal.client.engine.requests import Engine
 
 
 def warnings(engine: Engine) -> list[str]:
-    """Return the problems of the node's paths, with their cures. A loss counts if it is there twice: tunnels
+    """Return the problems of the node's paths, with their advice. A loss counts if it is there twice: tunnels
     and packet rules for a new node take a moment."""
     try:
         report = _probe(engine)

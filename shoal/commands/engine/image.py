@@ -65,10 +65,10 @@ def _list_of_cluster(images: list[Json], form: str, quiet: bool, whole: bool) ->
         table(["IMAGE", "PLATFORM", "PUBLISHED", "SIZE", "HOLDERS", "SERVICES"], rows)
 
 
-def holders(found: Json) -> str:
+def holders(image: Json) -> str:
     """Return a cluster image's holders that are up, or else the nodes that still have a copy."""
-    copies = ", ".join(found.get("Nodes", ()))
-    return ", ".join(found["Holders"]) or (f"none (a copy is on {copies})" if copies else "none")
+    copies = ", ".join(image.get("Nodes", ()))
+    return ", ".join(image["Holders"]) or (f"none (a copy is on {copies})" if copies else "none")
 
 
 def _rows(image: Json, whole: bool) -> list[list[str]]:

@@ -7,11 +7,11 @@ from shoal.commands.top.screen import COLUMNS, NODES, SERVICES, TASKS, Choice, J
 UP, DOWN, TAB, ENTER, ESCAPE, BACKSPACE = "up", "down", "tab", "enter", "escape", "backspace"
 
 
-def pressed(choice: Choice, key: str, found: Json) -> Choice:
+def pressed(choice: Choice, key: str, overview: Json) -> Choice:
     """Return the user's selection after a key press."""
     if choice.typing:
         return _typed(choice, key)
-    shown = rows(found, choice)
+    shown = rows(overview, choice)
     match key:
         case "up" | "k":
             return replace(choice, row=max(0, choice.row - 1))
@@ -44,7 +44,7 @@ def _typed(choice: Choice, key: str) -> Choice:
     return choice
 
 
-def logged(choice: Choice, found: Json) -> str:
+def logged(choice: Choice, overview: Json) -> str:
     """Return the id of the service or task whose log `l` opens; "" for none."""
-    shown = rows(found, choice)
+    shown = rows(overview, choice)
     return str(shown[choice.row]["ID"]) if choice.table != NODES and choice.row < len(shown) else ""

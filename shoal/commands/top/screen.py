@@ -118,17 +118,19 @@ COLUMNS: dict[str, Sequence[Column]] = {
 _BIG_FIRST = ("RUNNING", "CPU", "MEMORY", "DISK", "IN/s", "OUT/s", "RESTARTS", "TASKS")
 
 
-def rows(found: Json, choice: Choice) -> list[Json]:
+def rows(overview: Json, choice: Choice) -> list[Json]:
     """Return the chosen table's rows, filtered and sorted; by default, rows with problems come first."""
     columns = COLUMNS[choice.table]
-    shown = [row for row in found[choice.table.capitalize()] if choice.filter.lower() in _words(row, columns)]
+    shown = [
+        row for row in overview[choice.table.capitalize()] if choice.filter.lower() in _row_text(row, columns)
+    ]
     if choice.sort < 0:
         return sorted(shown, key=lambda row: not _bad(row)) if choice.table != TASKS else shown
     column = columns[choice.sort]
     return sorted(shown, key=column.value, reverse=column.name in _BIG_FIRST)
 
 
-def _words(row: Json, columns: Sequence[Column]) -> str:
+def _row_text(row: Json, columns: Sequence[Column]) -> str:
     return " ".join(column.text(column.value(row)) for column in columns).lower()
 
 
@@ -136,18 +138,22 @@ def _bad(row: Json) -> bool:
     return bool(row.get("Why") or row.get("Error") or row.get("State") in ("down", "unknown", "disconnected"))
 
 
-def draw(found: Json, choice: Choice, width: int, height: int) -> list[Line]:
+def draw(overview: Json, choice: Choice, width: int, height: int) -> list[Line]:
     """Return the lines of the whole screen."""
-    head = [*_summary(found, width), *_problems(found["Problems"], width, max(3, height // 3)), Line("")]
+    head = [
+        *_summary(overview, width),
+        *_problems(overview["Problems"], width, max(3, height // 3)),
+        Line(""),
+    ]
     if choice.table != NODES:
-        head += [*_table(found, Choice(NODES, row=-1), width, max(3, height // 4)), Line("")]
-    chosen = next((each for each in found["Services"] if each["ID"] == choice.service), None)
+        head += [*_table(overview, Choice(NODES, row=-1), width, max(3, height // 4)), Line("")]
+    chosen = next((each for each in overview["Services"] if each["ID"] == choice.service), None)
     if choice.table == TASKS and chosen is not None:
         head += [Line(f"service {chosen['Name']}  {chosen['Image']}", Style.HEAD)]
         for text in (*chosen["Why"], *chosen["Advice"]):
             head += [Line(line) for line in _wrapped(text, width, "  ")]
     foot = [Line(_help(choice), Style.FAINT)]
-    body = _table(found, choice, width, height - len(head) - len(foot))
+    body = _table(overview, choice, width, height - len(head) - len(foot))
     space = [Line("")] * (height - len(head) - len(body) - len(foot))
     return [replace(line, text=plain(line.text)[:width]) for line in (*head, *body, *space, *foot)][:height]
 

@@ -87,12 +87,12 @@ def own_view(node: Node, tasks: Sequence[tuple[Task, TaskStatus]]) -> View:
     return view
 
 
-def with_managers(found: Overview, membership: Membership, silence: str) -> Overview:
+def with_managers(overview: Overview, membership: Membership, silence: str) -> Overview:
     """Add to an overview how to reach the managers. `silence` says why none is connected, or is ""."""
     places = ", ".join(host_and_port(each.address)[0] for each in membership.managers)
     note = f"This node is a worker: it shows its own tasks. Its managers show the whole cluster: {places}."
     lost = (f"This node has no connection to the managers: {silence}.",) if silence else ()
-    return replace(found, note=note, problems=(*lost, *found.problems))
+    return replace(overview, note=note, problems=(*lost, *overview.problems))
 
 
 def _as_told_here(overview: Overview, tasks: Sequence[tuple[Task, TaskStatus]]) -> bytes:

@@ -28,9 +28,9 @@ class Used(NamedTuple):
     started_at: int
 
 
-def used(engine: Engine, found: Containers) -> list[Used]:
+def used(engine: Engine, listed: Containers) -> list[Used]:
     """Read the cgroups of the running containers; blocks. One that has just ended is left out."""
-    running = [(config, state) for config, state in found if state.running]
+    running = [(config, state) for config, state in listed if state.running]
     samples = []
     for config, state in running:
         cgroups, path = engine.runtime.cgroup(config.id)
@@ -48,7 +48,7 @@ def has_own_network(config: ContainerConfig) -> bool:
     return config.netns is not None and not (record and record.host.network_mode.startswith(CONTAINER))
 
 
-def container_metrics(found: Containers, samples: Sequence[Used]) -> Iterator[Metric]:
+def container_metrics(listed: Containers, samples: Sequence[Used]) -> Iterator[Metric]:
     """Yield the usage metrics of each container, labelled with its service."""
     yield counter(
         "shoal_container_cpu_seconds_total",
@@ -91,7 +91,7 @@ def container_metrics(found: Containers, samples: Sequence[Used]) -> Iterator[Me
         "How often its restart policy has started a container again; tasks are replaced instead",
         [
             ((labels[0], labels[1], labels[3]), state.restarts)
-            for config, state in found
+            for config, state in listed
             if not (labels := _labels(config))[2]
         ],
         ("container", "service", "stack"),

@@ -253,14 +253,14 @@ class Limit(msgspec.Struct, frozen=True):
     hard: int
 
 
-def ulimits(found: Mapping[str, Limit]) -> tuple[Rlimit, ...]:
+def ulimits(limits: Mapping[str, Limit]) -> tuple[Rlimit, ...]:
     """Check ulimits by name, as `docker run --ulimit` has them."""
-    for name, limit in found.items():
+    for name, limit in limits.items():
         if name not in RLIMITS:
             raise InvalidArgument(f"found {shown(name)}, expected one of {', '.join(sorted(RLIMITS))}")
         if 0 <= limit.hard < limit.soft or limit.soft < 0 <= limit.hard:
             raise InvalidArgument(f"{name}: found soft limit {limit.soft} above hard limit {limit.hard}")
-    return tuple(Rlimit(name=name, soft=limit.soft, hard=limit.hard) for name, limit in found.items())
+    return tuple(Rlimit(name=name, soft=limit.soft, hard=limit.hard) for name, limit in limits.items())
 
 
 def given_ulimits(texts: Sequence[str]) -> Any:
@@ -280,9 +280,9 @@ class PoolEntry(msgspec.Struct, frozen=True):
     size: int
 
 
-def pools(found: Sequence[PoolEntry]) -> tuple[Pool, ...]:
+def pools(entries: Sequence[PoolEntry]) -> tuple[Pool, ...]:
     """Check the address pools; each has at least one subnet."""
-    for each in found:
+    for each in entries:
         base = _network(each.base, 6 if ":" in each.base else 4)
         if base is None:
             raise InvalidArgument(f"found base {shown(each.base)}, expected a subnet, as 10.200.0.0/16")
@@ -291,7 +291,7 @@ def pools(found: Sequence[PoolEntry]) -> tuple[Pool, ...]:
                 f"found size {each.size}, expected the length of subnets in {base}: from {base.prefixlen} "
                 f"to {base.max_prefixlen - 2}"
             )
-    return tuple(Pool(str(ipaddress.ip_network(each.base, strict=False)), each.size) for each in found)
+    return tuple(Pool(str(ipaddress.ip_network(each.base, strict=False)), each.size) for each in entries)
 
 
 def given_pools(texts: Sequence[str]) -> Any:
@@ -325,15 +325,15 @@ class RuntimeEntry(msgspec.Struct, frozen=True):
     runtimetype: str = ""
 
 
-def runtimes(found: Mapping[str, RuntimeEntry]) -> dict[str, OCIProgram]:
+def runtimes(entries: Mapping[str, RuntimeEntry]) -> dict[str, OCIProgram]:
     """Check the OCI runtimes, which are programs that can stand in for runc."""
-    for name, entry in found.items():
+    for name, entry in entries.items():
         if entry.runtimetype or not entry.path:
             raise InvalidArgument(
                 f"{name}: found no path, expected that of a program that can stand in for runc; Shoal has no "
                 "containerd for others"
             )
-    return {name: OCIProgram(entry.path, entry.runtimeargs or ()) for name, entry in found.items()}
+    return {name: OCIProgram(entry.path, entry.runtimeargs or ()) for name, entry in entries.items()}
 
 
 def given_runtimes(texts: Sequence[str]) -> Any:

@@ -64,26 +64,26 @@ def rank(device: Device, devices: Sequence[Device]) -> int:
     return 1 if device.kind in _CONTAINER_UPLINKS else 0
 
 
-def choose(found: Sequence[Address], command: str = "swarm init") -> str:
+def choose(addresses: Sequence[Address], command: str = "swarm init") -> str:
     """Return the address to advertise. An error tells the user to type `command`.
 
     Raises:
         InvalidArgument: there is none, or none stands out; the message lists them.
     """
-    if not found:
+    if not addresses:
         raise InvalidArgument(
             "could not find the system's IP address: the nodes of a cluster reach each other by IPv4; give "
             "this machine an address, or say with --advertise-addr where the others reach it"
         )
-    best = min(each.rank for each in found)
-    real = [each for each in found if each.rank == best]
+    best = min(each.rank for each in addresses)
+    real = [each for each in addresses if each.rank == best]
     if len(real) == 1:
         return real[0].address
     outward = [each for each in real if each.default_route]
     if len(outward) == 1 and not (_public(outward[0]) and not all(map(_public, real))):
         return outward[0].address
     advised = next((each for each in real if not _public(each)), real[0])
-    by_device = Counter(each.device for each in found)[advised.device] == 1
+    by_device = Counter(each.device for each in addresses)[advised.device] == 1
     raise InvalidArgument(
         "could not choose an IP address to advertise since this system has multiple addresses "
         f"({', '.join(map(str, real))}): say which one the other nodes reach it at, as in "
@@ -91,14 +91,14 @@ def choose(found: Sequence[Address], command: str = "swarm init") -> str:
     )
 
 
-def stands_out(found: Sequence[Address]) -> str:
+def stands_out(addresses: Sequence[Address]) -> str:
     """Return the address that a node moves to by itself, or "" while the choice is ambiguous.
 
     Only an uplink can have it: when a machine starts before its network does, there
     are only the bridges of its containers.
     """
     try:
-        return choose([each for each in found if each.rank < _UNREACHABLE])
+        return choose([each for each in addresses if each.rank < _UNREACHABLE])
     except InvalidArgument:
         return ""
 

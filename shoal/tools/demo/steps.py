@@ -164,14 +164,14 @@ class Demo:
         self._figures.append(("scale 3 → 12", f"{seconds:.1f} s"))
 
     def _fetch(self) -> None:
-        self._say("[bold]Fetching the page through every host, from outside the cluster[/bold]")
+        self._print("[bold]Fetching the page through every host, from outside the cluster[/bold]")
         answered: Counter[str] = Counter()
         hosts = self._playground.hosts()  # a task runs a moment before its server listens
         wait("every host answers", lambda: self._all_answer(hosts), self._patience)
         for host in hosts:
             names = self._get(host, self._patience / 4)
             answered.update(names)
-            self._say(f"  http://{host.address}:{PORT}  answered by {', '.join(names[:4])}, …")
+            self._print(f"  http://{host.address}:{PORT}  answered by {', '.join(names[:4])}, …")
 
         def spread() -> bool:
             """A task gets no connections for its first second while others serve."""
@@ -187,21 +187,21 @@ class Demo:
         survivors = [host for host in self._playground.hosts() if host.name != leader.name]
         load = self._start_load(survivors)
         time.sleep(1)
-        self._say(f"[bold]Cutting the power of {leader.name}, which has the leading manager[/bold]")
+        self._print(f"[bold]Cutting the power of {leader.name}, which has the leading manager[/bold]")
         self._playground.kill(leader.name)
         begun = time.monotonic()
         engine = self._playground.engine(survivors[0].name)
         write = wait("a write succeeds again", lambda: self._write(engine), self._patience)
         elected = self._leader(survivors)
-        self._say(f"  {elected.name} leads now; writes succeed again after {write:.2f} s")
+        self._print(f"  {elected.name} leads now; writes succeed again after {write:.2f} s")
         self._wait_running(12, engine, but=leader.name)
         moved = time.monotonic() - begun
-        self._say(f"  its tasks run elsewhere after {moved:.1f} s")
+        self._print(f"  its tasks run elsewhere after {moved:.1f} s")
         wait("requests are answered by both hosts", lambda: self._all_answer(survivors), self._patience)
         result = self._end_load(load)
         answers = sum(stream["answers"] for stream in result.values())
         failures = sorted(failure for stream in result.values() for failure in stream["failures"])
-        self._say(
+        self._print(
             f"  meanwhile {answers} requests to the two surviving hosts were answered, {len(failures)} failed"
         )
         check(answers > len(failures), "most requests to the surviving hosts are answered")
@@ -234,21 +234,21 @@ class Demo:
         program = Path(sys.executable).with_name("shoal")
         unpacked = program.with_name("docker")
         docker = "docker" if shutil.which("docker") else str(unpacked if unpacked.exists() else program)
-        self._say("The cluster is up. Try:")
-        self._say(f'  eval "$({program} playground env{option} host2)"')
-        self._say(f"  {docker} service ps web")
-        self._say(f"  {docker} service scale web=20")
+        self._print("The cluster is up. Try:")
+        self._print(f'  eval "$({program} playground env{option} host2)"')
+        self._print(f"  {docker} service ps web")
+        self._print(f"  {docker} service scale web=20")
         if docker == str(program):
-            self._say("Docker's own client works as well; in a clone, `make docker-cli` brings it.")
-        self._say("docs/how-to/playground.md has more to try. Take the cluster down with:")
-        self._say(f"  sudo {program} playground down{option}")
+            self._print("Docker's own client works as well; in a clone, `make docker-cli` brings it.")
+        self._print("docs/how-to/playground.md has more to try. Take the cluster down with:")
+        self._print(f"  sudo {program} playground down{option}")
 
     # --- parts --------------------------------------------------------------------------------------------
 
     def _engine(self) -> Engine:
         return self._playground.engine("host1")
 
-    def _say(self, line: str) -> None:
+    def _print(self, line: str) -> None:
         self._console.print(line, soft_wrap=True)
 
     def _timed(self, title: str, work: Callable[[], Any]) -> float:
@@ -257,12 +257,12 @@ class Demo:
             with self._console.status(title):
                 work()
             seconds = time.monotonic() - begun
-            self._say(f"[bold]{title}[/bold]: {seconds:.1f} s")
+            self._print(f"[bold]{title}[/bold]: {seconds:.1f} s")
         else:
-            self._say(f"{title} …")
+            self._print(f"{title} …")
             work()
             seconds = time.monotonic() - begun
-            self._say(f"  {seconds:.1f} s")
+            self._print(f"  {seconds:.1f} s")
         return seconds
 
     def _wait_running(self, wanted: int, engine: Engine | None = None, but: str = "") -> float:

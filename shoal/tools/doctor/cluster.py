@@ -10,7 +10,7 @@ from statistics import median_low
 
 from cluster.networks.encryption import tunnel_port
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeDiagnosis, NodeFinding, NodeReport
-from cluster.protocol.reachability import needs_plain, plain_cure, tunnel_cure
+from cluster.protocol.reachability import needs_plain, plain_advice, tunnel_advice
 from cluster.seams import SECOND
 from cluster.validation.ipam import MTU_OPTION
 from shoal.tools.doctor.findings import Level
@@ -34,14 +34,14 @@ class Problem:
     remedy: str = ""
 
 
-def judge(found: ClusterDiagnosis) -> list[Problem]:
+def judge(diagnosis: ClusterDiagnosis) -> list[Problem]:
     """Return all problems in a diagnosis, the worst first."""
     problems = [
-        *_answers(found),
-        *_ports(found),
-        *_sizes(found),
-        *_clocks(found),
-        *_own(found),
+        *_answers(diagnosis),
+        *_ports(diagnosis),
+        *_sizes(diagnosis),
+        *_clocks(diagnosis),
+        *_own(diagnosis),
     ]
     return sorted(problems, key=lambda problem: problem.level is not Level.MISSING)
 
@@ -53,11 +53,11 @@ def names(nodes: Collection[str]) -> str:
     return ", ".join(some) if rest <= 1 else f"{', '.join(some[:_MAX_NAMES])} and {rest} more"
 
 
-def tried(found: ClusterDiagnosis) -> tuple[int, int]:
+def tried(diagnosis: ClusterDiagnosis) -> tuple[int, int]:
     """Return how many paths between nodes were probed, and how many there are."""
-    number = len(found.nodes)
-    every = 2 * (number - 1) if found.only else number * (number - 1)
-    return len(_ways(found, _asked)), every
+    number = len(diagnosis.nodes)
+    every = 2 * (number - 1) if diagnosis.only else number * (number - 1)
+    return len(_ways(diagnosis, _asked)), every
 
 
 # --- single nodes -----------------------------------------------------------------------------------------
@@ -159,7 +159,7 @@ def _ports(diagnosis: ClusterDiagnosis) -> Iterator[Problem]:
     closed = {way for way in closed if needs_plain(by_id[way[0]], by_id[way[1]])}
     for problem in _closed(by_id, ways | closed, closed, data, cost):
         translated = _translated(diagnosis, problem)
-        advice = f"{plain_cure(translated, diagnosis.data_port)}. Otherwise, " if translated else ""
+        advice = f"{plain_advice(translated, diagnosis.data_port)}. Otherwise, " if translated else ""
         yield replace(problem, remedy=advice + problem.remedy)
 
     ways = _ways(diagnosis, lambda _, report: report.tunnels)
@@ -168,7 +168,7 @@ def _ports(diagnosis: ClusterDiagnosis) -> Iterator[Problem]:
     cost = "services in encrypted networks can't talk to each other there"
     for problem in _closed(by_id, ways, closed, ports, cost):
         yield (
-            replace(problem, remedy=tunnel_cure(diagnosis.data_port))
+            replace(problem, remedy=tunnel_advice(diagnosis.data_port))
             if _translated(diagnosis, problem)
             else problem
         )

@@ -14,7 +14,7 @@ from pathlib import Path
 PACKAGES = ("cluster", "netplane", "worker", "manager", "shoal")
 """Shoal's wheel installs exactly these top-level packages."""
 
-_CURE = "install Shoal in a virtual environment of its own (python3 -m venv DIRECTORY)"
+_ADVICE = "install Shoal in a virtual environment of its own (python3 -m venv DIRECTORY)"
 
 
 def collision(home: Path, search: Iterable[str], python_path: str = "") -> str:
@@ -29,21 +29,23 @@ def collision(home: Path, search: Iterable[str], python_path: str = "") -> str:
     for name in PACKAGES:
         place = _find(name, [*folders, str(home)])  # a clone that is installed as such is looked at last
         if place is None:
-            return f"Shoal's own package {name} is missing from {home}: {_CURE}"
+            return f"Shoal's own package {name} is missing from {home}: {_ADVICE}"
         if place != home / name:
             added = any(
                 Path(each).resolve() == place.parent for each in python_path.split(os.pathsep) if each
             )
-            advice = f"take {place.parent} out of PYTHONPATH" if added else _CURE
+            advice = f"take {place.parent} out of PYTHONPATH" if added else _ADVICE
             return f"another project's package, {place}, stands before Shoal's own package {name}: {advice}"
     if not any(home.glob("shoal-*.dist-info")):
         return ""  # a clone, which nobody else installs into
     for owner, name in _claims(home):
-        return f"{owner} has a package {name}, too, and both lie in {home / name}, so one is broken: {_CURE}"
+        return (
+            f"{owner} has a package {name}, too, and both lie in {home / name}, so one is broken: {_ADVICE}"
+        )
     for folder in folders:
         others = () if Path(folder).resolve() == home else PACKAGES
         for hidden in filter(None, (_find(name, [folder]) for name in others)):
-            return f"Shoal's package {hidden.stem} hides another project's, {hidden}: {_CURE}"
+            return f"Shoal's package {hidden.stem} hides another project's, {hidden}: {_ADVICE}"
     return ""
 
 

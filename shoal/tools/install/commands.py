@@ -67,7 +67,7 @@ def _install(config: settings.DaemonConfig, *, yes: bool) -> None:
         _start(copy, before)
     release.remove_old()
     _recommend_docker_command()
-    _say_what_next(config)
+    _print_next_steps(config)
 
 
 def _check_root(verb: str) -> None:
@@ -212,7 +212,7 @@ def _start(copy: Path, before: Path | None) -> None:
         raise
 
 
-def _say_what_next(config: settings.DaemonConfig) -> None:
+def _print_next_steps(config: settings.DaemonConfig) -> None:
     socket = next((each for each in settings.listeners(config) if each.path), None)
     if socket is None:
         say("Shoal runs.")

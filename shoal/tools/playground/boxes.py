@@ -70,9 +70,9 @@ class Boxes:
     Callers hold the playground's lock.
     """
 
-    def __init__(self, layout: Layout, say: Callable[[str], None]) -> None:
+    def __init__(self, layout: Layout, report: Callable[[str], None]) -> None:
         self._layout = layout
-        self._say = say
+        self._report = report
 
     def make(self, names: Sequence[str], settings: Settings) -> dict[str, int]:
         """Make hosts (and the other namespaces), all at once; returns process 1 of each.
@@ -148,7 +148,7 @@ class Boxes:
         for host in hosts:
             self._await_status(host, pids[host.name], partial(_started_since, before[host.name]))
         formation.wait_answering(
-            hosts, ANSWER_SECONDS, lambda host: self._daemon_end(host, pids[host.name]), self._say
+            hosts, ANSWER_SECONDS, lambda host: self._daemon_end(host, pids[host.name]), self._report
         )
 
     def stop_daemon(self, host: Host, pid: int) -> None:

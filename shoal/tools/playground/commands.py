@@ -32,7 +32,7 @@ _directory = click.option(
 
 
 def _open(directory: Path | None) -> Playground:
-    return Playground(directory or default_directory(), say=say)
+    return Playground(directory or default_directory(), report=say)
 
 
 @click.group()

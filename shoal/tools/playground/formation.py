@@ -18,17 +18,17 @@ _REMARK_SECONDS = 15.0
 class _Deadline:
     """A deadline, and remarks until then."""
 
-    def __init__(self, seconds: float, say: Callable[[str], None]) -> None:
+    def __init__(self, seconds: float, report: Callable[[str], None]) -> None:
         self._deadline = time.monotonic() + seconds
         self._remark = time.monotonic() + _REMARK_SECONDS
-        self._say = say
+        self._report = report
 
     def ended(self, what: str) -> bool:
         """Whether the time is over; says every now and then what is being waited for."""
         now = time.monotonic()
         if now > self._remark:
             self._remark = now + _REMARK_SECONDS
-            self._say(f"still waiting: {what}")
+            self._report(f"still waiting: {what}")
         return now > self._deadline
 
 
@@ -41,7 +41,9 @@ def _in_cluster(engine: Engine) -> bool:
     return bool(state not in ("inactive", ""))
 
 
-def form(hosts: Sequence[Host], managers: int, say: Callable[[str], None], homes: Sequence[str] = ()) -> None:
+def form(
+    hosts: Sequence[Host], managers: int, report: Callable[[str], None], homes: Sequence[str] = ()
+) -> None:
     """Make the hosts one cluster: the first `managers` of them its managers, the rest workers.
 
     Hosts that are already in a cluster, from an earlier run with the same folder, are left as they are.
@@ -59,7 +61,7 @@ def form(hosts: Sequence[Host], managers: int, say: Callable[[str], None], homes
     leader = engines[first.name]
     listen = f"0.0.0.0:{CLUSTER_PORT}"
     if not _in_cluster(leader):
-        say(f"{first.name}: swarm init")
+        report(f"{first.name}: swarm init")
         leader.post(
             "/swarm/init",
             {
@@ -73,7 +75,7 @@ def form(hosts: Sequence[Host], managers: int, say: Callable[[str], None], homes
         role = "Manager" if number <= managers else "Worker"
         if _in_cluster(engines[host.name]):
             continue
-        say(f"{host.name}: join as {role.lower()}")
+        report(f"{host.name}: join as {role.lower()}")
         engines[host.name].post(
             "/swarm/join",
             {
@@ -83,8 +85,8 @@ def form(hosts: Sequence[Host], managers: int, say: Callable[[str], None], homes
                 "JoinToken": tokens[role],
             },
         )
-    wait_ready(leader, len(hosts), managers, say)
-    say("all nodes are ready")
+    wait_ready(leader, len(hosts), managers, report)
+    report("all nodes are ready")
 
 
 def _join_tokens(engine: Engine) -> dict[str, str]:
@@ -100,13 +102,13 @@ def _join_tokens(engine: Engine) -> dict[str, str]:
         time.sleep(_POLL_SECONDS)
 
 
-def wait_ready(engine: Engine, nodes: int, managers: int, say: Callable[[str], None] = _silent) -> None:
+def wait_ready(engine: Engine, nodes: int, managers: int, report: Callable[[str], None] = _silent) -> None:
     """Wait until that many nodes are ready and that many managers reachable.
 
     Raises:
         Unavailable: they are not, in time; names what is missing.
     """
-    deadline = _Deadline(READY_SECONDS, say)
+    deadline = _Deadline(READY_SECONDS, report)
     missing = "the nodes are joining"
     while not deadline.ended(missing):
         try:
@@ -131,7 +133,7 @@ def wait_answering(
     hosts: Sequence[Host],
     seconds: float,
     ended: Callable[[Host], str | None],
-    say: Callable[[str], None] = _silent,
+    report: Callable[[str], None] = _silent,
 ) -> None:
     """Wait until the engine of every host answers.
 
@@ -141,7 +143,7 @@ def wait_answering(
     Raises:
         ShoalError: an engine ended or does not answer in time.
     """
-    deadline = _Deadline(seconds, say)
+    deadline = _Deadline(seconds, report)
     for host in hosts:
         engine = Engine(host.docker_host)
         while not engine.ping(timeout=1.0):

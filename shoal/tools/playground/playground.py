@@ -46,15 +46,15 @@ class Playground:
     Every method may be called from any process: what exists is read from the kernel and the folder each time.
     """
 
-    def __init__(self, directory: Path, say: Callable[[str], None] = lambda sentence: None) -> None:
+    def __init__(self, directory: Path, report: Callable[[str], None] = lambda sentence: None) -> None:
         """Args: directory: as `--dir`. say: told each step of the longer operations.
 
         Raises:
             InvalidArgument: the folder can't hold a playground.
         """
         self.layout = Layout(directory)
-        self._say = say
-        self._boxes = Boxes(self.layout, say)
+        self._report = report
+        self._boxes = Boxes(self.layout, report)
 
     # -- what there is -----------------------------------------------------------------------------
 
@@ -153,7 +153,7 @@ class Playground:
                 f"{foreign} exists and is no playground's: choose an empty folder with --dir"
             )
         if condition is Condition.HALF_MADE:
-            self._say("removing what an interrupted command has left")
+            self._report("removing what an interrupted command has left")
         self._remove_from_kernel()
         if layout.disposable.exists():
             self._remove_files()
@@ -173,7 +173,7 @@ class Playground:
     def _start_all(self, settings: Settings) -> None:
         hosts = self.layout.hosts(settings.hosts)
         count = "1 host" if settings.hosts == 1 else f"{settings.hosts} hosts"
-        self._say(f"starting {count} in {self.layout.directory}")
+        self._report(f"starting {count} in {self.layout.directory}")
         cgroups.create(self.layout.cgroup)
         pids = self._boxes.make([UNDERLAY, CLIENT, *(host.name for host in hosts)], settings)
         underlay.prepare_router(pids[UNDERLAY])
@@ -184,7 +184,7 @@ class Playground:
         underlay.apply_cuts(pids[UNDERLAY], underlay.load_cuts(self.layout.cuts))
         self._boxes.start_daemons(hosts, pids)
         if settings.managers:
-            formation.form(hosts, settings.managers, self._say, settings.homes)
+            formation.form(hosts, settings.managers, self._report, settings.homes)
 
     def down(self, *, keep: bool = False) -> int:
         """Remove everything that the playground has put into the kernel, and its files.

@@ -57,14 +57,14 @@ def _machine(node: Json, connected: bool) -> Machine:
     return Machine(node["ID"], name, status["Addr"], role, trouble)
 
 
-def hasty_successor(found: Sequence[Machine], older: Collection[str]) -> str:
+def hasty_successor(hosts: Sequence[Machine], older: Collection[str]) -> str:
     """Return a warning if a manager of Shoal 0.1.0 may succeed the leader when that restarts, else "".
 
     Args:
         found: the machines that this upgrade is for.
         older: ids of the managers that will run 0.1.0 by then.
     """
-    leader = next((each for each in found if each.role == "leader"), None)
+    leader = next((each for each in hosts if each.role == "leader"), None)
     if leader is None or not set(older) - {leader.id}:
         return ""
     return (
@@ -82,7 +82,7 @@ def of_managers(health: Json) -> str:
     return "" if health["Quorum"]["MayFail"] >= 0 else str(health["Problems"][0])
 
 
-def next_step(found: Sequence[Machine], managers: str, left: Collection[str]) -> Machine | Wait | None:
+def next_step(hosts: Sequence[Machine], managers: str, left: Collection[str]) -> Machine | Wait | None:
     """Return the next step: a machine to upgrade, a wait, or None when all are done.
 
     Args:
@@ -90,6 +90,6 @@ def next_step(found: Sequence[Machine], managers: str, left: Collection[str]) ->
         managers: what is wrong with the managers, or "".
         left: ids of those that are still to be upgraded.
     """
-    if trouble := managers or next((each.trouble for each in found if each.trouble), ""):
+    if trouble := managers or next((each.trouble for each in hosts if each.trouble), ""):
         return Wait(trouble)
-    return next((each for each in found if each.id in left), None)
+    return next((each for each in hosts if each.id in left), None)

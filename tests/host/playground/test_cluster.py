@@ -27,7 +27,7 @@ def shoal(place: Playground, *words: str) -> str:
 def test_up_forms_a_cluster_of_managers_and_workers(folder: Path) -> None:
     before = remains.snapshot()
     said: list[str] = []
-    place = Playground(folder, say=said.append)
+    place = Playground(folder, report=said.append)
     settings = Settings(hosts=2, managers=1, daemon=default_daemon())
     place.up(settings)
     nodes = {

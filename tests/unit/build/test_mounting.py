@@ -13,7 +13,7 @@ from worker.build.options import BuildClient
 from worker.build.syntax.dockerfile import read
 from worker.build.syntax.run_mounts import mounts_of
 from worker.build.workspace import Workspaces
-from worker.images.changes import Words
+from worker.images.changes import Expander
 
 
 def targets(tmp_path: Path, flags: str, working_dir: str) -> list[str]:
@@ -21,7 +21,7 @@ def targets(tmp_path: Path, flags: str, working_dir: str) -> list[str]:
 
     async def found() -> list[str]:
         instruction = read(f"RUN {flags} true").instructions[0]
-        asked = [(mount, Tree(folder=tmp_path)) for mount in mounts_of(instruction, Words({}))]
+        asked = [(mount, Tree(folder=tmp_path)) for mount in mounts_of(instruction, Expander({}))]
         mounting = MountProvider(Workspaces(tmp_path / "work"), tmp_path / "caches")
         mounting.open()
         async with mounting.mounted(asked, (), working_dir, BuildClient()) as mounted:

@@ -18,14 +18,14 @@ class Supervisor(RelaySupervisor):
         super().__init__(run_dir)
         self.starting, self.up = threading.Event(), threading.Event()
 
-    def found(self) -> Mapping[str, int]:
+    def running_ports(self) -> Mapping[str, int]:
         return {DATAGRAMS: 5} if self.pid else {}
 
     def ensure(self) -> Mapping[str, int]:
         self.starting.set()
         self.up.wait(30)
         self.pid = os.getpid()
-        return self.found()
+        return self.running_ports()
 
     def release(self) -> None:
         self.pid = 0

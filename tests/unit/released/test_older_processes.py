@@ -71,7 +71,7 @@ def test_a_relay_is_adopted_and_ended(
     relay, draining = start(*words, tmp_path / file), start(*words, tmp_path / file)
     (tmp_path / file).write_text(json.dumps({"pid": relay.pid, "ports": {"v1": 4001}}))
     supervisor = RelaySupervisor(tmp_path, *today)
-    assert supervisor.found() == {"v1": 4001}
+    assert supervisor.running_ports() == {"v1": 4001}
     supervisor.release()
     assert relay.wait() == -signal.SIGTERM
     end_all(tmp_path)

@@ -123,7 +123,7 @@ class Cluster:
                 self.world.put(ended(each))
 
     def copy_begins(self, where: str) -> None:
-        duty = decide.duty(self.world.view, self.volume, where) if self.volume is not None else None
+        duty = decide.assignment(self.world.view, self.volume, where) if self.volume is not None else None
         if duty is not None and duty.source and where in self.up:
             self.copies[where] = duty.generation, self.on[duty.source], self.world.now
 

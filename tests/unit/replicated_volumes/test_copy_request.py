@@ -38,6 +38,6 @@ async def test_a_node_whose_copy_never_counted_still_removes_its_folder() -> Non
 
     known = store.view().get(ReplicatedVolume, "data")
     assert known is not None
-    duty = decide.duty(store.view(), decide.removed(known), "b")
+    duty = decide.assignment(store.view(), decide.removed(known), "b")
     assert duty is not None
     assert duty.removed

@@ -77,13 +77,13 @@ def test_a_copy_of_an_earlier_generation_does_not_count() -> None:
 
 
 def test_a_volume_without_a_task_is_copied_as_often_since_other_containers_may_write(world: World) -> None:
-    duty = decide.duty(world.view, replace(on("a"), receivers=("b",), every=SECOND), "b")
+    duty = decide.assignment(world.view, replace(on("a"), receivers=("b",), every=SECOND), "b")
     assert duty is not None
     assert (duty.source, duty.every) == ("a", SECOND)
 
 
 def removes(world: World, volume: ReplicatedVolume, node_id: str) -> bool:
-    duty = decide.duty(world.view, volume, node_id)
+    duty = decide.assignment(world.view, volume, node_id)
     return duty is not None and duty.removed
 
 
@@ -97,7 +97,7 @@ def test_copies_stay_where_they_are_and_leave_nodes_that_are_drained(world: Worl
     assert volume.receivers == ("b",)
     assert not removes(world, volume, "c"), "until the other copy is whole"
     volume = decide.copied(volume, "b", 3, 6)
-    needless = decide.duty(world.view, volume, "c")
+    needless = decide.assignment(world.view, volume, "c")
     assert needless is not None
     assert needless.removed
 
@@ -118,7 +118,7 @@ def test_an_older_node_is_not_asked_to_overwrite_what_a_failover_overtook(world:
     volume = settled(world.view, replace(on("a"), folders=("a", "b"), overtaken=("b",), receivers=("b",)))
     assert volume is not None
     assert volume.receivers == ("c",)
-    assert decide.duty(world.view, decide.copied(volume, "c", 3, 9), "b") is None
+    assert decide.assignment(world.view, decide.copied(volume, "c", 3, 9), "b") is None
 
 
 def test_the_only_copy_stays_on_a_node_that_is_to_have_none(world: World) -> None:
@@ -128,14 +128,14 @@ def test_the_only_copy_stays_on_a_node_that_is_to_have_none(world: World) -> Non
     assert volume is not None
     assert volume.receivers == ()
     assert not removes(world, volume, "c")
-    needless = decide.duty(world.view, replace(volume, most_copies=0), "c")
+    needless = decide.assignment(world.view, replace(volume, most_copies=0), "c")
     assert needless is not None
     assert needless.removed
 
 
 def test_a_removed_volume_is_forgotten_when_no_node_has_a_folder(world: World) -> None:
     volume = decide.removed(on("a", b=5))
-    assert all(getattr(decide.duty(world.view, volume, name), "removed", False) for name in ("a", "b"))
+    assert all(getattr(decide.assignment(world.view, volume, name), "removed", False) for name in ("a", "b"))
     volume = decide.gone(volume, "a")
     assert settled(world.view, volume) == volume
     assert settled(world.view, decide.gone(volume, "b")) is None
@@ -171,9 +171,9 @@ def test_a_new_volume_does_not_hide_a_local_one_with_data_unless_the_user_said_s
 
 def test_a_stopping_owner_is_copied_anew_once_nothing_writes(world: World) -> None:
     volume, owner = replace(on("a", b=1), receivers=("b",), every=5 * SECOND), node("a")
-    usual = decide.duty(world.view, volume, "b")
+    usual = decide.assignment(world.view, volume, "b")
     stopping = replace(owner.description, stopping=True)
     world.put(replace(owner, description=stopping))
-    assert decide.duty(world.view, volume, "b") == usual
+    assert decide.assignment(world.view, volume, "b") == usual
     world.put(replace(owner, description=replace(stopping, volumes_closed=True)))
-    assert decide.duty(world.view, volume, "b") == replace(usual, every=2 * SECOND)
+    assert decide.assignment(world.view, volume, "b") == replace(usual, every=2 * SECOND)

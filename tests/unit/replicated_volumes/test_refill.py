@@ -117,7 +117,7 @@ def test_half_a_volume_is_a_problem_and_is_not_copied():
     for volume in (half, replace(MIRRORED, unfinished="x")):
         worst = problems(view_of(*PAIR), [volume], NOW)[0]
         assert (worst.kind, "shoal restore set-aside data x" in worst.text) == ("unavailable", True)
-    assert decide.duty(view_of(*PAIR), half, "b") is None
+    assert decide.assignment(view_of(*PAIR), half, "b") is None
 
 
 def test_a_former_copy_replaces_an_async_volume_whose_owner_was_lost_amid_the_conversion():

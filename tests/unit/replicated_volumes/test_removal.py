@@ -6,9 +6,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from cluster.seams import SECOND
-from cluster.volumes.replicated import Duties, Duty
+from cluster.volumes.replicated import CopyAssignment, CopyAssignments
 from tests.fakes.clock import ManualClock
-from worker.replicated_volumes.duties import VolumeDuties
+from worker.replicated_volumes.duties import AssignedCopies
 from worker.replicated_volumes.local import LocalVolumes
 from worker.volumes.store import VolumeStore
 
@@ -18,15 +18,17 @@ async def test_a_copy_that_was_still_due_does_not_bring_the_folder_back(tmp_path
     clock, runtime = ManualClock(), SimpleNamespace()
     local = LocalVolumes(VolumeStore(tmp_path, clock, Random(1)), runtime)
 
-    async def ask(path: str, *_: object) -> Duties:
-        return Duties((Duty("data", generation=1, owner="other", source="other", every=5 * SECOND),))
+    async def ask(path: str, *_: object) -> CopyAssignments:
+        return CopyAssignments(
+            (CopyAssignment("data", generation=1, owner="other", source="other", every=5 * SECOND),)
+        )
 
     async def copy(name: str, *_: object) -> int:
         local.store.create(name, driver="shoal", labels={}, options=None)
         return clock.monotonic()
 
     others: Any = SimpleNamespace(present=True, ask=ask, copy=copy)
-    duties = VolumeDuties(local, others, others, clock)
+    duties = AssignedCopies(local, others, others, clock)
     try:
         await duties.fetch()
         await clock.advance(SECOND)

@@ -17,7 +17,7 @@ from cluster.objects import ReplicatedVolume, Service, SetAside
 from cluster.seams import SECOND
 from cluster.states import NodeState
 from cluster.volumes.leases import Held
-from cluster.volumes.replicated import Disown, Duties, Duty, Folder, Replace, Verdict
+from cluster.volumes.replicated import CopyAssignment, CopyAssignments, Disown, Folder, Replace, Verdict
 from manager.backup.restore import _doubt_nodes
 from manager.replicated_volumes import decide, failover, operations, outage
 from manager.replicated_volumes.leases import renewed
@@ -25,7 +25,7 @@ from manager.replicated_volumes.problems import problems
 from tests.fakes.clock import ManualClock
 from tests.unit.replicated_volumes.leader import Leader
 from worker.replicated_volumes.copying.pipes import CopyFailed
-from worker.replicated_volumes.duties import VolumeDuties
+from worker.replicated_volumes.duties import AssignedCopies
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.receiver import CopyReceiver
@@ -49,11 +49,13 @@ class Node:
     def forget(self, name: str) -> None:
         pass
 
-    async def ask(self, path: str, said: object, *_: object, patient: bool = True) -> Verdict | Duties:
+    async def ask(
+        self, path: str, said: object, *_: object, patient: bool = True
+    ) -> Verdict | CopyAssignments:
         if path == "/disown":
             self.disowned.append(said)
         if path == "/duties":
-            return Duties((Duty("data", generation=1, owner="away", lost_at=1),))
+            return CopyAssignments((CopyAssignment("data", generation=1, owner="away", lost_at=1),))
         return Verdict(generation=1, listed=self.listed, handed_over=self.handed_over)
 
     async def acquire(self, name: str) -> None:
@@ -160,7 +162,7 @@ async def test_newer_data_is_shown_while_the_owner_is_away(
 ) -> None:
     node: Any = Node(tmp_path)
     node.listed, contents = listed, await node.has(State("present", 2))
-    duties = VolumeDuties(node.local, node, node.taking, node.clock)
+    duties = AssignedCopies(node.local, node, node.taking, node.clock)
     await duties.fetch()
     async with asyncio.timeout(20):
         while not contents.state.released:
@@ -185,7 +187,7 @@ async def test_newer_data_is_a_problem_at_once_and_is_not_removed_unasked() -> N
         operations.removed(view, volume, "a", force=False)
     gone = operations.removed(view, volume, "a", force=True)
     assert operations.reported(view, gone, newer, "c") == gone
-    assert decide.duty(view, gone, "c").generation > newer.owned, "so the node removes it"
+    assert decide.assignment(view, gone, "c").generation > newer.owned, "so the node removes it"
     assert not operations.reported(view, volume, Folder("data", blank=True), "c").ahead
 
 
@@ -292,7 +294,7 @@ async def test_data_that_replaces_that_of_a_lost_owner_takes_no_generation_of_an
 async def test_a_node_whose_first_copy_has_just_begun_is_told_to_remove_it() -> None:
     view, volume = await unused_volume()
     gone = decide.removed(replace(volume, folders=("a",), receivers=("b",), copies=()))
-    assert decide.duty(view, gone, "b").removed
+    assert decide.assignment(view, gone, "b").removed
 
 
 @pytest.mark.parametrize("marked", [True, False])
@@ -309,7 +311,7 @@ async def test_the_copy_on_the_restored_manager_s_machine_stays_and_can_take_ove
     await leader.store.update(restored)
     view = leader.store.view()
     volume = operations.reported(view, leader.volume, Folder("data", present=not marked), "c")
-    assert not decide.duty(view, volume, "c").removed
+    assert not decide.assignment(view, volume, "c").removed
     assert marked or not replaceable(State(), decide.verdict(volume, "c"))
     assert failover.by_hand(view, volume, "" if marked else "c", "ann", 9, force=True).node_id == "c"
 

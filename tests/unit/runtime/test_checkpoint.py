@@ -13,8 +13,8 @@ from worker.runtime.checkpoint import (
     exists,
     external_mounts,
     finishing_script,
-    found,
-    made_of,
+    metadata_of,
+    names,
     remove,
     unpack_files,
 )
@@ -67,11 +67,11 @@ def test_a_checkpoint_has_its_name_when_it_is_whole(tmp_path: Path) -> None:
     script.write_text(finishing_script(unfinished, checkpoint, upper))
     script.chmod(0o700)
     assert finish(script, "pre-dump") == 0
-    assert found(tmp_path) == []  # a hidden one is none
+    assert names(tmp_path) == []  # a hidden one is none
     assert finish(script, "post-dump") == 0
-    assert found(tmp_path) == ["k1"]
+    assert names(tmp_path) == ["k1"]
     assert exists(checkpoint)
-    assert made_of(checkpoint) == CheckpointMetadata()  # as one of another engine's
+    assert metadata_of(checkpoint) == CheckpointMetadata()  # as one of another engine's
     other = tmp_path / "other"
     other.mkdir()
     unpack_files(checkpoint, other)
@@ -103,7 +103,7 @@ def test_a_removal_cut_short_leaves_no_checkpoint(tmp_path: Path, monkeypatch: p
         patched.setattr("worker.runtime.rootfs.remove_tree", cut_short)
         with pytest.raises(KeyboardInterrupt):
             remove(checkpoint)
-    assert found(tmp_path) == []
+    assert names(tmp_path) == []
     checkpoint.mkdir()  # another of that name
     remove(checkpoint)
     assert list(tmp_path.iterdir()) == []

@@ -43,9 +43,12 @@ def test_duties_name_a_conversion_until_a_forced_import():
     back, _ = refilled(view_of(*PAIR), MIRRORED, TO_ASYNC, "a", NOW)
     assert after_conversion(back, "b", Report("data", disk="uptodate")).converted_from == "x"
     filled = replace(back, unfinished="", receivers=("b",))
-    assert decide.duty(view_of(*PAIR), filled, "b").converted_from == "x"
+    assert decide.assignment(view_of(*PAIR), filled, "b").converted_from == "x"
     view, forced = view_of(*A_LOST), Replace("data", "", commit=True, force=True)
-    assert decide.duty(view, operations.replaced(view, filled, forced, "c", NOW)[0], "b").converted_from == ""
+    assert (
+        decide.assignment(view, operations.replaced(view, filled, forced, "c", NOW)[0], "b").converted_from
+        == ""
+    )
 
 
 def test_a_node_discards_only_the_copies_of_the_conversion_that_is_named(tmp_path):

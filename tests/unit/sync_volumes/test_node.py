@@ -12,7 +12,7 @@ from cluster.errors import Conflict, Unavailable
 from cluster.objects import SetAside
 from cluster.seams import SystemClock
 from cluster.spec import Mount
-from cluster.volumes.replicated import Duties, Mounted
+from cluster.volumes.replicated import CopyAssignments, Mounted
 from worker.replicated_volumes.copying.link import Order
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import devices, folders, leftovers, programs, tunnels
@@ -96,7 +96,7 @@ async def test_a_set_aside_image_that_is_not_unpacked_is_named_and_can_be_remove
 
 
 async def test_a_new_order_wakes_only_its_own_volume(node):
-    node.answers["/duties"] = Duties(sync=(*NAMES, "new"))
+    node.answers["/duties"] = CopyAssignments(sync=(*NAMES, "new"))
     node.volumes.changed("two")
     await node.volumes._fetch()
     assert [name for name, loop in node.loops.items() if loop.wake.is_set()] == ["two"]

@@ -35,8 +35,8 @@ class TaskFiles:
         self._spec = task.spec.container_spec or ContainerSpec()
         self._labels = task.service_labels
         self._stored = secrets
-        self._secrets = self._found("secret", secrets)
-        self._configs = self._found("config", configs)
+        self._secrets = self._referenced("secret", secrets)
+        self._configs = self._referenced("config", configs)
         self._environment = environment
         self._template = template
 
@@ -55,7 +55,7 @@ class TaskFiles:
         except InvalidArgument as error:
             raise TaskRejected(str(error)) from error
 
-    def _found(
+    def _referenced(
         self, kind: str, stored: Mapping[str, Secret] | Mapping[str, Config]
     ) -> list[tuple[FileTarget, Secret | Config]]:
         if kind == "secret":

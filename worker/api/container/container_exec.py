@@ -128,9 +128,9 @@ def _refusal(session: Session) -> str:
     return f"OCI runtime exec failed: exec failed: {in_dockers_words(session.failure)}: unknown"
 
 
-def exec_json(found: Exec) -> dict[str, Any]:
+def exec_json(execution: Exec) -> dict[str, Any]:
     """Return the body of GET /exec/{id}/json."""
-    asked = found.request
+    asked = execution.request
     command = words(asked.cmd)
     process: dict[str, Any] = {
         "tty": asked.tty,
@@ -141,15 +141,15 @@ def exec_json(found: Exec) -> dict[str, Any]:
     if asked.user:
         process["user"] = asked.user
     return {
-        "ID": found.id,
-        "Running": found.running,
-        "ExitCode": found.exit_code,
+        "ID": execution.id,
+        "Running": execution.running,
+        "ExitCode": execution.exit_code,
         "ProcessConfig": process,
         "OpenStdin": asked.attach_stdin,
         "OpenStderr": asked.attach_stderr,
         "OpenStdout": asked.attach_stdout,
         "CanRemove": False,
-        "ContainerID": found.container_id,
+        "ContainerID": execution.container_id,
         "DetachKeys": asked.detach_keys,
-        "Pid": found.session.pid if found.session is not None else 0,
+        "Pid": execution.session.pid if execution.session is not None else 0,
     }

@@ -96,24 +96,24 @@ class StageLines:
 
     def step(self, instruction: Instruction) -> None:
         """Report that an instruction begins."""
-        self._say({"step": instruction.source})
+        self._queue_line({"step": instruction.source})
 
     def cached(self) -> None:
         """Report that the instruction's result was cached."""
-        self._say({"stream": " ---> Using cache\n"})
+        self._queue_line({"stream": " ---> Using cache\n"})
 
     def running(self, container: str) -> None:
         """Report the container in which the instruction's command runs."""
-        self._say({"stream": f" ---> Running in {container[:12]}\n"})
+        self._queue_line({"stream": f" ---> Running in {container[:12]}\n"})
 
     def output(self, stream: int, data: bytes) -> None:
         """Report the command's output."""
         text = data.decode(errors="replace")
-        self._say({"stream": text if stream == 1 else f"{_RED}{text}{_PLAIN}"})
+        self._queue_line({"stream": text if stream == 1 else f"{_RED}{text}{_PLAIN}"})
 
     def made(self, image: str) -> None:
         """Report the image that the instruction produced."""
-        self._say({"stream": f" ---> {short(image) if image else ''}\n"})
+        self._queue_line({"stream": f" ---> {short(image) if image else ''}\n"})
 
     def failed(self, why: str) -> None:
         """Report nothing: the response's last line carries the error."""
@@ -123,6 +123,6 @@ class StageLines:
         self.over = True
         self._lines.heard()
 
-    def _say(self, line: Mapping[str, Any]) -> None:
+    def _queue_line(self, line: Mapping[str, Any]) -> None:
         self._waiting.append(line)
         self._lines.heard()

@@ -178,7 +178,7 @@ class Receiver:
     def __init__(self, path: Path, keep: Callable[[Path, str], None], max_bytes: int) -> None:
         self._path, self._keep = path, keep
         self._bytes_left, self._files_left = max_bytes, MAX_FILES
-        self._header, self._written, self._found = b"", 0, hashlib.sha256()
+        self._header, self._written, self._hash = b"", 0, hashlib.sha256()
 
     def feed(self, data: bytes) -> None:
         """Take the next piece. Raises InvalidArgument."""
@@ -194,14 +194,14 @@ class Receiver:
             piece, rest = rest[: size - self._written], rest[size - self._written :]
             with self._path.open("ab") as file:
                 self._written += file.write(piece)
-            self._found.update(piece)
+            self._hash.update(piece)
             if self._written == size:
-                if self._found.digest() != digest:
+                if self._hash.digest() != digest:
                     raise InvalidArgument("a file changed while it was sent: run the command again")
                 self._path.chmod(stat.S_IMODE(mode))
                 self._keep(self._path, digest.hex())
                 self._bytes_left, self._files_left = self._bytes_left - size, self._files_left - 1
-                self._header, self._written, self._found = b"", 0, hashlib.sha256()
+                self._header, self._written, self._hash = b"", 0, hashlib.sha256()
 
     def end(self) -> None:
         """Raise InvalidArgument if the upload has ended within a file."""

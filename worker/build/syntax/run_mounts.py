@@ -9,7 +9,7 @@ import msgspec
 from cluster.errors import InvalidArgument
 from cluster.values import quantities
 from worker.build.syntax.dockerfile import Instruction
-from worker.images.changes import Words
+from worker.images.changes import Expander
 
 KINDS = ("bind", "cache", "tmpfs", "secret", "ssh")
 SHARINGS = ("shared", "private", "locked")
@@ -53,9 +53,9 @@ def sources(instruction: Instruction) -> list[str]:
     return [name for name in names if name]
 
 
-def mounts_of(instruction: Instruction, words: Words) -> list[RunMount]:
+def mounts_of(instruction: Instruction, expander: Expander) -> list[RunMount]:
     """Return the mounts of a RUN. Raises InvalidArgument."""
-    return [_mount(_options(text), words) for text in instruction.values("mount")]
+    return [_mount(_options(text), expander) for text in instruction.values("mount")]
 
 
 def _options(text: str) -> dict[str, str]:
@@ -68,7 +68,7 @@ def _options(text: str) -> dict[str, str]:
     return options
 
 
-def _mount(options: dict[str, str], expander: Words) -> RunMount:
+def _mount(options: dict[str, str], expander: Expander) -> RunMount:
     options = {key: value if key == "from" else expander.one(value) for key, value in options.items()}
     kind = options.pop("type", "bind").lower()
     if kind not in KINDS:

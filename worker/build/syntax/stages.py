@@ -11,7 +11,7 @@ import msgspec
 from cluster.errors import InvalidArgument
 from worker.build.syntax.dockerfile import Dockerfile, DockerfileError, Instruction, raw_words
 from worker.build.syntax.run_mounts import sources
-from worker.images.changes import Words
+from worker.images.changes import Expander
 from worker.images.oci.manifest import Platform
 
 SCRATCH = "scratch"
@@ -106,7 +106,7 @@ def read(dockerfile: Dockerfile, given: Mapping[str, str], predefined: Mapping[s
     stages: list[Stage] = []
     within: list[Instruction] = []
     for instruction in dockerfile.instructions:
-        expander = Words(arguments, dockerfile.escape)
+        expander = Expander(arguments, dockerfile.escape)
         if instruction.name == "FROM":
             _close(stages, within)
             stages.append(_stage(instruction, expander, stages))
@@ -136,7 +136,7 @@ def declare(
         name, equals, default = word.partition("=")
         if not name:
             raise DockerfileError(instruction.line, "ARG names can not be blank")
-        yield name, Words(known, escape).one(default) if equals else None
+        yield name, Expander(known, escape).one(default) if equals else None
 
 
 def last_name(dockerfile: Dockerfile) -> str:
@@ -164,7 +164,7 @@ def _close(stages: list[Stage], within: Sequence[Instruction]) -> None:
         stages[-1] = msgspec.structs.replace(stages[-1], instructions=tuple(within))
 
 
-def _stage(instruction: Instruction, expander: Words, before: Sequence[Stage]) -> Stage:
+def _stage(instruction: Instruction, expander: Expander, before: Sequence[Stage]) -> Stage:
     line, given = instruction.line, instruction.text.split()
     name = ""
     if len(given) == 3 and given[1].lower() == "as":

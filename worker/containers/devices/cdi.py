@@ -195,17 +195,17 @@ def known(files: Iterable[SpecFile]) -> CDIRegistry:
     )
 
 
-def edits(found: CDIRegistry, names: Sequence[str]) -> Edits:
+def edits(specs: CDIRegistry, names: Sequence[str]) -> Edits:
     """Return the container edits of these devices: each spec's own edits once, then each device's."""
-    missing = [name for name in names if name not in found.devices]
+    missing = [name for name in names if name not in specs.devices]
     if missing:
-        faults = "".join(f"; {path} can't be used: {why}" for path, why in found.faults.items())
+        faults = "".join(f"; {path} can't be used: {why}" for path, why in specs.faults.items())
         raise ShoalError(
             f"CDI device injection failed: unresolvable CDI devices {', '.join(missing)}{faults}"
         )
     parts: list[ContainerEdits] = []
     for name in names:
-        description, device = found.devices[name]
+        description, device = specs.devices[name]
         if not any(description.container_edits is part for part in parts):
             parts.append(description.container_edits)
         parts.append(device.container_edits)

@@ -27,9 +27,9 @@ def outside_only() -> Iterator[None]:
         OUTSIDE_ONLY.reset(before)
 
 
-def outside_socket(found: AddrInfoType) -> socket.socket:
+def outside_socket(answer: AddrInfoType) -> socket.socket:
     """Return a socket for the very address that is connected to next. Raises NodeLocal."""
-    family, kind, protocol, _, address = found
+    family, kind, protocol, _, address = answer
     if is_node_local(str(address[0])):
         raise NodeLocal(errno.EACCES, "a loopback or link-local address")
     return socket.socket(family, kind, protocol)

@@ -251,18 +251,18 @@ class Puller:
             index = inner.parsed
         raise InvalidImage(f"{client.reference.familiar}: more than {_MAX_INDEX_DEPTH} indexes are nested")
 
-    async def config(self, found: ResolvedManifest, platform: str | None) -> tuple[bytes, ConfigDocument]:
+    async def config(self, resolved: ResolvedManifest, platform: str | None) -> tuple[bytes, ConfigDocument]:
         """Fetch the configuration, and check it against the platform and the manifest."""
-        content = await found.client.config(found.manifest.config)
+        content = await resolved.client.config(resolved.manifest.config)
         document = decode_config(content)
-        check_platform(found.client.reference, document, platform)
-        if len(document.rootfs.diff_ids) != len(found.manifest.layers):
+        check_platform(resolved.client.reference, document, platform)
+        if len(document.rootfs.diff_ids) != len(resolved.manifest.layers):
             raise InvalidImage("image manifest and configuration disagree on the number of layers")
         return content, document
 
-    async def layers(self, found: ResolvedManifest, document: ConfigDocument, progress: Progress) -> None:
+    async def layers(self, resolved: ResolvedManifest, document: ConfigDocument, progress: Progress) -> None:
         """Download and unpack the layers that are not stored yet."""
-        wanted = dict(zip(document.rootfs.diff_ids, found.manifest.layers, strict=True))
+        wanted = dict(zip(document.rootfs.diff_ids, resolved.manifest.layers, strict=True))
         try:
             async with asyncio.TaskGroup() as group:
                 for diff_id, descriptor in wanted.items():
@@ -271,7 +271,7 @@ class Puller:
                         told("Already exists")
                         continue
                     told("Pulling fs layer")
-                    group.create_task(self._layer(found.client, descriptor, diff_id, told))
+                    group.create_task(self._layer(resolved.client, descriptor, diff_id, told))
         except BaseExceptionGroup as failures:
             raise failures.exceptions[0] from None
 

@@ -90,12 +90,12 @@ def delegate(tree: Hierarchy, path: str, init: str | None = None) -> Controllers
 
 def attempt(tree: Hierarchy, init: str | None = None) -> Controllers:
     """Find out by trying which limits containers could have, and leave all as it was."""
-    before = _words(tree, "", "cgroup.subtree_control")
+    before = _names(tree, "", "cgroup.subtree_control")
     moved = _free_root(tree, _group_of_init() if init is None else init, _TRIAL)
     try:
         return _judged(tree, "", hand_on(tree, "", frozenset(LIMITS)))
     finally:
-        for controller in _words(tree, "", "cgroup.subtree_control") - before:
+        for controller in _names(tree, "", "cgroup.subtree_control") - before:
             tree.write("", "cgroup.subtree_control", f"-{controller}")
         if moved:
             _move(tree, _TRIAL, "")
@@ -104,8 +104,8 @@ def attempt(tree: Hierarchy, init: str | None = None) -> Controllers:
 
 
 def _judged(tree: Hierarchy, group: str, problems: Mapping[str, str]) -> Controllers:
-    enabled = _words(tree, group, "cgroup.subtree_control")
-    offered = _words(tree, "", "cgroup.controllers")
+    enabled = _names(tree, group, "cgroup.subtree_control")
+    offered = _names(tree, "", "cgroup.controllers")
     refused = {}
     for name in LIMITS:
         if name not in offered:
@@ -121,7 +121,7 @@ def hand_on(tree: Hierarchy, group: str, wanted: frozenset[str] | None = None) -
     Nothing is tried in a group with processes of its own. Some controllers could be handed on even then, but
     that would make every child "domain invalid", which no process can enter ("Threads" in cgroup-v2.rst).
     """
-    missing = _words(tree, group, "cgroup.controllers") - _words(tree, group, "cgroup.subtree_control")
+    missing = _names(tree, group, "cgroup.controllers") - _names(tree, group, "cgroup.subtree_control")
     if wanted is not None:
         missing &= wanted
     if missing and not _is_machine_root(tree, group) and _populated(tree, group):
@@ -150,7 +150,7 @@ def _free_root(tree: Hierarchy, init: str, leaf: str) -> bool:
         return False
     if "invalid" in tree.read(leaf, "cgroup.type"):
         # Somebody handed controllers on while processes were here.
-        for controller in _words(tree, "", "cgroup.subtree_control"):
+        for controller in _names(tree, "", "cgroup.subtree_control"):
             tree.write("", "cgroup.subtree_control", f"-{controller}")
     _move(tree, "", leaf)
     return True
@@ -174,7 +174,7 @@ def _populated(tree: Hierarchy, group: str) -> bool:
     return bool(tree.read(group, "cgroup.procs").strip())
 
 
-def _words(tree: Hierarchy, group: str, file: str) -> frozenset[str]:
+def _names(tree: Hierarchy, group: str, file: str) -> frozenset[str]:
     return frozenset(tree.read(group, file).split())
 
 

@@ -15,7 +15,7 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
     "io": ("blkio_weight", "block_devices"),
     "pids": ("pids",),
 }
-_WORDS = {
+_TITLES = {
     "memory": "the memory of containers",
     "cpu": "the CPU time of containers",
     "cpuset": "which CPUs containers use",
@@ -73,6 +73,6 @@ def warnings(wanted: ResourceLimits, controllers: Controllers) -> list[str]:
     weighed = wanted.blkio_weight or any(limit.kind == "weight" for limit in wanted.block_devices)
     unweighed = [_NO_WEIGHTS] if weighed and not controllers.weights else []
     return unweighed + [
-        f"This node can't limit {_WORDS[name]}, so the limit is discarded: {reason}."
+        f"This node can't limit {_TITLES[name]}, so the limit is discarded: {reason}."
         for name, reason in _lacking(wanted, controllers).items()
     ]
