@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from cluster.extensions.autoscaling import DOWN_AFTER, MAX, MIN, UP_AFTER, Scaling
 from cluster.seams import SECOND
-from manager.explain.words import many, span
+from manager.explain.formatting import many, span
 
 TOLERANCE = 0.1
 """A load that is no farther from its target changes nothing."""

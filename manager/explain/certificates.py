@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from cluster.objects import Service
 from manager.certificate_status import CertificateStatus, statuses
 from manager.controller.board import CERTIFICATES, Board
-from manager.explain.words import many, span
+from manager.explain.formatting import many, span
 from manager.store import View
 
 MAX_TOLD = 5

@@ -1,7 +1,7 @@
 """The explanation of an unhealthy service names its last change."""
 
 from cluster.objects import AuditRecord, Service
-from manager.explain.words import span
+from manager.explain.formatting import span
 from manager.store import View
 
 _MAX_SHOWN = 3

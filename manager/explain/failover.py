@@ -8,7 +8,7 @@ from cluster.objects import Node, ReplicatedVolume, Service, Task
 from cluster.states import NodeState
 from cluster.volumes.local_data import has_local_volumes
 from cluster.volumes.replicated import follows_task
-from manager.explain.words import host, place, span
+from manager.explain.formatting import host, place, span
 from manager.failover.awaited import Waiting
 from manager.failover.data_node import LocalData, keeps_to_data
 from manager.orchestrator.give_up import owned_volumes

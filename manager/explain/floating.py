@@ -7,7 +7,7 @@ from ipaddress import ip_address, ip_network
 from cluster.extensions.publish import POLICY_LABEL, Policy, is_interface, places, policy
 from cluster.objects import FloatingAddress, Service
 from cluster.states import TaskState
-from manager.explain.words import host
+from manager.explain.formatting import host
 from manager.store import View
 
 FLOATING_ADVICE = (

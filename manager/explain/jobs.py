@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from cluster.extensions.cron import OVERLAP_LABEL, schedule
 from cluster.objects import JobProblem, Service, Task
 from cluster.seams import SECOND
+from manager.explain.formatting import host, place
 from manager.explain.runs import failure_advice, how_it_ended
-from manager.explain.words import host, place
 from manager.orchestrator.jobs.job_outcome import FAILED, OVERLAP, STOPPED, Problems, silent_hosts
 from manager.store import View
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from cluster.extensions.failover import AWAITED
 from cluster.objects import Node, Service, TakenPort, Task
 from cluster.states import NodeState, TaskReason, TaskState
-from manager.explain.words import host
+from manager.explain.formatting import host
 from manager.failover.awaited import awaited
 from manager.store import View
 

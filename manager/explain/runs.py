@@ -9,7 +9,7 @@ from cluster.quotas.task_limits import task_limits
 from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState
 from cluster.values.quantities import amount
-from manager.explain.words import host
+from manager.explain.formatting import host
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import age
 from manager.store import View

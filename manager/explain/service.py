@@ -16,6 +16,7 @@ from manager.controller.board import AUTOSCALER, WHOLE, Board
 from manager.explain.certificates import certificate_next, certificate_problems
 from manager.explain.failover import left_data
 from manager.explain.floating import FLOATING_ADVICE, refused_at_floating
+from manager.explain.formatting import host, many, span
 from manager.explain.http import unreached
 from manager.explain.http_mistakes import mistaken
 from manager.explain.jobs import job_advice, job_reasons
@@ -24,7 +25,6 @@ from manager.explain.runs import ended_before
 from manager.explain.snapshot import NoChance, snapshot_of
 from manager.explain.task import TaskExplanation, explain_task
 from manager.explain.volumes import add_problems, service_volume_problems
-from manager.explain.words import host, many, span
 from manager.failover.awaited import on_down_node
 from manager.images.problems import shortages
 from manager.orchestrator.global_ import is_global

@@ -11,9 +11,9 @@ from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
 from cluster.volumes.replicated import volumes_of
 from manager.explain.failover import left_data_of, wait_for
+from manager.explain.formatting import host, many, place, span
 from manager.explain.runs import ended_before, failure_advice, how_it_ended, siblings
 from manager.explain.snapshot import NoChance, snapshot_of
-from manager.explain.words import host, many, place, span
 from manager.orchestrator.jobs.global_job import is_global_job
 from manager.orchestrator.restart import ENDED_BY_ITSELF, TIMEOUT, judge
 from manager.orchestrator.snapshot import ServiceSnapshot, age, stopped

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from cluster.objects.backup import BACKUP, MAY_BE_DAMAGED, Backups
 from cluster.seams import SECOND
 from manager.backup.schedule import can_run, next_time
-from manager.explain.words import host, sentence, span
+from manager.explain.formatting import host, sentence, span
 from manager.overview.problem import Problem
 from manager.store import View
 

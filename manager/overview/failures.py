@@ -2,7 +2,7 @@
 
 from cluster.objects import Config, Network, Node, Secret, Service, Task, Volume
 from manager.controller.board import WHOLE, Board
-from manager.explain.words import host, many, place, sentence
+from manager.explain.formatting import host, many, place, sentence
 from manager.overview.problem import Problem, capped
 from manager.store import View
 

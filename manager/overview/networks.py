@@ -10,7 +10,7 @@ from cluster.objects import Network, Node, NodeSubnet
 from cluster.objects.claims import Claim, Use, conflict, reported
 from cluster.spec import NetworkSpec
 from cluster.states import NodeState
-from manager.explain.words import host, sentence
+from manager.explain.formatting import host, sentence
 from manager.overview.problem import Problem
 from manager.store import View
 

@@ -12,7 +12,7 @@ from cluster.states import NodeState, Role
 from cluster.values.quantities import amount
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
-from manager.explain.words import host, place, sentence, span
+from manager.explain.formatting import host, place, sentence, span
 from manager.overview.problem import Problem
 from manager.store import View
 

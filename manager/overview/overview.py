@@ -15,10 +15,10 @@ from manager.dispatcher.queries.observed import Observed
 from manager.explain import ServiceExplanation, explain_service
 from manager.explain.certificates import MAX_TOLD, bad_certificates, more_certificates
 from manager.explain.failover import left_data
+from manager.explain.formatting import host, many, place, sentence
 from manager.explain.http import unreached
 from manager.explain.ports import TakenPorts, closed_ports, taken_ports
 from manager.explain.runs import ended_before
-from manager.explain.words import host, many, place, sentence
 from manager.failover.awaited import on_down_node
 from manager.floating import standing as floating
 from manager.images.problems import shortages

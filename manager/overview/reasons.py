@@ -6,8 +6,8 @@ from typing import NamedTuple
 from cluster.objects import Service
 from cluster.values.task_output import with_last_line
 from manager.explain import ServiceExplanation, TaskExplanation
+from manager.explain.formatting import many, place, sentence
 from manager.explain.jobs import job_advice, job_reasons
-from manager.explain.words import many, place, sentence
 from manager.orchestrator.jobs.job_outcome import Problems, Run
 from manager.store import View
 

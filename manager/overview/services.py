@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping
 
-from manager.explain.words import many
+from manager.explain.formatting import many
 from manager.overview.problem import Problem, capped
 from manager.overview.reasons import Reasons
 from manager.overview.rows import ServiceRow

@@ -12,10 +12,10 @@ from cluster.objects import Task
 from cluster.seams import SECOND, Clock
 from cluster.volumes.replicated import DRIVER, Allowed, Answer, Named, Peer, Status, Use, Wanted, volumes_of
 from worker.model.task_ids import container_id
+from worker.replicated_volumes.assignments import RETRY, AssignedCopies, next_copy
 from worker.replicated_volumes.copying.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
 from worker.replicated_volumes.disk import spare
-from worker.replicated_volumes.duties import RETRY, AssignedCopies, next_copy
 from worker.replicated_volumes.freezer import Freezer, let_go
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes, blocking

@@ -13,7 +13,7 @@ from cluster.states import NodeState
 from manager.api.access import ACCESS
 from manager.api.caller import caller
 from manager.api.reads import state
-from manager.explain.words import host
+from manager.explain.formatting import host
 
 _LEFT_OUT = "its removed tasks are left out"
 _OLDER = f"{_LEFT_OUT}, its lines come last, and those over 1 MiB are searched in parts"

@@ -10,7 +10,7 @@ from cluster.states import TaskState
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.reads import read
-from manager.explain.words import host, place
+from manager.explain.formatting import host, place
 from manager.store import View
 
 

@@ -21,7 +21,7 @@ from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.backup.schedule import can_run, claimed, due, ended, next_time
-from manager.explain.words import host
+from manager.explain.formatting import host
 from manager.store import Transaction, View
 from manager.store.format import check_allows
 

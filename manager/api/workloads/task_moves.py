@@ -15,7 +15,7 @@ from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.workloads.explain import named_task
-from manager.explain.words import place
+from manager.explain.formatting import place
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.replicated import is_replicated
 from manager.orchestrator.snapshot import TaskFactory

@@ -8,7 +8,7 @@ from typing import Any
 from cluster.seams import SECOND
 from cluster.volumes.replicated import CopyAssignment, CopyAssignments
 from tests.fakes.clock import ManualClock
-from worker.replicated_volumes.duties import AssignedCopies
+from worker.replicated_volumes.assignments import AssignedCopies
 from worker.replicated_volumes.local import LocalVolumes
 from worker.volumes.store import VolumeStore
 

@@ -24,8 +24,8 @@ from manager.replicated_volumes.leases import renewed
 from manager.replicated_volumes.problems import problems
 from tests.fakes.clock import ManualClock
 from tests.unit.replicated_volumes.leader import Leader
+from worker.replicated_volumes.assignments import AssignedCopies
 from worker.replicated_volumes.copying.pipes import CopyFailed
-from worker.replicated_volumes.duties import AssignedCopies
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.receiver import CopyReceiver
