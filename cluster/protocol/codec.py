@@ -171,3 +171,11 @@ def _spread(value: Any) -> Any:
         return {key: _spread(item) for key, item in value.items()}
     known = {key: _spread(item) for key, item in value.items() if key != UNKNOWN_FIELDS}
     return known | {key: item for key, item in _plain.decode(unknown).items() if key not in known}
+
+
+def error_message(content: bytes | str) -> str:
+    """Return the message in the body of a manager's error response."""
+    try:
+        return str(msgspec.json.decode(content, type=dict[str, str])["message"])
+    except (*UNREADABLE, KeyError):
+        return content if isinstance(content, str) else content.decode(errors="replace")

@@ -17,7 +17,7 @@ from cluster.cancellation import cancel_and_wait
 from cluster.errors import ERROR_CODE, ShoalError, Unavailable
 from cluster.pki.identity import Identity
 from cluster.pki.tls import MANAGER_NAME, client_context
-from cluster.protocol.codec import UNREADABLE
+from cluster.protocol.codec import error_message
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.seams import MILLISECOND, SECOND, Clock
 from manager.api.access import SelfLeads
@@ -275,14 +275,6 @@ def _unknown(reason: str) -> Unavailable:
         f"the connection to the leader broke before it answered ({reason}), so the request may or may not "
         "have taken effect: look at the current state before trying again"
     )
-
-
-def error_message(content: bytes | str) -> str:
-    """Return the message in the body of a manager's error response."""
-    try:
-        return str(msgspec.json.decode(content, type=dict[str, str])["message"])
-    except (*UNREADABLE, KeyError):
-        return content if isinstance(content, str) else content.decode(errors="replace")
 
 
 async def _relay(request: web.Request, answer: aiohttp.ClientResponse) -> web.StreamResponse:

@@ -13,10 +13,10 @@ from multidict import CIMultiDict
 
 from cluster import earlier_messages
 from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
+from cluster.protocol.codec import error_message
 from cluster.protocol.tunnels import Opened, TunnelRequest
 from cluster.rbac import CALLER
 from cluster.telemetry.tracing import TRACEPARENT
-from manager.rpc.leader import error_message
 from manager.rpc.once import once
 from shoal.daemon.manager.link import ManagerAnswer, ManagerLink
 from shoal.daemon.request_traces import CURRENT
