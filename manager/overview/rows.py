@@ -98,3 +98,5 @@ class Overview(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     tasks: tuple[TaskRow, ...] = ()
     note: str = ""
     floating_addresses: tuple[floating.Standing, ...] = ()
+    problem_keys: tuple[str, ...] = ()
+    """Each of `problems` has its `Problem.key` at the same place here."""

@@ -2,7 +2,6 @@
 
 import importlib
 import io
-import os
 import sys
 from pathlib import Path
 from typing import NoReturn
@@ -181,8 +180,7 @@ def shoal(
     stale: bool,
 ) -> None:
     """Run containers on a cluster of machines, as Docker Swarm does."""
-    folder = os.environ.get("DOCKER_CERT_PATH")
-    session = Session(host, tlsverify, Path(folder) if folder else None, tlscacert, tlscert, tlskey, stale)
+    session = Session(host, tlsverify, None, tlscacert, tlscert, tlskey, stale)
     session.context = docker_context
     context.obj = session
     context.call_on_close(session.say_how_old)

@@ -2,11 +2,10 @@
 
 import os
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -14,16 +13,16 @@ from cluster.api.consistency import CONFIRMED, parse
 from cluster.errors import InvalidArgument, NotFound, Unavailable
 from cluster.volumes.empty_volumes import FLAG
 from shoal.cli.output import FORMATS, say
-from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.endpoint import (
     Endpoint,
-    Source,
-    certificates_folder,
     choose,
-    docker_folder,
+    connect,
     on_a_node,
 )
-from shoal.client.engine.requests import Engine, Json, TLSFiles
+from shoal.client.engine.requests import Engine, Json, segment
+
+if TYPE_CHECKING:
+    from shoal.client.api import Client
 
 ID_WIDTH = 12
 _OF_THE_CLUSTER = frozenset(
@@ -70,28 +69,24 @@ class Session:
         Raises:
             InvalidArgument: the address or the TLS files can't be used.
         """
-        headers: dict[str, str] = {}
-        with suppress(InvalidArgument):  # commands that need credentials say what is wrong with the file
-            headers = Credentials.usual().headers()
-        if token := _token():
-            headers["Authorization"] = f"Bearer {token}"
-        hosts, source, tls, remark = self.endpoint
-        if remark:
-            say(remark)
-        tls = (
-            tls if tls and not any((self.tls_ca, self.tls_cert, self.tls_key)) else None
-        ) or self._tls_files()
-        # Nobody has named a remembered manager, so it must prove who it is: by host key or certificate.
-        proven = hosts[0].startswith("ssh:") or (tls is not None and not hosts[0].startswith("unix:"))
-        if self.stale or not (proven or len(hosts) > 1) or not _is_about_the_cluster():
-            return Engine(hosts[0], tls=tls, stale=self.stale, headers=headers)
-        from shoal.client.engine.any_manager import AnyManager
-        from shoal.client.engine.known_clusters import KnownClusters
-
-        known = KnownClusters(docker_folder())
-        return AnyManager(
-            hosts, known, remembered=proven, of_cluster=source is Source.SAVED, tls=tls, headers=headers
+        return connect(
+            self.endpoint,
+            on_warning=say,
+            tls=self.tls_verify,
+            folder=self.tls_folder,
+            ca=self.tls_ca,
+            cert=self.tls_cert,
+            key=self.tls_key,
+            any_manager=not self.stale and _is_about_the_cluster(),
+            stale=self.stale,
         )
+
+    @cached_property
+    def client(self) -> "Client":
+        """Return the Python client, on this session's engine."""
+        from shoal.client.api import Client
+
+        return Client(engine=self.engine)
 
     def say_how_old(self) -> None:
         """Print how stale the answers were, if any read was not confirmed by the leader."""
@@ -107,24 +102,13 @@ class Session:
         remark = f"not confirmed by the leader; age at most: {age}"
         say(remark + ("; this manager knows of no leader at present" if lost else ""))
 
-    def _tls_files(self) -> TLSFiles | None:
-        given = (self.tls_ca, self.tls_cert, self.tls_key)
-        if not (self.tls_verify or any(given)):
-            return None
-        usual = TLSFiles.in_folder(self.tls_folder or certificates_folder())
-        none = _token() and self.tls_cert is None and usual.cert is not None and not usual.cert.exists()
-        return TLSFiles(
-            self.tls_ca or usual.ca, None if none else self.tls_cert or usual.cert, self.tls_key or usual.key
-        )
-
     def service(self, name: str) -> Json:
         """Return the service of that name or id (or its unambiguous beginning).
 
         Raises:
             EngineError: there is none.
         """
-        found: Json = self.engine.get(f"/services/{name}")
-        return found
+        return dict(self.engine.get(f"/services/{segment(name, 'service')}"))
 
     def node_id(self, name: str) -> str:
         """Return the id of the node that a user means; `self` is the engine's own.
@@ -165,11 +149,6 @@ def _is_about_the_cluster() -> bool:
         names.insert(0, context.command.name or "")
         context = context.parent
     return any(" ".join(names[:length]) in _OF_THE_CLUSTER for length in (1, 2))
-
-
-def _token() -> str:
-    """The user's token, which is never on a command line, where others could read it."""
-    return os.environ.get("SHOAL_TOKEN", "").strip()
 
 
 pass_session = click.make_pass_decorator(Session, ensure=True)

@@ -1,1 +1,48 @@
-"""The Python client of Shoal."""
+"""The API for automation; see docs/how-to/python.md. Only the names in `__all__` are offered.
+
+Each loads at its first use, since every command imports a part of this package.
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
+    from shoal.client.api import Client
+    from shoal.client.engine.errors import Denied, EngineError, RolloutFailed, TimedOut, Unreachable
+    from shoal.client.objects import Event, ExecResult, LogLine, Problem, Service, Stack, Task, Volume
+    from shoal.client.streams import Stream
+
+__all__ = [
+    "Client",
+    "Conflict",
+    "Denied",
+    "EngineError",
+    "Event",
+    "ExecResult",
+    "InvalidArgument",
+    "LogLine",
+    "NotFound",
+    "Problem",
+    "RolloutFailed",
+    "Service",
+    "ShoalError",
+    "Stack",
+    "Stream",
+    "Task",
+    "TimedOut",
+    "Unavailable",
+    "Unreachable",
+    "Volume",
+]
+
+if not TYPE_CHECKING:  # else a misspelt name would pass the type check
+
+    def __getattr__(name: str) -> object:
+        homes = (
+            ("cluster.errors", "shoal.client.engine.errors", "shoal.client.api") if name in __all__ else ()
+        )
+        for module in map(import_module, homes):
+            if name in vars(module):
+                return vars(module)[name]
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}", name=name)

@@ -1,10 +1,9 @@
 """Images are pinned to the registry's current digest, so that all nodes run the same image."""
 
 from cluster.api.spec_json import spec_json
-from cluster.errors import InvalidArgument
+from cluster.errors import ErrorCode, InvalidArgument
 from cluster.spec import ContainerSpec, Placement, Platform, TaskSpec
 from cluster.values.reference import Reference
-from shoal.cli.output import say
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.client.typed import changed, typed
 
@@ -30,33 +29,30 @@ def pinned(engine: Engine, task: TaskSpec, auth: str = "", kept: str = "", advic
     image = container.image
     headers = {"X-Registry-Auth": auth} if auth else {}
     try:
-        found = engine.request("GET", f"/distribution/{image}/json", headers=headers)
+        manifest = engine.request("GET", f"/distribution/{image}/json", headers=headers)
     except EngineError as error:
         _, _, digest = kept.partition("@")
         outcome = f"the service keeps its old one ({digest})" if digest else "nodes may run different ones"
-        say(f"warning: image {image} could not be pinned to a digest, {outcome}: {error}")
-        if not auth and _wants_login(error):
-            say(advice)
+        engine.on_warning(f"warning: image {image} could not be pinned to a digest, {outcome}: {error}")
+        if not auth and (error.status == 401 or error.error_code == ErrorCode.REGISTRY_DENIED):
+            engine.on_warning(advice)
         return task
     if "@" not in image:
-        container = changed(container, image=f"{image}@{found['Descriptor']['digest']}")
-    platforms = [_platform(each) for each in found.get("Platforms") or () if "unknown" not in each.values()]
+        container = changed(container, image=f"{image}@{manifest['Descriptor']['digest']}")
+    platforms = [
+        _platform(each) for each in manifest.get("Platforms") or () if "unknown" not in each.values()
+    ]
     placement = task.placement
     if platforms:
         placement = changed(placement or Placement(), platforms=list(dict.fromkeys(platforms)))
     return changed(task, container_spec=container, placement=placement)
 
 
-def _wants_login(error: EngineError) -> bool:
-    """A repository that the registry hides has the status 404, like a missing tag."""
-    return error.status == 401 or "access denied" in str(error)
-
-
-def _platform(found: Json) -> Platform:
+def _platform(platform: Json) -> Platform:
     """As docker asks for it: nodes name ARM with its version, images don't."""
-    architecture = str(found.get("architecture", ""))
+    architecture = str(platform.get("architecture", ""))
     return Platform(
-        architecture="" if architecture.lower() == "arm" else architecture, os=str(found.get("os", ""))
+        architecture="" if architecture.lower() == "arm" else architecture, os=str(platform.get("os", ""))
     )
 
 
@@ -70,3 +66,12 @@ def pin(engine: Engine, spec: Json, auth: str = "", kept: str = "", advice: str 
         return False
     spec["TaskTemplate"] = spec_json(after)
     return True
+
+
+def pin_in_place(engine: Engine, template: Json, auth: str) -> None:
+    """Pin the image of a caller's TaskTemplate, and leave its other fields for the managers to judge."""
+    bare = TaskSpec(container_spec=ContainerSpec(image=whole_name(template["ContainerSpec"]["Image"])))
+    task = spec_json(pinned(engine, bare, auth, advice="a login is sent only with registry_auth=True"))
+    template["ContainerSpec"]["Image"] = task["ContainerSpec"]["Image"]
+    if task.get("Placement"):
+        template["Placement"] = (template.get("Placement") or {}) | task["Placement"]

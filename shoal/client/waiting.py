@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from cluster.errors import ShoalError
 from shoal.client.convergence import STEPS, Convergence
+from shoal.client.engine.errors import RolloutFailed, TimedOut
 
 STABLE_SECONDS = 2.0
 """All tasks must have run for this long before a service counts as stable."""
@@ -26,7 +27,8 @@ def converge(
     A manager that can't answer for a moment, as at a change of leader, only delays the next look.
 
     Raises:
-        ShoalError: the service will not converge, or has not within `timeout` seconds; says why.
+        RolloutFailed: the service will not converge.
+        TimedOut: it has not within `timeout` seconds.
     """
     stable_since: float | None = None
     silent_since: float | None = None
@@ -43,11 +45,11 @@ def converge(
             continue
         show(state)
         if state.stopped:
-            raise ShoalError(f"the service's update has stopped ({state.stopped})")
+            raise RolloutFailed(f"the service's update has stopped ({state.stopped})")
         if state.stuck:
-            raise ShoalError(f"the wait has ended: {state.stuck}")
+            raise RolloutFailed(f"the wait has ended: {state.stuck}")
         if not state.done and clock() > deadline:
-            raise ShoalError(f"waited {timeout:.0f} s: {_missing(state)}. The cluster goes on with it")
+            raise TimedOut(f"waited {timeout:.0f} s: {_missing(state)}. The cluster goes on with it")
         stable_since = (stable_since if stable_since is not None else clock()) if state.done else None
         if stable_since is not None and clock() - stable_since >= stable and not state.unproven:
             return

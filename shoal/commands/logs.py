@@ -1,18 +1,16 @@
 """Streams the logs of services, tasks and containers."""
 
-import re
 import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from typing import Any
-from urllib.parse import parse_qsl
 
 import click
 import msgspec
 
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, NotFound
 from cluster.protocol.log_search import FoundLine
 from cluster.seams import SECOND
 from cluster.values.quantities import whole
@@ -22,11 +20,10 @@ from shoal.cli.output import say
 from shoal.cli.session import Session
 from shoal.cli.text import plain
 from shoal.client.engine.requests import EngineError, Json, OlderEngine, json_lines, log_frames
+from shoal.client.streams import TASK_LABEL, log_source, split_details
 from shoal.commands.listing.tasks import task_name
 
-_DETAILS = re.compile(rb"(?:(?P<time>\d{4}-\S+Z) )?(?P<details>[A-Za-z][^ =]*=\S*) (?P<text>.*)", re.DOTALL)
-_TASK_LABEL = "com.docker.swarm.task.id"
-_OWN = ("com.docker.swarm.node.id", "com.docker.swarm.service.id", _TASK_LABEL)
+_OWN = ("com.docker.swarm.node.id", "com.docker.swarm.service.id", TASK_LABEL)
 _PART = 1 << 20
 """Docker's route has a longer line in parts of at least this size."""
 
@@ -73,17 +70,6 @@ def _query(options: Mapping[str, Any]) -> dict[str, object]:
     return {"stdout": True, "stderr": True} | wanted
 
 
-def split_details(line: bytes) -> tuple[dict[str, str], bytes, bytes]:
-    """Split a log line into its details (such as its task), its timestamp if any, and its text."""
-    match = _DETAILS.fullmatch(line)
-    if match is None:
-        return {}, b"", line
-    details = dict(
-        parse_qsl(match["details"].decode(errors="replace").replace(",", "&"), keep_blank_values=True)
-    )
-    return details, match["time"] + b" " if match["time"] else b"", match["text"]
-
-
 def _write(stream: int, data: bytes) -> None:
     out = sys.stderr.buffer if stream == 2 else sys.stdout.buffer
     out.write(data)
@@ -115,10 +101,10 @@ class _Lines:
 class _Names:
     """How a line's task is called before it: `web.1.0123456789ab@host1`."""
 
-    def __init__(self, session: Session, options: Mapping[str, Any], tasks: Mapping[str, Json]) -> None:
+    def __init__(self, session: Session, options: Mapping[str, Any], tasks: Iterable[Json]) -> None:
         self._session = session
         self._options = options
-        self._tasks = dict(tasks)
+        self._tasks = {task["ID"]: task for task in tasks}
         self._known: dict[str, str] = {}
 
     def of(self, task_id: str) -> str:
@@ -157,19 +143,19 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
     if searches and others:
         raise InvalidArgument(f"--grep and --until don't work with --{others[0].replace('_', '-')}")
     try:
-        path, template, tasks = _source(session, name)
-    except EngineError as error:
-        if error.status == 404 and not others:
+        path, source, terminal = log_source(session.engine, name)
+    except NotFound:
+        if not others:
             with suppress(OlderEngine):
                 if _search(session, name, options):
                     return
         raise
-    terminal = (template.get("ContainerSpec") or {}).get("TTY", False)
+    is_task = path.startswith("/tasks/")
     if terminal and not options["raw"]:
         raise InvalidArgument(f"{name} has terminals: their output can be shown with --raw only")
-    if path.startswith("/services/") and (searches or (not others and options["tail"] == "all")):
+    if not is_task and (searches or (not others and options["tail"] == "all")):
         try:
-            _search(session, session.service(name)["Spec"]["Name"], options)
+            _search(session, source["Spec"]["Name"], options)
             return
         except EngineError as error:  # an older manager has only Docker's route
             if error.status != 404 or searches:
@@ -182,11 +168,12 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
             while data := response.read1(65536):
                 _write(1, data)
             return
+        tasks = [source] if is_task else session.engine.get("/tasks", filters={"service": [source["ID"]]})
         names = _Names(session, options, tasks)
         with closing(_Lines(options["raw"])) as lines:
             for stream, line in log_frames(response):
-                told = ("", b"", line) if options["raw"] else _told(line, names, options["details"])
-                lines.write(stream, *told)
+                parts = ("", b"", line) if options["raw"] else _parts(line, names, options["details"])
+                lines.write(stream, *parts)
 
 
 def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
@@ -198,7 +185,7 @@ def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
     notes: list[FoundLine] = []
     any_line = False
 
-    def found(objects: Iterable[Json]) -> Iterator[FoundLine]:
+    def task_lines(objects: Iterable[Json]) -> Iterator[FoundLine]:
         nonlocal any_line
         for each in objects:
             line = msgspec.convert(each, FoundLine)
@@ -212,7 +199,7 @@ def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
         session.engine.stream("GET", "/shoal/logs", query=query) as response,
         closing(_Lines(options["raw"])) as printer,
     ):
-        lines = found(json_lines(response))
+        lines = task_lines(json_lines(response))
         for line in lines if tail is None else deque(lines, tail):
             name, _, id = line.task.rpartition(".")
             name += "" if options["no_task_ids"] else f".{id if options['no_trunc'] else id[:12]}"
@@ -227,33 +214,22 @@ def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
     return any_line
 
 
-def _source(session: Session, name: str) -> tuple[str, Json, dict[str, Json]]:
-    """Where the logs are, what runs there, and the tasks known so far."""
-    try:
-        service = session.service(name)
-    except EngineError as error:
-        if error.status != 404:
-            raise
-        task = session.engine.get(f"/tasks/{name}")
-        return f"/tasks/{task['ID']}", task["Spec"], {task["ID"]: task}
-    found = session.engine.get("/tasks", filters={"service": [service["ID"]]})
-    return f"/services/{service['ID']}", service["Spec"]["TaskTemplate"], {task["ID"]: task for task in found}
-
-
-def _told(line: bytes, names: _Names, details: bool) -> tuple[str, bytes, bytes]:
+def _parts(line: bytes, names: _Names, details: bool) -> tuple[str, bytes, bytes]:
     """Return a line's task, what is to stand before it, and its text."""
     given, moment, text = split_details(line)
-    head = f"{names.of(given.get(_TASK_LABEL, ''))}    | "
+    head = f"{names.of(given.get(TASK_LABEL, ''))}    | "
     if details:
         head += ",".join(f"{key}={given[key]}" for key in sorted(given) if key not in _OWN) + " "
-    return given.get(_TASK_LABEL, ""), moment + plain(head).encode(), text
+    return given.get(TASK_LABEL, ""), moment + plain(head).encode(), text
 
 
 def stream_container_logs(session: Session, container: str, options: Mapping[str, Any]) -> None:
     """Print the lines of one container; one with a terminal has a single raw stream."""
-    found = session.engine.get(f"/containers/{container}/json")
-    with session.engine.stream("GET", f"/containers/{found['Id']}/logs", query=_query(options)) as response:
-        if found["Config"].get("Tty"):
+    inspected = session.engine.get(f"/containers/{container}/json")
+    with session.engine.stream(
+        "GET", f"/containers/{inspected['Id']}/logs", query=_query(options)
+    ) as response:
+        if inspected["Config"].get("Tty"):
             while data := response.read1(65536):
                 _write(1, data)
         else:

@@ -15,7 +15,7 @@ from shoal.cli.inspecting import show_objects
 from shoal.cli.output import print_line, say, size
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.requests import Json
+from shoal.client.engine.requests import Json, segment
 
 _COLUMNS = Columns(
     {
@@ -37,17 +37,10 @@ def volume() -> None:
     """Manage replicated volumes: those of the driver shoal."""
 
 
-def _segment(name: str, what: str = "volume") -> str:
-    """Return a name as a part of a path. Raises NotFound for one that would lead to another route."""
-    if name.endswith("/export") or not name or {".", ".."} & set(name.split("/")):
-        raise NotFound(f"no {what} can have the name {name!r}")
-    return name
-
-
 def _path(name: str, action: str = "") -> str:
     if set(name) & set("/{}"):
         raise NotFound(f"no volume can have the name {name!r}")
-    return f"/shoal/volumes/{_segment(name)}" + (f"/{action}" if action else "")
+    return f"/shoal/volumes/{segment(name)}" + (f"/{action}" if action else "")
 
 
 def _post(session: Session, name: str, action: str, body: object, **query: object) -> Json:
@@ -80,7 +73,7 @@ def _node(session: Session, node: str) -> str:
 @pass_session
 def list_volumes(session: Session, form: str, quiet: bool) -> None:
     """List replicated volumes: where the data is, and how old each copy is."""
-    volumes = session.engine.get("/shoal/volumes")
+    volumes = [volume.json for volume in session.client.volumes()]
     show_list(form, _COLUMNS, [_row(each) for each in volumes], volumes, quiet=quiet)
     if form == "table" and not quiet:
         for problem in (problem for each in volumes for problem in each["Problems"]):
@@ -289,16 +282,13 @@ def restore(session: Session, name: str, id: str, force: bool) -> None:
 @pass_session
 def remove(session: Session, names: tuple[str, ...], set_aside: tuple[str, ...], force: bool) -> None:
     """Remove volumes with their copies, as `docker volume rm` does; or only data that is set aside."""
-    engine = session.engine
     if not set_aside:
-        remove_each(
-            names, lambda name: engine.delete(f"/volumes/{_segment(name)}", force=1 if force else None)
-        )
+        remove_each(names, lambda name: session.client.remove_volume(name, force=force))
         return
     if len(names) > 1:
         raise InvalidArgument("--set-aside goes with one volume")
 
     def one(id: str) -> None:
-        engine.delete(_path(names[0], f"set-aside/{_segment(id, 'set-aside data')}"))
+        session.engine.delete(_path(names[0], f"set-aside/{segment(id, 'set-aside data')}"))
 
     remove_each(set_aside, one)

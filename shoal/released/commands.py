@@ -6,12 +6,15 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from cluster.errors import InvalidArgument
+from cluster.template import Record
 from shoal.cli.formats import TABLE
 from shoal.cli.output import say
 from shoal.cli.session import Session
+from shoal.client import api
 from shoal.client.engine.requests import Json
 from shoal.commands import logs
 from shoal.commands.listing import tasks
+from shoal.commands.listing.rows import natural
 from shoal.commands.stacks import stack
 from shoal.compose.compose_file import read_files
 from shoal.compose.stack import Stack
@@ -45,3 +48,23 @@ def ipam(subnets: tuple[str, ...], gateways: tuple[str, ...], ranges: tuple[str,
         for config, value in zip(configs, values, strict=False):
             config[key] = value
     return configs
+
+
+def stack_rows(services: Sequence[Json], label: str) -> list[Record]:
+    """Return one row for each stack that these services name in that label."""
+    counts: dict[str, int] = {}
+    for service in services:
+        name = service["Spec"]["Labels"][label]
+        counts[name] = counts.get(name, 0) + 1
+    return [Record(Name=name, Services=str(counts[name])) for name in sorted(counts, key=natural)]
+
+
+def write_headers(session: Session, auth: str) -> dict[str, str]:
+    """Return the headers of a request that writes a service."""
+    return api.write_headers(session.allow_empty_volumes, auth)
+
+
+def print_warnings(answer: Json | None) -> None:
+    """Print the warnings of the answer to a write."""
+    for warning in (answer or {}).get("Warnings") or ():
+        say(f"warning: {warning}")

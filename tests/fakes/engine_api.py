@@ -51,7 +51,7 @@ def _handler(engine: FakeEngine) -> type[http.server.BaseHTTPRequestHandler]:
             if path == "/_ping":
                 self._send(200, b"OK", "text/plain")
                 return
-            _, version, rest = path.split("/", 2)
+            _, version, rest = path.split("/", 2) if path != "/info" else ("", "", "info")
             engine.versions.append(version)
             raw = self._content()
             is_json = "json" in self.headers.get("Content-Type", "")

@@ -14,7 +14,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from cluster.errors import ShoalError
-from shoal.cli.output import say
 from shoal.client.engine.errors import NotAManager
 from shoal.client.engine.known_clusters import KnownClusters
 from shoal.client.engine.requests import Engine, EngineError, Json, Unreachable
@@ -183,10 +182,10 @@ class AnyManager(Engine):
             else:
                 return False
         if changed:
-            say(f"warning: {why} since its last use")
+            self.on_warning(f"warning: {why} since its last use")
         for host in listed:
             if self._known.cluster_at(host) not in ("", cluster) and not self._is_of(host, cluster):
-                say(f"warning: using {self.host}, but {host} was last seen in another cluster")
+                self.on_warning(f"warning: using {self.host}, but {host} was last seen in another cluster")
         return True
 
     def _is_of(self, host: str, cluster: str) -> bool:
@@ -226,7 +225,7 @@ class AnyManager(Engine):
                 self._aim(host, known_only=host not in self._hosts)
                 swarm = self._look()
             except ShoalError as error:
-                troubles.append(str(error) if host in str(error) else f"{host}: {error}")
+                troubles.append(str(error) if isinstance(error, Unreachable) else f"{host}: {error}")
                 continue
             trouble = _trouble(swarm)
             if not trouble and self._cluster not in ("", swarm["Cluster"]["ID"]):
@@ -236,7 +235,7 @@ class AnyManager(Engine):
                 continue
             self._cluster, self._version = swarm["Cluster"]["ID"], None
             self._known.note(host, swarm)
-            say(f"Using the manager at {host} ({why})")
+            self.on_warning(f"Using the manager at {host} ({why})")
             return
         if self.host != before:
             self._aim(before, known_only=before not in self._hosts)

@@ -1,15 +1,16 @@
-"""Decides which engine a command talks to: by flags, variables, contexts or the default."""
+"""Decides which engine the command or a `Client` talks to, by flags, variables or contexts, and connects."""
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from enum import Enum, auto
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cluster.errors import InvalidArgument
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import DEFAULT_HOST, TLSFiles
+from shoal.client.engine.requests import DEFAULT_HOST, Engine, TLSFiles
 
 _OF_A_NODE = ("/run/shoald.pid", "/opt/shoal/current", "/var/lib/shoal")
 """One of these is there on a node, also while its daemon is down."""
@@ -73,6 +74,64 @@ def choose(host: str | None, context: str | None, environ: Mapping[str, str], *,
         elsewhere = (node or _has_socket()) and named.hosts != (DEFAULT_HOST,)
         return named._replace(remark=f"Using {named.hosts[0]}, as DOCKER_CONTEXT says" if elsewhere else "")
     return _on_a_node(environ) if node else _on_a_client(environ)
+
+
+def tls_is_asked_for() -> bool:
+    """Return whether DOCKER_TLS_VERIFY asks for TLS, as the command's `--tlsverify` reads it."""
+    return os.environ.get("DOCKER_TLS_VERIFY", "").strip().lower() not in (
+        "",
+        "0",
+        "f",
+        "false",
+        "n",
+        "no",
+        "off",
+    )
+
+
+def connect(
+    endpoint: Endpoint,
+    *,
+    on_warning: Callable[[str], None],
+    tls: bool = False,
+    folder: Path | None = None,
+    ca: Path | None = None,
+    cert: Path | None = None,
+    key: Path | None = None,
+    token: str | None = None,
+    any_manager: bool = True,
+    **options: Any,
+) -> Engine:
+    """Return the endpoint's engine; with `any_manager`, one that turns to another manager while that is away.
+
+    `ca`, `cert` and `key` come before a context's files, and those before the ones in `folder`. `options` are
+    `Engine`'s. Raises InvalidArgument if the address or the TLS files can't be used.
+    """
+    headers: dict[str, str] = {}
+    with suppress(InvalidArgument):  # what needs credentials says what is wrong with the file
+        headers = Credentials.usual().headers()
+    # A token is never on a command line, where others could read it.
+    if token := (os.environ.get("SHOAL_TOKEN", "") if token is None else token).strip():
+        headers["Authorization"] = f"Bearer {token}"
+    hosts, source, files, remark = endpoint
+    if remark:
+        on_warning(remark)
+    if ca or cert or key or (tls and not files):
+        usual = TLSFiles.in_folder(
+            folder or Path(os.environ.get("DOCKER_CERT_PATH") or certificates_folder())
+        )
+        token_only = token and usual.cert is not None and not usual.cert.exists()
+        files = TLSFiles(ca or usual.ca, cert or (None if token_only else usual.cert), key or usual.key)
+    options |= {"tls": files, "headers": headers, "on_warning": on_warning}
+    # Nobody has named a remembered manager, so it must prove who it is: by host key or certificate.
+    proven = hosts[0].startswith("ssh:") or (files is not None and not hosts[0].startswith("unix:"))
+    if not (any_manager and (proven or len(hosts) > 1)):
+        return Engine(hosts[0], **options)
+    from shoal.client.engine.any_manager import AnyManager
+    from shoal.client.engine.known_clusters import KnownClusters
+
+    known = KnownClusters(docker_folder())
+    return AnyManager(hosts, known, remembered=proven, of_cluster=source is Source.SAVED, **options)
 
 
 def _on_a_node(environ: Mapping[str, str]) -> Endpoint:

@@ -1,7 +1,7 @@
 """The client of the Engine API raises these errors."""
 
 from cluster import earlier_messages
-from cluster.errors import ErrorCode, ShoalError, Unavailable
+from cluster.errors import Conflict, ErrorCode, NotFound, ShoalError, Unavailable
 
 
 class EngineError(ShoalError):
@@ -11,6 +11,26 @@ class EngineError(ShoalError):
         super().__init__(message)
         self.status = status
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Let the error pass between processes, as from a pool's worker."""
+        return type(self), (self.status, str(self)), vars(self)
+
+
+class Denied(EngineError):
+    """The engine does not know the caller (401), or the caller lacks the right (403)."""
+
+
+class EngineNotFound(EngineError, NotFound):
+    """The engine has no such object."""
+
+
+class EngineConflict(EngineError, Conflict):
+    """The engine says that the name is taken, or the object in use."""
+
+
+class EngineUnavailable(EngineError, Unavailable):
+    """The engine can't serve the request now, as without a leader."""
+
 
 class OlderEngine(EngineError):
     """The engine, or the manager that answers for it, is too old to have one of Shoal's own routes."""
@@ -18,11 +38,11 @@ class OlderEngine(EngineError):
     error_code = ErrorCode.NO_ROUTE
 
 
-class StaleVersion(EngineError):
+class StaleVersion(EngineConflict):
     """The object has changed since the version that the update names: read it again."""
 
 
-class NotAManager(EngineError):
+class NotAManager(EngineUnavailable):
     """The node runs no manager, so it has carried out nothing."""
 
 
@@ -30,6 +50,15 @@ class Unreachable(Unavailable):
     """No engine answers at the address."""
 
 
+class TimedOut(ShoalError):
+    """What was waited for has not happened in time."""
+
+
+class RolloutFailed(ShoalError):
+    """A service will not get to its spec: its update is paused or rolled back, or a task is given up."""
+
+
+_BY_STATUS = {401: Denied, 403: Denied, 404: EngineNotFound, 409: EngineConflict, 503: EngineUnavailable}
 _BY_CODE: dict[str, type[EngineError]] = {
     ErrorCode.OUT_OF_SEQUENCE: StaleVersion,
     ErrorCode.NO_MANAGER_HERE: NotAManager,
@@ -40,4 +69,13 @@ def engine_error(status: int, message: str, error_code: str | None = None) -> En
     """Return the typed error for a refusal. Earlier releases and dockerd send no `error_code`."""
     message = earlier_messages.without_rpc_prefix(message)
     error_code = earlier_messages.error_code(error_code, message)
-    return _BY_CODE.get(error_code, EngineError)(status, message).coded(error_code)
+    kind = _BY_CODE.get(error_code) or _BY_STATUS.get(status, EngineError)
+    return kind(status, message).coded(error_code)
+
+
+def log_warning(text: str) -> None:
+    """Give a warning to the logger `shoal.client`, which is silent until the program sets logging up."""
+    import logging
+
+    if (logger := logging.getLogger("shoal.client")).hasHandlers():
+        logger.warning("%s", text)

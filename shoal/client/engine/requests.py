@@ -9,14 +9,15 @@ import re
 import socket
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote, urlencode
 
 from cluster.api.consistency import CONSISTENCY, READ, STALE
 from cluster.api.versions import MAX_API_VERSION, parsed, written
-from cluster.errors import ERROR_CODE, ErrorCode, InvalidArgument, ShoalError
+from cluster.errors import ERROR_CODE, ErrorCode, InvalidArgument, NotFound, ShoalError
 from shoal.client.engine import plain_http
-from shoal.client.engine.errors import EngineError, OlderEngine, Unreachable, engine_error
+from shoal.client.engine.errors import EngineError, OlderEngine, Unreachable, engine_error, log_warning
 from shoal.client.engine.keepalive import UPLOAD_TIMEOUT_SECONDS, keep_alive
 from shoal.client.engine.plain_http import SWITCHING_PROTOCOLS, Answer
 from shoal.client.engine.transport import CERTIFICATES, DEFAULT_HOST, TLSFiles, Transport, default_host
@@ -55,6 +56,15 @@ def json_body(body: object) -> bytes:
         return json.dumps(body, ensure_ascii=False).encode()
     except UnicodeEncodeError:
         raise InvalidArgument(_NOT_UTF8) from None
+    except (TypeError, ValueError) as error:
+        raise InvalidArgument(f"the request is no JSON: {error}") from None
+
+
+def segment(name: str, what: str = "volume") -> str:
+    """Return a name as a part of a path. Raises NotFound for one that would lead to another route."""
+    if not name or name.endswith(("/export", "/logs")) or {".", ".."} & set(name.split("/")):
+        raise NotFound(f"no {what} can have the name {name!r}")
+    return name
 
 
 class Engine:
@@ -67,6 +77,8 @@ class Engine:
         stale: read the cluster from the engine's own state, at once. What the answers say of that is in
             `labels`.
         headers: to send with each request.
+        on_warning: gets what the user should know, such as a turn to another manager.
+        prompts: whether ssh may ask for a password or about a host's key.
 
     Raises:
         InvalidArgument: the address is of no kind that we know.
@@ -80,23 +92,26 @@ class Engine:
         timeout: float = 60.0,
         stale: bool = False,
         headers: Mapping[str, str] | None = None,
+        on_warning: Callable[[str], None] = log_warning,
+        prompts: bool = True,
     ) -> None:
+        self.on_warning = on_warning
         self.labels: list[str] = []
         self.on_write: Callable[[str], Mapping[str, str]] | None = None
         """This gets the path of each `request` that is no GET, and returns further headers for it."""
         self._standing = {**(headers or {}), **({CONSISTENCY: STALE} if stale else {})}
         self._timeout = timeout
-        self._files = tls
+        self._transport_to = partial(Transport, tls=tls, on_warning=on_warning, prompts=prompts)
         self._version: str | None = None
         self.newest_version = MAX_API_VERSION
         """No later version of the API is spoken."""
-        self._transport = Transport(host, tls)
+        self._transport = self._transport_to(host)
         self.host = host
 
     def _aim(self, host: str, *, known_only: bool = False) -> None:
         """Have later connections go to `host`; `known_only` is for ssh's `Login`. Raises InvalidArgument."""
         self.close()
-        self.host, self._transport = host, Transport(host, self._files, known_only=known_only)
+        self.host, self._transport = host, self._transport_to(host, known_only=known_only)
 
     def close(self) -> None:
         """End the ssh login, if there is one; the end of the process does so, too."""
@@ -201,6 +216,7 @@ class Engine:
         """Note how the answer was read, and return it. Raises EngineError if it is a refusal."""
         if label := answer.headers.get(READ.lower()):
             self.labels.append(label)
+            del self.labels[:-1000]  # a client may live for months
         if answer.status < 400:
             return answer
         error = engine_error(answer.status, _message(answer), answer.headers.get(ERROR_CODE.lower()))
@@ -364,9 +380,19 @@ def _message(answer: Answer) -> str:
         return answer.body.decode(errors="replace").strip() or f"HTTP {answer.status} {answer.reason}"
 
 
+def lines(response: "HTTPResponse") -> Iterator[bytes]:
+    """Yield a stream's lines. The response's own iterator takes one that breaks off for complete."""
+    rest = b""
+    while data := response.read1(65536):
+        *whole, rest = (rest + data).split(b"\n")
+        yield from (line + b"\n" for line in whole)
+    if rest:
+        yield rest
+
+
 def json_lines(response: "HTTPResponse") -> Iterator[Json]:
     """Yield the objects of a stream of JSON lines, such as pull progress."""
-    for line in response:
+    for line in lines(response):
         if line.strip():
             try:
                 yield json.loads(line)

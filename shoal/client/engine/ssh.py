@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -20,7 +21,7 @@ from typing import IO
 from urllib.parse import unquote, urlsplit
 
 from cluster.errors import InvalidArgument, Unavailable
-from shoal.cli.output import say
+from shoal.client.engine.errors import log_warning
 
 FAILED = 255
 """ssh ends with this status when it fails itself; any other is the remote program's."""
@@ -90,11 +91,21 @@ class Login:
     """A login runs programs on one machine; it is made at first use, and ends with `close` or the process.
 
     With `known_only`, a machine whose key the user has not accepted before is refused without a question.
+    Without `prompts`, ssh asks nothing at all. `on_warning` gets what ssh says while it waits.
     """
 
-    def __init__(self, destination: Destination, *, known_only: bool = False) -> None:
+    def __init__(
+        self,
+        destination: Destination,
+        *,
+        known_only: bool = False,
+        on_warning: Callable[[str], None] = log_warning,
+        prompts: bool = True,
+    ) -> None:
         self.destination = destination
         self._strict = ["-o", "StrictHostKeyChecking=yes"] if known_only else []
+        self._strict += [] if prompts else ["-o", "BatchMode=yes"]
+        self._on_warning = on_warning
         self._folder = ""
         self._lock = threading.Lock()
 
@@ -176,7 +187,7 @@ class Login:
                     new = unread.read().decode(errors="replace")
                     said += new
                     for line in new.splitlines() if process.returncode is None else ():
-                        say(line)
+                        self._on_warning(line)
         if process.returncode == FAILED:
             raise self.failure(said)
 

@@ -142,8 +142,7 @@ def _cause(error: Exception, said: str) -> str:
         return f"the account's shell prints {str(error).strip()!r}; without a terminal it must be silent"
     if isinstance(error, TimeoutError):
         return "the login worked, but the engine did not answer in time"
-    last = said.splitlines()[-1].removeprefix("shoal: ") if said else "the connection was closed"
-    return last.replace("run the command with sudo", "log in as root")  # the advice was written for the node
+    return said.splitlines()[-1].removeprefix("shoal: ") if said else "the connection was closed"
 
 
 def _is_open(connection: socket.socket) -> bool:

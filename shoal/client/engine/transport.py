@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from cluster.defaults import API_PORT, API_TLS_PORT
@@ -125,20 +125,21 @@ def _right_to(path: str) -> str:
 
 
 class Transport:
-    """A transport leads to the engine at one address. `known_only` is for ssh's `Login`.
+    """A transport leads to the engine at one address. `known_only` and `login` are for ssh's `Login`.
 
     Raises:
         InvalidArgument: the address is of no kind that we know, or the TLS files can't be used.
     """
 
-    def __init__(self, host: str, tls: TLSFiles | None, *, known_only: bool = False) -> None:
+    def __init__(self, host: str, tls: TLSFiles | None, *, known_only: bool = False, **login: Any) -> None:
         self.host = host
         self.tunnel: Tunnel | None = None
         self._tls: ssl.SSLContext | None = None
         if host.startswith("ssh://"):
             from shoal.client.engine import ssh, ssh_tunnel
 
-            self.tunnel = ssh_tunnel.Tunnel(ssh.Login(ssh.Destination.parse(host), known_only=known_only))
+            there = ssh.Destination.parse(host)
+            self.tunnel = ssh_tunnel.Tunnel(ssh.Login(there, known_only=known_only, **login))
             self._unix, self._address, self._port = False, "localhost", 80
             return
         self._tls = tls.context() if tls else None
@@ -175,7 +176,7 @@ class Transport:
             return self._tls.wrap_socket(plain, server_hostname=self._address) if self._tls else plain
         except Unavailable as error:
             raise Unreachable(str(error)) from error
-        except OSError as error:
+        except (OSError, UnicodeError) as error:  # the latter for a name that DNS can't have
             raise Unreachable(self.advice(error, waited)) from error
 
     def close(self) -> None:

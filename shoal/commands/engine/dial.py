@@ -7,9 +7,9 @@ from contextlib import suppress
 
 import click
 
-from shoal.cli.output import print_line
+from shoal.cli.output import print_line, say
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.requests import Engine, default_host
+from shoal.client.engine.requests import Engine, Unreachable, default_host
 
 _CHUNK = 256 * 1024
 
@@ -23,7 +23,15 @@ def system() -> None:
 @pass_session
 def dial_stdio(session: Session) -> None:
     """Connect standard input and output to the engine. A client runs this for an ssh:// address."""
-    with Engine(session.host or default_host()).connect(None) as connection:
+    engine = Engine(session.host or default_host(), on_warning=say)
+    try:
+        connection = engine.connect(None)
+    except Unreachable as error:
+        if isinstance(error.__cause__, PermissionError):  # sudo is no help to the client at the other end
+            advice = "log in as root, or as a member of the socket's group"
+            raise Unreachable(f"permission denied at {engine.host}: {advice}") from error
+        raise
+    with connection:
         threading.Thread(target=_send, args=(connection,), daemon=True).start()
         with suppress(ConnectionError):
             while data := memoryview(connection.recv(_CHUNK)):

@@ -8,13 +8,13 @@ from typing import Any
 
 import click
 
-from cluster.errors import NotFound
+from cluster.values.records import Record
 from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import format_option, no_trunc_option, show_list, whole_ids_option
 from shoal.cli.forms import Command, Group
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
-from shoal.client.stacks.namespace import NAMESPACE, Namespace
+from shoal.client.stacks.namespace import Namespace
 from shoal.commands.listing.rows import (
     NETWORKS,
     NODES,
@@ -26,7 +26,6 @@ from shoal.commands.listing.rows import (
     node_row,
     payload_row,
     service_row,
-    stack_rows,
 )
 from shoal.commands.listing.tasks import ps_options, show_tasks
 
@@ -86,20 +85,9 @@ def list_node_tasks(session: Session, /, names: tuple[str, ...], **options: Any)
 @pass_session
 def list_stacks(session: Session, form: str) -> None:
     """List stacks."""
-    services = session.engine.get("/services", filters={"label": [NAMESPACE]})
-    rows = stack_rows(services, NAMESPACE)
-    show_list(
-        form, STACKS, rows, [{"Name": row["Name"], "Services": int(str(row["Services"]))} for row in rows]
-    )
-
-
-def _services(session: Session, name: str, given: tuple[str, ...] = ()) -> list[Json]:
-    filters = filters_of(given)
-    filters["label"] = [*filters.get("label", ()), *Namespace(name).filter["label"]]
-    found: list[Json] = session.engine.get("/services", filters=filters, status=True)
-    if not found:
-        raise NotFound(f"nothing found in stack: {name}")
-    return found
+    stacks = sorted(session.client.stacks(), key=lambda stack: natural(stack.name))
+    rows = [Record(Name=stack.name, Services=str(len(stack.services))) for stack in stacks]
+    show_list(form, STACKS, rows, [{"Name": stack.name, "Services": len(stack.services)} for stack in stacks])
 
 
 @click.command("services", cls=Command)
@@ -113,7 +101,8 @@ def list_stack_services(
     session: Session, name: str, form: str, filters: tuple[str, ...], quiet: bool, no_trunc: bool
 ) -> None:
     """List the services of STACK."""
-    show_services(_services(session, name, filters), form, quiet, no_trunc)
+    services = session.client.stack(name, filters_of(filters)).services
+    show_services([service.json for service in services], form, quiet, no_trunc)
 
 
 @click.command("ps", cls=Command)
@@ -122,7 +111,7 @@ def list_stack_services(
 @pass_session
 def list_stack_tasks(session: Session, /, name: str, **options: Any) -> None:
     """Show the tasks of STACK."""
-    _services(session, name)  # or it is said that there is no such stack
+    session.client.stack(name)  # or it is said that there is no such stack
     show_tasks(session, Namespace(name).filter, options)
 
 

@@ -1,7 +1,7 @@
 """These pure functions build list rows with docker's fields, for services, tasks, nodes and the rest."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from cluster.errors import InvalidArgument
@@ -267,12 +267,3 @@ def network_row(found: Json, *, whole: bool) -> Record:
 
 def _labels(labels: Mapping[str, str]) -> str:
     return ",".join(f"{key}={labels[key]}" for key in sorted(labels))
-
-
-def stack_rows(services: Sequence[Json], label: str) -> list[Record]:
-    """Return one row for each stack that these services name in that label."""
-    counts: dict[str, int] = {}
-    for found in services:
-        name = found["Spec"]["Labels"][label]
-        counts[name] = counts.get(name, 0) + 1
-    return [Record(Name=name, Services=str(counts[name])) for name in sorted(counts, key=natural)]

@@ -39,7 +39,7 @@ def show_tasks(session: Session, of: Mapping[str, Sequence[str]], options: Mappi
     wanted = filters_of(options["filters"])
     if "node" in wanted:
         wanted["node"] = [session.node_id(name) if name == "self" else name for name in wanted["node"]]
-    tasks = session.engine.get("/tasks", filters=wanted | {key: list(ids) for key, ids in of.items()})
+    tasks = [task.json for task in session.client.tasks({**wanted, **of})]
     services: dict[str, Json] = {}
     nodes: dict[str, str] = {}
     if tasks and not options["no_resolve"]:

@@ -15,10 +15,11 @@ from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
 from shoal.cli.output import print_line, say
 from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.client.api import write_service
 from shoal.client.engine.requests import EngineError, Json
 from shoal.client.task_ends import is_retired, newest_tasks
 from shoal.client.typed import typed
-from shoal.commands.services.service import post, print_warnings, roll_back, write_headers
+from shoal.commands.services.service import post, roll_back
 
 _COLUMNS = Columns(
     {
@@ -115,7 +116,7 @@ def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -
     """Ask the managers to promote or abort; return False if they are of a release without these routes."""
     path = f"/shoal/services/{service['ID']}/{verb}"
     try:
-        print_warnings(session.engine.request("POST", path, body=body, headers=write_headers(session, "")))
+        write_service(session.engine, path, body, "", session.allow_empty_volumes, {})
     except EngineError as error:
         if error.status != 404:  # of a service that is gone the older way says so, too
             raise

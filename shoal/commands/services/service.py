@@ -1,6 +1,7 @@
 """The commands of `shoal service` create, change, list and remove services."""
 
 import os
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -12,16 +13,17 @@ from cluster.extensions.registry import changed_options
 from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.values import env_file
 from cluster.values.quantities import whole
-from cluster.volumes import empty_volumes
 from shoal.cli.formats import inspect_option
 from shoal.cli.forms import Group
 from shoal.cli.inspecting import show_objects
-from shoal.cli.output import print_line, say
+from shoal.cli.output import print_line
 from shoal.cli.progress import wait_for_service
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.client.api import scaled, write_service
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Json
+from shoal.client.objects import Service
 from shoal.client.pinning import pinned, whole_name
 from shoal.client.typed import changed, typed
 from shoal.commands.listing import lists
@@ -66,36 +68,27 @@ def create(session: Session, /, image: str, arguments: tuple[str, ...], **flags:
     warn_of_variables(flags["env"], "--env")
     spec = service_spec.created(whole_name(image), arguments, flags, variables, os.environ)
     warn_of_ignored_options(session.engine, spec.labels or ())
-    auth = _credential(flags["with_registry_auth"], image)
-    if not flags["no_resolve_image"]:
-        spec = changed(spec, task_template=pinned(session.engine, spec.task_template, auth))
+    spec = _pinned(session, spec, flags)
     if session.planning:
         show(session, {"Services": [spec_json(spec)]})
         return
-    headers = write_headers(session, auth)
-    answer = session.engine.request("POST", "/services/create", body=spec_json(spec), headers=headers)
-    print_warnings(answer)
-    print_line(answer["ID"])
-    _wait(session, answer["ID"], flags["detach"], flags["quiet"])
+    service_id = session.client.create_service(spec_json(spec), **_write_options(session, flags))
+    print_line(service_id)
+    _wait(session, service_id, flags["detach"], flags["quiet"])
 
 
-def _credential(wanted: bool, image: str) -> str:
-    """X-Registry-Auth for the image's registry, if it is to be sent along."""
-    return Credentials.usual().header(image) if wanted else ""
+def _write_options(session: Session, flags: Mapping[str, Any]) -> dict[str, bool]:
+    """The image is pinned already, so that a plan shows it."""
+    login, empty = flags["with_registry_auth"], session.allow_empty_volumes
+    return {"resolve_image": False, "registry_auth": login, "allow_empty_volumes": empty}
 
 
-def write_headers(session: Session, auth: str) -> dict[str, str]:
-    """Return the headers of a request that writes a service."""
-    guard = {
-        empty_volumes.HEADER: empty_volumes.ALLOW if session.allow_empty_volumes else empty_volumes.REFUSE
-    }
-    return guard | ({"X-Registry-Auth": auth} if auth else {})
-
-
-def print_warnings(answer: Json | None) -> None:
-    """Print the warnings of the answer to a write."""
-    for warning in (answer or {}).get("Warnings") or ():
-        say(f"warning: {warning}")
+def _pinned(session: Session, spec: ServiceSpec, flags: Mapping[str, Any]) -> ServiceSpec:
+    if flags["no_resolve_image"]:
+        return spec
+    image = (spec.task_template.container_spec or ContainerSpec()).image
+    auth = Credentials.usual().header(image) if flags["with_registry_auth"] else ""
+    return changed(spec, task_template=pinned(session.engine, spec.task_template, auth))
 
 
 def _wait(session: Session, service_id: str, detach: bool, quiet: bool, *, rollback: bool = False) -> None:
@@ -117,7 +110,7 @@ def update(session: Session, /, name: str, **flags: Any) -> None:
             warn(f"with --rollback, these have no effect: {ignored}")
         roll_back(session, name, flags["detach"], flags["quiet"])
         return
-    found = session.service(name)
+    current = Service.of(session.service(name))
     engine = session.engine
     flags["network_rm"] = {*flags["network_rm"], *(network_id(engine, one) for one in flags["network_rm"])}
     for what, find in (("network_add", networks), ("secret_add", secrets), ("config_add", configs)):
@@ -127,20 +120,22 @@ def update(session: Session, /, name: str, **flags: Any) -> None:
         flags["config_add"] += further
     if flags["image"]:
         flags["image"] = whole_name(flags["image"])
-    spec = typed(found["Spec"], ServiceSpec)
-    warn_of_update(spec, flags)
-    before, spec = spec.labels, updated(spec, flags, os.environ)
-    warn_of_ignored_options(engine, set(spec.labels or ()).intersection(changed_options(before, spec.labels)))
-    container = spec.task_template.container_spec or ContainerSpec()
-    auth = _credential(flags["with_registry_auth"], container.image)
-    if flags["image"] and not flags["no_resolve_image"]:
-        spec = changed(spec, task_template=pinned(engine, spec.task_template, auth))
+
+    def change(stored: Json) -> Json:
+        before = typed(stored, ServiceSpec)
+        warn_of_update(before, flags)
+        spec = updated(before, flags, os.environ)
+        warn_of_ignored_options(
+            engine, set(spec.labels or ()).intersection(changed_options(before.labels, spec.labels))
+        )
+        return dict(spec_json(_pinned(session, spec, flags) if flags["image"] else spec))
+
     if session.planning:
-        show(session, {"Services": [spec_json(spec)]})
+        show(session, {"Services": [change(current.json["Spec"])]})
         return
-    post(session, found, spec_json(spec), auth)
+    session.client.update_service(current, change, **_write_options(session, flags))
     print_line(name)
-    _wait(session, found["ID"], flags["detach"], flags["quiet"])
+    _wait(session, current.id, flags["detach"], flags["quiet"])
 
 
 def _given(value: object) -> bool:
@@ -149,29 +144,28 @@ def _given(value: object) -> bool:
 
 def post(session: Session, found: Json, spec: Json, auth: str = "", **query: object) -> None:
     """Change a service that was read before."""
-    path = f"/services/{found['ID']}/update"
     query |= {"version": found["Version"]["Index"]}
-    print_warnings(
-        session.engine.request("POST", path, query=query, body=spec, headers=write_headers(session, auth))
+    write_service(
+        session.engine, f"/services/{found['ID']}/update", spec, auth, session.allow_empty_volumes, query
     )
 
 
 def roll_back(session: Session, name: str, detach: bool, quiet: bool) -> None:
     """Return a service to its previous spec, and wait for that unless `detach` is set."""
-    found = session.service(name)
-    if not found.get("PreviousSpec"):
-        if (found.get("UpdateStatus") or {}).get("State", "").startswith("rollback"):
+    current = session.service(name)
+    if not current.get("PreviousSpec"):
+        if (current.get("UpdateStatus") or {}).get("State", "").startswith("rollback"):
             raise InvalidArgument(
                 f"service {name} was rolled back already, and the version that it left is not kept as the "
                 f"previous one: `shoal history {name}` lists its versions"
             )
         raise InvalidArgument(f"service {name} has no previous version: there is nothing to roll back to")
     if session.planning:
-        show(session, {"Services": [found["PreviousSpec"]]})
+        show(session, {"Services": [current["PreviousSpec"]]})
         return
-    post(session, found, found["Spec"], rollback="previous")
+    post(session, current, current["Spec"], rollback="previous")
     print_line(name)
-    _wait(session, found["ID"], detach, quiet, rollback=True)
+    _wait(session, current["ID"], detach, quiet, rollback=True)
 
 
 @service.command()
@@ -193,15 +187,12 @@ def refresh_auth(session: Session, names: tuple[str, ...]) -> None:
     Its tasks go on as they are; tasks to come pull with it.
     """
     for name in names:
-        found = session.service(name)
-        image = found["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
-        auth = Credentials.usual().header(image)
-        if not auth:
-            raise InvalidArgument(f"no credential for the registry of {image}: log in with `docker login`")
-        path, query = f"/services/{found['ID']}/update", {"version": found["Version"]["Index"]}
-        session.engine.request(
-            "POST", path, query=query, body=found["Spec"], headers=write_headers(session, auth)
-        )
+        current = Service.of(session.service(name))
+        if not Credentials.usual().header(current.image):
+            raise InvalidArgument(
+                f"no credential for the registry of {current.image}: log in with `docker login`"
+            )
+        session.client.update_service(current, lambda spec: spec, registry_auth=True)
         print_line(name)
 
 
@@ -219,19 +210,18 @@ def scale(session: Session, targets: tuple[str, ...], detach: bool, quiet: bool)
         if not name or count is None:
             raise InvalidArgument(f"{target!r}: write SERVICE=REPLICAS, for example web=5")
         wanted.append((name, count))
-    changes = []
-    for name, replicas in wanted:
-        found = session.service(name)
-        spec = service_spec.with_replicas(typed(found["Spec"], ServiceSpec), replicas)
-        changes.append((name, replicas, found, spec_json(spec)))
+    changes = [(name, Service.of(session.service(name)), replicas) for name, replicas in wanted]
+    specs = [
+        scaled(current.json["Spec"], replicas) for _, current, replicas in changes
+    ]  # refuses before a write
     if session.planning:
-        show(session, {"Services": [spec for *_, spec in changes]})
+        show(session, {"Services": specs})
         return
-    for name, replicas, found, spec in changes:
-        post(session, found, spec)
+    for name, current, replicas in changes:
+        session.client.scale_service(current, replicas, allow_empty_volumes=session.allow_empty_volumes)
         print_line(f"{name} scaled to {replicas}")
-    for _, _, found, _ in changes:
-        _wait(session, found["ID"], detach, quiet)
+    for _, current, _ in changes:
+        _wait(session, current.id, detach, quiet)
 
 
 service.add_command(lists.list_services)
@@ -244,8 +234,8 @@ service.add_command(lists.list_services)
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
     """Show details of services, as JSON."""
-    found = [session.engine.get(f"/services/{name}", insertDefaults=True) for name in names]
-    show_objects(form, found, ServiceSpec, pretty=pretty)
+    services = [session.engine.get(f"/services/{name}", insertDefaults=True) for name in names]
+    show_objects(form, services, ServiceSpec, pretty=pretty)
 
 
 @service.command()
@@ -256,7 +246,7 @@ def rm(session: Session, names: tuple[str, ...]) -> None:
     if session.planning:
         show(session, {"Remove": list(names)})
         return
-    remove_each(names, lambda name: session.engine.delete(f"/services/{name}"))
+    remove_each(names, session.client.remove_service)
 
 
 service.add_command(lists.list_service_tasks)

@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from cluster.api.spec_json import spec_json
 from cluster.defaults import RESTART_CONDITION, RESTART_DELAY
 from cluster.errors import InvalidArgument
 from cluster.spec import (
@@ -31,7 +32,8 @@ from cluster.spec import (
     generic_resources,
 )
 from cluster.values.pairs import pair, pairs
-from shoal.client.typed import changed
+from shoal.client.api import scaled
+from shoal.client.typed import changed, typed
 from shoal.commands.services.service_extensions import with_extension_flags
 from shoal.earlier.command_lines import labels, warn
 
@@ -275,17 +277,5 @@ _RESERVATIONS = (("nano_cpus", "cpu"), ("memory_bytes", "memory"))
 
 
 def with_replicas(spec: ServiceSpec, replicas: int) -> ServiceSpec:
-    """Return the specification with another number of replicas, or of a job's completions.
-
-    Raises:
-        InvalidArgument: the service has one task on every node.
-    """
-    mode = spec.mode
-    if mode.global_ is not None or mode.global_job is not None:
-        raise InvalidArgument(
-            f"service {spec.name} is global: it runs one task on every node and can't be scaled"
-        )
-    if mode.replicated_job is not None:
-        job = changed(mode.replicated_job, total_completions=replicas)
-        return changed(spec, mode=changed(mode, replicated_job=job))
-    return changed(spec, mode=ServiceMode(replicated=ReplicatedMode(replicas=replicas)))
+    """Return the specification with another number of replicas. Raises InvalidArgument for a global one."""
+    return changed(spec, mode=typed(scaled(spec_json(spec), replicas), ServiceSpec).mode)

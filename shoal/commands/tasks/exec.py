@@ -6,8 +6,7 @@ import click
 
 from cluster.errors import InvalidArgument
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.requests import Json
-from shoal.client.engine.tunnel_loss import explained_tunnel
+from shoal.client.execution import exec_tunnel
 from shoal.commands.tasks.terminal import converse, has_terminal, window_size
 
 
@@ -50,17 +49,7 @@ def execute(
     Without a command, start a shell. Options come before the service's name.
     """
     terminal = has_terminal() if tty is None else tty
-    height, width = window_size() if terminal else (0, 0)
-    request: Json = {
-        "Purpose": "exec",
-        "Target": target,
-        "Command": command[1:] if command[:1] == ("--",) else command,
-        "Env": variables(env),
-        "User": user,
-        "WorkingDir": workdir,
-        "Tty": terminal,
-        "Height": height,
-        "Width": width,
-    }
-    with explained_tunnel(session.engine, request, "exec") as tunnel:
+    command = command[1:] if command[:1] == ("--",) else command
+    window = window_size() if terminal else None
+    with exec_tunnel(session.engine, target, command, variables(env), user, workdir, window) as tunnel:
         return converse(tunnel.main, terminal=terminal)

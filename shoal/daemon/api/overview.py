@@ -92,7 +92,8 @@ def with_managers(overview: Overview, membership: Membership, silence: str) -> O
     places = ", ".join(host_and_port(each.address)[0] for each in membership.managers)
     note = f"This node is a worker: it shows its own tasks. Its managers show the whole cluster: {places}."
     lost = (f"This node has no connection to the managers: {silence}.",) if silence else ()
-    return replace(overview, note=note, problems=(*lost, *overview.problems))
+    keys = ("managers/unreachable",) * len(lost) + overview.problem_keys
+    return replace(overview, note=note, problems=(*lost, *overview.problems), problem_keys=keys)
 
 
 def _as_told_here(overview: Overview, tasks: Sequence[tuple[Task, TaskStatus]]) -> bytes:

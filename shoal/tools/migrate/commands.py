@@ -61,7 +61,7 @@ def _engine(source: str | None, certificates: Path | None) -> Engine:
     host, tls = (source, None) if "://" in source else engine_of(source)
     if host.startswith("tcp:") and os.environ.get("DOCKER_TLS_VERIFY"):
         tls = tls or TLSFiles.in_folder(Path(os.environ.get("DOCKER_CERT_PATH") or certificates_folder()))
-    return Engine(host, tls=TLSFiles.in_folder(certificates) if certificates else tls)
+    return Engine(host, tls=TLSFiles.in_folder(certificates) if certificates else tls, on_warning=say)
 
 
 @click.group()

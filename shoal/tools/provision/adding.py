@@ -180,7 +180,7 @@ def _take_up(session: Session, machine: Machine, known: KnownClusters) -> Engine
         say(f"`shoal` now uses the cluster at {host}")
     else:
         say(f"To use this cluster from here, set SHOAL_HOST={host}")
-    return Engine(host)
+    return Engine(host, on_warning=say)
 
 
 def _grant(machine: Machine) -> None:

@@ -81,7 +81,7 @@ class Machine:
         self.socket = destination.socket or USUAL_SOCKET
         """This is the engine's socket; the login may name another one."""
         self._client = ""
-        self._login = Login(destination)
+        self._login = Login(destination, on_warning=say)
         self._sudo: list[str] = []
         self._password = b""
         self._process: subprocess.Popen[bytes] | None = None

@@ -26,7 +26,18 @@ from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 HOME = Path(__file__).parents[3]
-CLIENT = ("cli", "deploy", "migrate", "provision", "stack", "top", "upgrade")
+CLIENT = (
+    "cli",
+    "client",
+    "commands",
+    "compose",
+    "deploy",
+    "earlier",
+    "stack",
+    "tools.migrate",
+    "tools.provision",
+    "tools.upgrade",
+)
 """These packages of `shoal` make up the client."""
 _OURS = ("shoal", "cluster", "worker", "manager", "netplane")
 _POSIX = ("fcntl", "termios", "tty", "pty", "pwd", "grp", "resource", "syslog", "readline", "curses")
@@ -115,12 +126,15 @@ def _lines(command: click.Command, *path: str) -> Iterator[list[str]]:
 
 def main(platform: str, host: str) -> None:
     pretend(platform)
-    for package in (f"shoal.{name}" for name in CLIENT if (HOME / "shoal" / name).is_dir()):
+    for package in (f"shoal.{name}" for name in CLIENT):
         for module in pkgutil.walk_packages(importlib.import_module(package).__path__, f"{package}."):
             if module.name != "shoal.commands.top.terminal":  # imported only where there is curses
                 importlib.import_module(module.name)
+    from shoal import client
     from shoal.cli import main as cli
 
+    with client.Client(host) as library, contextlib.suppress(client.Unreachable):
+        library.exec("web", ["true"])
     Path("name").touch()
     ended = {}
     for words in [*_lines(cli.shoal), ["doctor", "--cluster"], ["cluster", "backup", "--verify", "name"]]:

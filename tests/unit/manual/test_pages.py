@@ -13,7 +13,7 @@ from tests.manual.blocks import ROOT, blocks, pages, prose
 from tests.manual.commands import complaints
 from tests.manual.places import named
 
-LANGUAGES = {"bash", "console", "dockerfile", "ini", "json", "nft", "text", "yaml"}
+LANGUAGES = {"bash", "console", "dockerfile", "ini", "json", "nft", "python", "text", "yaml"}
 SELDOM = ("tests/machines", "tests/roots")
 FOR_CONTRIBUTORS = "CONTRIBUTING.md"
 """Its commands run for hours, or write down anew what tests compare with."""

@@ -19,6 +19,8 @@ from typing import NamedTuple
 from tests.unit.released import forms
 
 NAMES = Path(__file__).with_name("names.txt")
+WITH_ALL_NAMES = 3
+"""So many releases, up to 0.2.0, offer all their public names."""
 
 
 class Name(NamedTuple):
@@ -55,6 +57,13 @@ def _public_names(code: Path) -> Iterator[tuple[str, dict[str, str]]]:
             yield name, names
 
 
+def _offered(module: str, names: dict[str, str]) -> dict[str, str]:
+    """Return those of a module's names and members that `shoal.client` offers."""
+    client = import_module("shoal.client")
+    here = {name for name in client.__all__ if getattr(client, name).__module__ == module}
+    return {name: form for name, form in names.items() if name.partition(".")[0] in here}
+
+
 def _record() -> None:
     from tests.support.releases import RELEASES, code_of
 
@@ -65,6 +74,8 @@ def _record() -> None:
             path = f"{code}:{Path(__file__).parents[3]}"
             command = [sys.executable, "-P", __file__, str(code)]
             for module, names in json.loads(subprocess.check_output(command, env={"PYTHONPATH": path})):
+                if number > WITH_ALL_NAMES and not (names := _offered(module, names)):
+                    continue
                 releases = modules[module]
                 for name_and_form in names.items():
                     releases[name_and_form] += str(number)

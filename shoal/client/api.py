@@ -1,0 +1,322 @@
+"""`Client` is what automation and the commands use to manage a cluster.
+
+What only some calls need is imported by them, so that scripts and lists start quickly.
+"""
+
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from copy import deepcopy
+from datetime import datetime
+from itertools import groupby
+from pathlib import Path
+from typing import Any, Self, TypeVar
+from weakref import WeakSet
+
+from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
+from cluster.volumes import empty_volumes
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.endpoint import choose, connect, on_a_node, tls_is_asked_for
+from shoal.client.engine.errors import StaleVersion, log_warning
+from shoal.client.engine.requests import Engine, Json, json_lines, segment
+from shoal.client.objects import (
+    Event,
+    ExecResult,
+    LogLine,
+    Problem,
+    Service,
+    Stack,
+    Task,
+    Volume,
+    image_of,
+    problems_of,
+)
+from shoal.client.stacks.namespace import NAMESPACE, Namespace
+from shoal.client.streams import Stream, log_lines, log_source
+
+Filters = Mapping[str, str | Sequence[str]]
+"""These are the filters of the Engine API, as in `{"label": "tier=web"}`."""
+_UPDATE_ATTEMPTS = 50
+_T = TypeVar("_T")
+
+
+class Client:
+    """A client connects as the `shoal` command does, at its first request. It serves one thread at a time.
+
+    Args:
+        host: as `--host`. By default SHOAL_HOST, DOCKER_HOST, Docker's context or the local socket.
+        context: as `--context`.
+        token: in place of SHOAL_TOKEN.
+        tls_folder: has `ca.pem`, `cert.pem` and `key.pem`; TLS is then used, and verified.
+        timeout: seconds to wait for each answer.
+        on_warning: gets what the command would print as a warning. By default the logger `shoal.client` does.
+        engine: a connection that is there already, in place of all these.
+    """
+
+    def __init__(
+        self,
+        host: str | None = None,
+        *,
+        context: str | None = None,
+        token: str | None = None,
+        tls_folder: str | Path | None = None,
+        timeout: float = 60.0,
+        on_warning: Callable[[str], None] = log_warning,
+        engine: Engine | None = None,
+    ) -> None:
+        self.engine = engine or connect(
+            choose(host, context, os.environ, node=on_a_node()),
+            tls=tls_is_asked_for(),
+            folder=Path(tls_folder) if tls_folder else None,
+            ca=Path(tls_folder, "ca.pem") if tls_folder else None,
+            token=token,
+            timeout=timeout,
+            on_warning=on_warning,
+            prompts=False,
+        )
+        """Its `get`, `post` and `delete` reach every other route of the API."""
+        self._streams: WeakSet[Stream[Any]] = WeakSet()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End the client's streams and its ssh login."""
+        for stream in list(self._streams):
+            stream.close()
+        self.engine.close()
+
+    def services(self, filters: Filters | None = None) -> list[Service]:
+        """Return the services, by name."""
+        answer = self.engine.get("/services", filters=_lists(filters), status=True)
+        return sorted(_read(Service.of, answer), key=lambda service: service.name)
+
+    def service(self, name: str) -> Service:
+        """Return the service of that name or id. Raises NotFound."""
+        service = self._inspect(name)
+        return next(iter(self.services({"id": service.id})), service)  # only lists count tasks
+
+    def _inspect(self, name: str) -> Service:
+        return _read(Service.of, [self.engine.get(f"/services/{segment(name, 'service')}")])[0]
+
+    def create_service(
+        self,
+        spec: Json,
+        *,
+        resolve_image: bool = True,
+        registry_auth: bool = False,
+        allow_empty_volumes: bool = False,
+    ) -> str:
+        """Create a service from the API's ServiceSpec, and return its id. Raises Conflict.
+
+        The options are the command's: pin the image to its digest, give the nodes your login at its registry,
+        and go on although a task would start on an empty volume in place of its data.
+        """
+        options = resolve_image, registry_auth, allow_empty_volumes
+        return str(self._write("/services/create", deepcopy(spec), "", *options)["ID"])
+
+    def update_service(
+        self,
+        service: str | Service,
+        change: Callable[[Json], Json | None],
+        *,
+        resolve_image: bool = True,
+        registry_auth: bool = False,
+        allow_empty_volumes: bool = False,
+    ) -> None:
+        """Update a service. `change` edits its spec in place or returns another; see `create_service`.
+
+        If somebody else has updated the service meanwhile, `change` is called again, so that nothing is lost.
+        """
+        before = self._inspect(service) if isinstance(service, str) else service
+        options = resolve_image, registry_auth, allow_empty_volumes
+        for _attempt in range(_UPDATE_ATTEMPTS):
+            spec = deepcopy(before.json["Spec"])
+            spec = spec if (returned := change(spec)) is None else returned
+            path, version = f"/services/{before.id}/update", before.json["Version"]["Index"]
+            try:
+                self._write(path, spec, before.image, *options, version=version)
+                return
+            except StaleVersion:
+                before = self._inspect(before.id)
+        raise Conflict(f"service {before.name} was not updated, as others keep updating it")
+
+    def _write(
+        self, path: str, spec: Json, old_image: str, resolve: bool, login: bool, empty: bool, **query: object
+    ) -> Json:
+        try:
+            image = image_of(spec)
+        except AttributeError:
+            raise InvalidArgument(
+                "a service's spec must be a dict, as the Engine API's ServiceSpec"
+            ) from None
+        auth = Credentials.usual().header(image) if login else ""
+        if resolve and image not in ("", old_image):
+            from shoal.client.pinning import pin_in_place
+
+            pin_in_place(self.engine, spec["TaskTemplate"], auth)
+        return write_service(self.engine, path, spec, auth, empty, query)
+
+    def scale_service(
+        self, service: str | Service, replicas: int, *, allow_empty_volumes: bool = False
+    ) -> None:
+        """Set a service's number of tasks, or a job's of completions."""
+        self.update_service(
+            service, lambda spec: scaled(spec, replicas), allow_empty_volumes=allow_empty_volumes
+        )
+
+    def remove_service(self, name: str) -> None:
+        """Remove a service; its tasks stop afterwards. Raises NotFound."""
+        self.engine.delete(f"/services/{segment(name, 'service')}")
+
+    def wait_for_service(self, name: str, *, timeout: float = 600.0) -> Service:
+        """Return the service when all its tasks have its spec and keep running, or a job's have completed.
+
+        Raises RolloutFailed if the update is paused or rolled back, or a task is given up; else TimedOut.
+        """
+        service = self._inspect(name)
+        self._wait([service], timeout)
+        return self.service(service.id)
+
+    def _wait(self, services: Sequence[Service], timeout: float) -> None:
+        from shoal.client.observing import observe_all
+        from shoal.client.probation import Probation
+        from shoal.client.waiting import converge
+
+        ids, probation = {service.name: service.id for service in services}, Probation(self.engine)
+        converge(lambda: observe_all(self.engine, ids, probation.lasts), timeout)
+
+    def stacks(self) -> list[Stack]:
+        """Return the stacks, by name."""
+        services = sorted(self.services({"label": NAMESPACE}), key=lambda service: service.stack)
+        return [Stack(name, tuple(own)) for name, own in groupby(services, lambda service: service.stack)]
+
+    def stack(self, name: str, filters: Filters | None = None) -> Stack:
+        """Return a stack with those of its services that pass the filters. Raises NotFound if none does."""
+        wanted = _lists(filters) or {}
+        wanted["label"] = [*wanted.get("label", ()), *Namespace(name).filter["label"]]
+        if not (services := self.services(wanted)):
+            raise NotFound(f"nothing found in stack: {name}")
+        return Stack(name, tuple(services))
+
+    def wait_for_stack(self, name: str, *, timeout: float = 600.0) -> Stack:
+        """Wait as `wait_for_service` does, for all services that the stack has now."""
+        self._wait(self.stack(name).services, timeout)
+        return self.stack(name)
+
+    def remove_stack(self, name: str, *, wait: bool = True) -> None:
+        """Remove a stack's services, secrets, configs and networks; with `wait`, see its last task stop."""
+        from shoal.client.stacks.remove import remove
+
+        remove(self.engine, Namespace(name), lambda line: None, wait=wait)
+
+    def tasks(self, filters: Filters | None = None) -> list[Task]:
+        """Return the tasks, with those that have ended: `{"service": "web", "desired-state": "running"}`."""
+        return _read(Task.of, self.engine.get("/tasks", filters=_lists(filters)))
+
+    def logs(
+        self, name: str, *, follow: bool = False, tail: int | None = None, since: datetime | None = None
+    ) -> Stream[LogLine]:
+        """Return the lines of a service's tasks or of one task; with `tail`, so many of each task's last."""
+        path, _, terminal = log_source(self.engine, name)
+        query = dict.fromkeys(("stdout", "stderr", "details", "timestamps"), True)
+        wanted = {**query, "follow": follow, "tail": tail, "since": _unix_time(since)}
+        return self._stream(f"{path}/logs", wanted, lambda response: log_lines(response, terminal))
+
+    def events(
+        self, filters: Filters | None = None, *, since: datetime | None = None, until: datetime | None = None
+    ) -> Stream[Event]:
+        """Return the events of the cluster and of the connected node, from this call on or `since`."""
+        query = {"filters": _lists(filters), "since": _unix_time(since), "until": _unix_time(until)}
+        return self._stream(
+            "/events", query, lambda answer: (_read(Event.of, [e])[0] for e in json_lines(answer))
+        )
+
+    def _stream(
+        self, path: str, query: Mapping[str, object], read: Callable[[Any], Iterable[_T]]
+    ) -> Stream[_T]:
+        stream = Stream(self.engine.stream("GET", path, query=query), read)
+        self._streams.add(stream)
+        return stream
+
+    def exec(
+        self,
+        target: str,
+        command: Sequence[str],
+        *,
+        stdin: bytes = b"",
+        env: Mapping[str, str] | None = None,
+        user: str = "",
+        workdir: str = "",
+        timeout: float = 600.0,
+    ) -> ExecResult:
+        """Run a command in SERVICE, SERVICE.SLOT or a task, on any node. An exit code is no error."""
+        from shoal.client.execution import collect, exec_tunnel
+
+        if isinstance(command, str) or not isinstance(stdin, bytes):
+            raise InvalidArgument(
+                'give the command as a list, as in ["sh", "-c", "date"], and stdin as bytes'
+            )
+        variables = [f"{name}={value}" for name, value in (env or {}).items()]
+        with exec_tunnel(self.engine, target, command, variables, user, workdir) as tunnel:
+            return ExecResult(tunnel.task, *collect(tunnel.main, stdin, timeout))
+
+    def volumes(self) -> list[Volume]:
+        """Return the replicated volumes."""
+        return _read(Volume.of, self.engine.get("/shoal/volumes"))
+
+    def remove_volume(self, name: str, *, force: bool = False) -> None:
+        """Remove a volume with its copies; with `force`, also one that has set-aside data."""
+        self.engine.delete(f"/volumes/{segment(name, 'volume')}", force=1 if force else None)
+
+    def problems(self) -> list[Problem]:
+        """Return what is wrong in the cluster, as `shoal top` shows it. Earlier releases give no keys."""
+        return _read(problems_of, [self.engine.get("/shoal/overview")])[0]
+
+
+def write_service(
+    engine: Engine, path: str, body: Json | None, auth: str, allow_empty: bool, query: Mapping[str, object]
+) -> Json:
+    """Post what changes a service, and pass the answer's warnings on. `auth` is X-Registry-Auth."""
+    headers = write_headers(allow_empty, auth)
+    answer: Json = engine.request("POST", path, query=query, body=body, headers=headers) or {}
+    for warning in answer.get("Warnings") or ():
+        engine.on_warning(f"warning: {warning}")
+    return answer
+
+
+def write_headers(allow_empty: bool, auth: str) -> dict[str, str]:
+    """Return the headers of a request that writes a service."""
+    guard = {empty_volumes.HEADER: empty_volumes.ALLOW if allow_empty else empty_volumes.REFUSE}
+    return guard | ({"X-Registry-Auth": auth} if auth else {})
+
+
+def scaled(spec: Json, replicas: int) -> Json:
+    """Return the spec with another number of replicas, or of a job's completions. Raises InvalidArgument."""
+    mode = {name: value for name, value in (spec.get("Mode") or {}).items() if value is not None}
+    if type(replicas) is not int or replicas < 0:
+        raise InvalidArgument(f"{replicas!r} is no number of replicas")
+    if mode.keys() & {"Global", "GlobalJob"}:
+        raise InvalidArgument(
+            f"service {spec['Name']} is global: it runs one task on every node and can't be scaled"
+        )
+    if "ReplicatedJob" in mode:
+        return spec | {"Mode": {"ReplicatedJob": mode["ReplicatedJob"] | {"TotalCompletions": replicas}}}
+    return spec | {"Mode": {"Replicated": {"Replicas": replicas}}}
+
+
+def _read(read: Callable[[Json], _T], objects: Iterable[Json]) -> list[_T]:
+    try:
+        return [read(each) for each in objects]
+    except (AttributeError, LookupError, TypeError, ValueError) as error:
+        raise ShoalError(f"the engine's answer can't be understood: {error!r}") from error
+
+
+def _lists(filters: Filters | None) -> dict[str, list[str]] | None:
+    return {key: [v] if isinstance(v, str) else list(v) for key, v in filters.items()} if filters else None
+
+
+def _unix_time(moment: datetime | None) -> str | None:
+    return f"{moment.timestamp():.6f}" if moment else None
