@@ -143,6 +143,7 @@ class Writes:
         return checked
 
     def _record(self, tx: Transaction) -> None:
+        tx.by_user = True
         record_changes(tx, self._caller, self._rng)
         if self._tracer.on:
             self._mark(tx)

@@ -56,6 +56,8 @@ class Entry(msgspec.Struct, frozen=True, rename={"schema": "v", "at": "t", "requ
     request: str
     changes: tuple[Change, ...]
     extra: dict[str, msgspec.Raw] = {}
+    by_managers: bool = False
+    """No user asked for these changes. Older releases don't say, so all of theirs count as users'."""
 
 
 class UnknownSchema(ShoalError):

@@ -10,7 +10,7 @@ from typing import Protocol, TypeVar
 from cluster import errors
 from cluster.errors import InvalidArgument, OutOfSequence, ShoalError, Unavailable
 from cluster.ids import new_id
-from cluster.objects import StoreObject
+from cluster.objects import Cluster, Config, Node, Secret, Service, StoreObject, Volume
 from cluster.seams import MILLISECOND, Clock, Random, system_random
 from manager.gc_tuning import no_collections
 from manager.store import snapshot
@@ -31,6 +31,8 @@ SINGLE_WRITES = 250 * MILLISECOND
 """After a single write, more are expected for this long."""
 ATTEMPTS = 10  # of a write that others keep overtaking
 OUTCOMES_KEPT = 4096  # proposals remembered, to apply a retried one once
+_Edited = Cluster | Config | Node | Secret | Service | Volume
+"""Clients read the specs of these objects and write them back."""
 _REFUSALS = {cls.__name__: cls for cls in (errors.Conflict, errors.NotFound, errors.InvalidArgument)}
 
 
@@ -59,6 +61,8 @@ class Store:
         self._outcomes: OrderedDict[str, Outcome] = OrderedDict()
         self._proposed: dict[str, Transaction] = {}
         """These local transactions are in flight, by request, and need not be decoded again."""
+        self._unedited_since: dict[tuple[str, str], int] = {}
+        """Since this version, only managers have written the object (kind, id), and left its spec alone."""
         self._watches: weakref.WeakValueDictionary[int, Watch] = weakref.WeakValueDictionary()
         self._watches_made = 0
         self._batches = asyncio.Lock()
@@ -86,6 +90,14 @@ class Store:
         self._watches_made += 1
         self._watches[self._watches_made] = watch
         return self._view, watch
+
+    def check_version(self, obj: StoreObject, version: int) -> None:
+        """Raise OutOfSequence if a user wrote the object, or its spec changed, since a client read `version`.
+
+        Of the time before this manager's last snapshot was loaded, any write counts.
+        """
+        if not self._unedited_since.get((obj.kind, obj.id), obj.version) <= version <= obj.version:
+            raise OutOfSequence()
 
     # --- writing --------------------------------------------------------------------------------------
 
@@ -160,7 +172,7 @@ class Store:
             )
         if self._proposer is None:
             raise Unavailable("this manager has not joined its peers yet; try again")
-        entry = Entry(SCHEMA, self._clock.now(), new_id(self._random), changes)
+        entry = Entry(SCHEMA, self._clock.now(), new_id(self._random), changes, {}, not transaction.by_user)
         self._proposed[entry.request] = transaction
         try:
             outcome = await self._proposer.propose(encode(entry))
@@ -200,11 +212,20 @@ class Store:
         if len(self._outcomes) > OUTCOMES_KEPT:
             self._outcomes.popitem(last=False)
         if events:
+            self._note_edits(events, by_managers=decoded.by_managers)
             kinds = {type(event.object) for event in events}
             for reference in self._watches.valuerefs():
                 if (watch := reference()) is not None:
                     watch.publish(events, kinds)
         return outcome
+
+    def _note_edits(self, events: Sequence[Event], *, by_managers: bool) -> None:
+        for event in events:
+            if isinstance(old := event.old, _Edited):
+                if by_managers and isinstance(event.new, _Edited) and event.new.spec == old.spec:
+                    self._unedited_since.setdefault((old.kind, old.id), old.version)
+                else:
+                    self._unedited_since.pop((old.kind, old.id), None)
 
     def snapshot(self) -> Iterator[bytes]:
         """Return the current state in chunks. Taking it is O(1); another thread may consume the chunks."""
@@ -220,7 +241,7 @@ class Store:
         """Restore a snapshot in steps of about a millisecond, so that the loop can run in between."""
         with no_collections():
             restored = yield from snapshot.reading(index, chunks)
-        self._view = restored.view
+        self._view, self._unedited_since = restored.view, {}
         self._outcomes = OrderedDict(restored.outcomes)
         for watch in list(self._watches.values()):
             watch.lag()

@@ -24,11 +24,12 @@ _CHANGE_OVERHEAD = 32  # an upper bound of a change's msgpack framing, kind and 
 class Transaction(View):
     """A transaction reads as a view does, its own writes included. Others see nothing before the commit."""
 
-    __slots__ = ("_base", "_changed", "_latest", "_size", "_unlisted")
+    __slots__ = ("_base", "_changed", "_latest", "_size", "_unlisted", "by_user")
 
     def __init__(self, base: View) -> None:
         super().__init__(base.index, dict(base._tables))
         self._base = base
+        self.by_user = False
         # (kind, id) → the new object or None, in the order of first touch
         self._changed: dict[tuple[str, str], tuple[StoreObject | None, Change | None]] = {}
         self._size = 0

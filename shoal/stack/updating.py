@@ -1,4 +1,4 @@
-"""A deployment updates services whose status the managers may be writing at the same moment."""
+"""dockerd and earlier releases refuse the update of a service whose status they have just written."""
 
 from collections.abc import Mapping
 

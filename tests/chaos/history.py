@@ -39,6 +39,8 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     """The version that an update names."""
     seen: Seen | None = None
     """What a read found; None: nothing."""
+    base_token: str | None = None
+    """The token that was read with `base`."""
 
 
 class Change(msgspec.Struct, frozen=True):

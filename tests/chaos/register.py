@@ -46,7 +46,7 @@ def steps(state: State, operation: Operation, shared: bool) -> Iterator[State]:
 
 def too_late(state: State, operation: Operation) -> bool:
     """Whether an update can't ever happen any more: versions are indexes of the one log, and only rise."""
-    if operation.action != "update" or state is None:
+    if operation.action != "update" or state is None or state.token == operation.base_token:
         return False
     return operation.base < state.version if state.version else operation.base <= state.above
 
@@ -77,6 +77,9 @@ def _update(state: State, operation: Operation, shared: bool) -> Iterator[State]
             yield state
         elif shared:
             yield state._replace(version=0, above=base)
+    elif shared and operation.base_token is not None:
+        if state.token == operation.base_token:  # the controllers' writes since the read don't count
+            yield Held(operation.id, operation.token, 0, max(base, state.version, state.above))
     elif _may_be_at(state, base, shared):
         yield Held(operation.id, operation.token, 0, base)
 

@@ -118,7 +118,8 @@ class Client(threading.Thread):
         token, base = self._token(), item["Version"]["Index"]
         spec = {**item["Spec"], "Labels": {**(item["Spec"].get("Labels") or {}), TOKEN: token}}
         path = f"{PATHS[kind]}/{item['ID']}/update?version={base}"
-        return self._write("update", kind, name, "POST", path, spec, token=token, id=item["ID"], base=base)
+        read = {"id": item["ID"], "base": base, "base_token": seen_in(item).token}
+        return self._write("update", kind, name, "POST", path, spec, token=token, **read)
 
     def _remove(self, kind: str, name: str) -> bool:
         item = self._items.get((kind, name))

@@ -13,7 +13,6 @@ from threading import Thread
 from shoal.tools.playground.layout import CLIENT
 from shoal.tools.playground.playground import Playground
 from tests.manual.blocks import ROOT, Block
-from tests.support.cluster import OUT_OF_SEQUENCE
 
 SECONDS = 300.0
 """How long a block may take that takes some ten seconds on an idle machine."""
@@ -41,18 +40,6 @@ until answers /run/docker.sock || answers "$SHOAL_HOME/shoal.sock"; do sleep 0.3
 }
 """A playground host has no systemd: its process 1 restarts the daemon at a signal."""
 
-_REPEAT_NODE_UPDATES = f"""\
-docker() {{
-    case "$1 $2" in "node update" | "node promote" | "node demote") ;; *) command docker "$@"; return ;; esac
-    local said status
-    for _ in 1 2 3 4 5; do
-        said=$(command docker "$@" 2>&1); status=$?
-        [[ $said == *"{OUT_OF_SEQUENCE}"* ]] || break
-    done
-    echo "$said"; return $status
-}}"""
-"""The reader types faster than managers finish the change before, and repeats what was out of sequence."""
-
 
 def at_a_host(playground: Playground, directory: Path, name: str = "host1") -> "Reader":
     """A reader who is logged in on a host, which looks like a real machine with a fresh Shoal on it."""
@@ -65,7 +52,6 @@ def at_a_host(playground: Playground, directory: Path, name: str = "host1") -> "
     # A daemon that served at /run/docker.sock, as a page has told it, removes that when it ends.
     reader.run("[ ! -e /etc/shoal ] || { rm -r /etc/shoal; systemctl restart shoald; }")
     reader.run(f"ln -sfn {socket} /run/docker.sock")
-    reader.run(_REPEAT_NODE_UPDATES)
     return reader
 
 

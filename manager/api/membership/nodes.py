@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from cluster.api.request import body, flag, object_version, parse_filters
 from cluster.engine_json import node_json
-from cluster.errors import InvalidArgument, OutOfSequence
+from cluster.errors import InvalidArgument
 from cluster.objects import Node
 from cluster.protocol.codec import carried
 from cluster.spec import NodeSpec
@@ -69,8 +69,7 @@ async def update_node(request: web.Request) -> web.Response:
     def check(view: View) -> tuple[Node, bool]:
         """The node as it is, and whether it is to be a manager no more."""
         node = find_node(view, what)
-        if node.version != index:
-            raise OutOfSequence()
+        access.store.check_version(node, index)
         demoted = spec.role is Role.WORKER and node.spec.role is Role.MANAGER
         if demoted:
             check_not_the_last(view, node)
@@ -89,7 +88,7 @@ async def update_node(request: web.Request) -> web.Response:
         node, _ = check(tx)
         tx.update(replace(node, spec=carried(node.spec, replace(spec, labels=spec.labels or {}))))
 
-    await writes(request).update(update)
+    await writes(request).update_retrying(update)
     return web.Response()
 
 

@@ -48,8 +48,7 @@ async def update_swarm(request: web.Request) -> web.Response:
     spec = await body(request, ClusterSpec)
     check_cluster(spec)
     before = cluster_of(await access.confirmed())
-    if before.version != index:
-        raise OutOfSequence()
+    access.store.check_version(before, index)
     settings = merged(before.spec, spec)
     repooled = _with_pools(request, before)
     changed = replace(repooled, spec=settings)
@@ -58,7 +57,8 @@ async def update_swarm(request: web.Request) -> web.Response:
 
     def update(tx: Transaction) -> None:
         cluster = cluster_of(tx)
-        if cluster.version != index:
+        access.store.check_version(cluster, index)
+        if cluster.root_ca != before.root_ca:  # a rotation has ended since the new one was worked out
             raise OutOfSequence()
         root = changed.root_ca
         tokens = root.join_tokens
@@ -66,11 +66,12 @@ async def update_swarm(request: web.Request) -> web.Response:
             tokens = replace(tokens, worker=new_join_token(root.certificate, access.rng))
         if strict_flag(request, "rotateManagerToken"):
             tokens = replace(tokens, manager=new_join_token(root.certificate, access.rng))
-        timed = with_asked_period(changed, cluster, spec.dispatcher, tx.count(Node))
+        wanted = replace(_with_pools(request, cluster), spec=changed.spec)
+        timed = with_asked_period(wanted, cluster, spec.dispatcher, tx.count(Node))
         locked = with_autolock(timed, access.rng, rotate=strict_flag(request, "rotateManagerUnlockKey"))
         tx.update(replace(locked, root_ca=replace(root, join_tokens=tokens)))
 
-    await writes(request).update(update)
+    await writes(request).update_retrying(update)
     return web.Response()
 
 

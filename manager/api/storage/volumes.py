@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from cluster.api.filters import Filters
 from cluster.api.request import body, flag, object_version, parse_filters
 from cluster.engine_json import volume_json
-from cluster.errors import FailedPrecondition, InvalidArgument, OutOfSequence, Unavailable
+from cluster.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cluster.ids import new_id
 from cluster.objects import Node, Secret, Volume
 from cluster.objects.formats import CLUSTER_VOLUMES
@@ -99,15 +99,14 @@ async def update_volume(request: web.Request) -> web.Response:
 
     def update(tx: Transaction) -> None:
         volume = find(tx, Volume, request.match_info["id"])
-        if volume.version != index:
-            raise OutOfSequence()
+        request.app[ACCESS].store.check_version(volume, index)
         if wanted.spec is None or not wanted.spec.availability:
             return
         chosen = availability(wanted.spec.availability)
         cluster = replace(volume.spec.cluster, availability=chosen)
         tx.update(replace(volume, spec=replace(volume.spec, cluster_volume_spec=cluster)))
 
-    await writes(request).update(update)
+    await writes(request).update_retrying(update)
     return web.Response()
 
 

@@ -16,7 +16,7 @@ from cluster.api.documented import Query, documented
 from cluster.api.filters import Filters
 from cluster.api.request import api_version, body, object_version, parse_filters
 from cluster.engine_json import Json, config_json, secret_json
-from cluster.errors import InvalidArgument, OutOfSequence
+from cluster.errors import InvalidArgument
 from cluster.extensions.http import http_routes
 from cluster.ids import new_id
 from cluster.objects import Config, Secret, Service
@@ -77,10 +77,8 @@ def _by_route(view: View, payload: Secret | Config) -> list[Service]:
     ]
 
 
-def _relabelled(old: _Payload, spec: SecretSpec | ConfigSpec, index: int) -> _Payload:
+def _relabelled(old: _Payload, spec: SecretSpec | ConfigSpec) -> _Payload:
     """The object with new labels. Data may be given again unchanged (as `stack deploy` does)."""
-    if old.version != index:
-        raise OutOfSequence()
     check_values(spec)
     check_labels(spec.labels)
     same_name = not spec.name or spec.name == old.spec.name
@@ -133,7 +131,12 @@ class Payloads(Generic[_Payload, _Spec]):
         """POST /secrets/{id}/update."""
         index = object_version(request, self.kind.kind)
         spec = await body(request, self.spec)
-        await writes(request).update(lambda tx: tx.update(_relabelled(self._named(tx, request), spec, index)))
+
+        def relabel(tx: Transaction) -> None:
+            request.app[ACCESS].store.check_version(old := self._named(tx, request), index)
+            tx.update(_relabelled(old, spec))
+
+        await writes(request).update_retrying(relabel)
         return web.Response()
 
     async def delete(self, request: web.Request) -> web.Response:

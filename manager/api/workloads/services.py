@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from cluster.api.filters import Filters
 from cluster.api.request import api_version, body, object_version, parse_filters, strict_flag
 from cluster.engine_json import service_json
-from cluster.errors import Conflict, InvalidArgument, OutOfSequence
+from cluster.errors import Conflict, InvalidArgument
 from cluster.ids import new_id
 from cluster.objects import Network, Node, Service, Task
 from cluster.spec import ServiceSpec
@@ -151,7 +151,7 @@ async def update_service(request: web.Request) -> web.Response:
         old = find_service(tx, request.match_info["id"])
         return updated(request, tx, spec, old, index, auth, origin)
 
-    return answer({"Warnings": await writes(request).update(update) or None})
+    return answer({"Warnings": await writes(request).update_retrying(update) or None})
 
 
 def updated(
@@ -164,8 +164,7 @@ def updated(
     origin: Origin = Origin.USER,
 ) -> list[str]:
     """Write a service that was read at `version`, and return the warnings. Raises ShoalError."""
-    if old.version != version:
-        raise OutOfSequence()
+    request.app[ACCESS].store.check_version(old, version)
     now, allow_empty = request.app[ACCESS].clock.now(), request.headers.get(HEADER) == ALLOW
     service, warnings, changed = admit(tx, spec, old, now, origin=origin, allow_empty_volumes=allow_empty)
     if origin is Origin.USER:

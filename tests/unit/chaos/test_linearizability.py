@@ -177,6 +177,16 @@ def test_rejected(operations: list[Operation]) -> None:
     assert not check(operations).fine
 
 
+def test_an_update_may_pass_over_the_controllers_writes_but_over_no_clients() -> None:
+    before = [create(0, 1, "a"), read(2, 3, 7, "a"), read(4, 5, 9, "a")]
+    first, second = (replace(each, base_token="a") for each in (update(6, 7, 7, "b"), update(8, 9, 9, "c")))
+    assert check(of_kind("service", *before, first)).fine
+    assert check(of_kind("service", *before, replace(first, returned=None), read(8, 9, 12, "b"))).fine
+    assert not check(of_kind("config", *before, first)).fine
+    assert not check(of_kind("service", *before, first, second)).fine
+    assert not check(of_kind("service", *before, first, read(8, 9, 9, "b"))).fine
+
+
 def test_controllers_may_raise_a_service_s_version_but_not_change_its_token() -> None:
     bumped = [create(0, 1, "a"), read(2, 3, 5, "a"), read(4, 5, 6, "a"), update(6, 7, 8, "b")]
     assert check(of_kind("service", *bumped)).fine
