@@ -1,6 +1,7 @@
 """A machine's replicated volumes. A content is the numbers of all writes to it, in order."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
@@ -80,6 +81,7 @@ class Folder:
         self.taken: dict[str, Content] = {}
         """The snapshots, by name."""
         self._whole: set[str] = set()
+        self.readers: Counter[str] = Counter()
         self._incoming = Tree(self, "incoming")
         self._files: dict[str, bytes] = {}
 
@@ -177,7 +179,8 @@ class Folder:
             self.drop_snapshot(name)
 
     def drop_snapshot(self, name: str) -> None:
-        self.taken.pop(name, None)
+        if not self.readers[name]:
+            self.taken.pop(name, None)
         self._whole.discard(name)
 
     # --- what is set aside --------------------------------------------------------------------------------

@@ -7,6 +7,7 @@ one to begin with; nobody else reads it.
 
 import os
 import re
+from collections import Counter
 from collections.abc import Collection
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -43,6 +44,11 @@ _ID = re.compile(r"[0-9A-Za-z][0-9A-Za-z-]{0,99}")
 
 class Contents(Storage):
     """Contents replaces the files of one volume."""
+
+    def __init__(self, data: Path) -> None:
+        super().__init__(data)
+        self.readers: Counter[str] = Counter()
+        """The copies and exports that use each snapshot now, without the volume's lock."""
 
     # --- copies by rsync ----------------------------------------------------------------------------------
 
@@ -132,9 +138,12 @@ class Contents(Storage):
                 self.drop_snapshot(name)
 
     def drop_snapshot(self, name: str) -> None:
-        """Remove a snapshot."""
-        (self.snapshot_folder / f"{name}{_WHOLE}").unlink(missing_ok=True)
-        self._remove(self.snapshot_folder / name)
+        """Remove a snapshot, or leave that to its last reader: Btrfs refuses it during a send, and would
+        take the files from under an export."""
+        with self._lock:
+            (self.snapshot_folder / f"{name}{_WHOLE}").unlink(missing_ok=True)
+            if not self.readers[name]:
+                self._remove(self.snapshot_folder / name)
 
     # --- what is set aside --------------------------------------------------------------------------------
 

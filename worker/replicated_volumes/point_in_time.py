@@ -2,8 +2,9 @@
 
 import asyncio
 import math
+from collections import Counter
 from collections.abc import AsyncIterator, Collection
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
@@ -40,7 +41,6 @@ class PointInTimeViews:
     def __init__(self, local: LocalVolumes, stillness: Freezer, clock: Clock) -> None:
         self._local, self._freezer, self._clock = local, stillness, clock
         self._turns: dict[str, asyncio.Lock] = {}
-        self._busy: set[str] = set()
         self._used: dict[str, int] = {}
 
     async def cheap(self, name: str, contents: Contents) -> bool:
@@ -61,10 +61,7 @@ class PointInTimeViews:
         since = await self._synced(contents) if contents.storage != IMAGE else self._clock.now()
         if contents.storage == IMAGE:
             async with self.snapshot(name, contents, "once") as path:
-                try:
-                    yield PointInTime(path, await self._stamps(contents, path, since) if stamped else {})
-                finally:
-                    await blocking(contents.drop_snapshot, path.name)
+                yield PointInTime(path, await self._stamps(contents, path, since) if stamped else {})
         elif self._local.running(name) and await self.cheap(name, contents):
             async with self._turn(name), snapshot.place_for(contents.data) as place:
                 async with self._frozen(name):
@@ -139,31 +136,23 @@ class PointInTimeViews:
 
     @asynccontextmanager
     async def snapshot(self, name: str, contents: Contents, peer: str) -> AsyncIterator[Path]:
-        """Make a snapshot in an image, for a node; it stays after the block, unless that fails.
+        """Make a snapshot in an image, for a node; it stays after the block if that marks it whole.
 
         A snapshot is what a power loss would leave. The freeze puts writes that were not synced in order,
         too.
         """
-        async with self._turn(name):
-            await blocking(contents.check_subvolumes)
-            await self._synced(contents)
-            self._busy.add(label := f"{self._clock.now()}-{peer}")
-            try:
+        async with AsyncExitStack() as stack:
+            async with self._turn(name):
+                await blocking(contents.check_subvolumes)
+                await self._synced(contents)
+                label = f"{self._clock.now()}-{peer}"
+                await stack.enter_async_context(reading_snapshots(contents, (label,)))
                 async with (
                     self._quiet(name) as writers,
                     self._freezer.briefly(self._local.groups(writers.running)),
                 ):
                     path = await blocking(contents.snapshot, label)
-            except BaseException:
-                self._busy.discard(label)
-                raise
-        try:
             yield path
-        except BaseException:
-            await blocking(contents.drop_snapshot, label)
-            raise
-        finally:
-            self._busy.discard(label)
 
     async def prune(self, name: str, contents: Contents, holders: Collection[str]) -> None:
         """Remove the snapshots that no node with a copy needs as a base."""
@@ -172,9 +161,8 @@ class PointInTimeViews:
         async with self._local.lock(name):  # nothing is being received
             if contents.state.role != "present":
                 return
-            now, busy = self._clock.monotonic(), set(self._busy)
             labels = await blocking(contents.snapshot_names)
-            busy |= self._busy
+            now, busy = self._clock.monotonic(), set(contents.readers)
             whole = await blocking(contents.snapshots)
             for label in labels:
                 if label in busy or (label in whole and label.partition("-")[2] in holders):
@@ -218,6 +206,22 @@ class PointInTimeViews:
 
     async def _stamps(self, contents: Contents, folder: Path, since: int) -> Stamps:
         return await asyncio.to_thread(stamps.of, folder, since, contents.state.generation)
+
+
+@asynccontextmanager
+async def reading_snapshots(contents: Contents, labels: Collection[str]) -> AsyncIterator[None]:
+    """Keep these snapshots for the block. Afterwards those go that are not whole, or were dropped."""
+    contents.readers.update(labels)
+    try:
+        yield
+    finally:
+        contents.readers -= Counter(labels)
+        await blocking(_drop_unless_whole, contents, labels)
+
+
+def _drop_unless_whole(contents: Contents, labels: Collection[str]) -> None:
+    for label in sorted(set(contents.snapshot_names()).intersection(labels) - set(contents.snapshots())):
+        contents.drop_snapshot(label)
 
 
 def _too_long(seconds: float, advice: str) -> str:

@@ -12,7 +12,7 @@ from worker.replicated_volumes.copying.pipes import PIECE, Stream, pipe
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.ownership import Ownership
-from worker.replicated_volumes.point_in_time import PointInTime, PointInTimeViews
+from worker.replicated_volumes.point_in_time import PointInTime, PointInTimeViews, reading_snapshots
 from worker.replicated_volumes.writers import CheckedStream
 from worker.runtime.spawn import find_program
 
@@ -42,7 +42,8 @@ class CopySender:
         else:
             await self._check_writers(name, last=order.purpose == "last")
         if contents.storage == IMAGE and order.bases is not None:
-            await self._send_snapshot(link, name, contents, peer, order.bases)
+            async with reading_snapshots(contents, order.bases):
+                await self._send_snapshot(link, name, contents, peer, order.bases)
         elif order.still or (order.purpose != "prepare" and await self._moments.cheap(name, contents)):
             async with self._moments.of(name, contents, stamped=True) as moment:
                 await _rsync(link, moment, whole=True)

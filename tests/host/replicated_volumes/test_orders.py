@@ -1,5 +1,6 @@
 """Export, import and convert keep every file, and nothing that interrupts them loses one."""
 
+import asyncio
 import gzip
 import io
 import json
@@ -10,7 +11,7 @@ import pytest
 from cluster.errors import ShoalError
 from cluster.objects import SetAside
 from cluster.volumes.replicated import Verdict
-from tests.host.replicated_volumes.nodes import NAME, fill, tree
+from tests.host.replicated_volumes.nodes import NAME, End, fill, tree
 from worker.replicated_volumes import contents, disk, storage
 from worker.replicated_volumes.state import State
 
@@ -29,6 +30,44 @@ async def test_an_import_of_an_export_has_every_file_and_sets_the_data_before_as
     assert tree(b.data) == tree(a.data)
     with tarfile.open(fileobj=io.BytesIO(await b.export(kept))) as archive:
         assert archive.getnames() == [".", "./before"]
+
+
+@pytest.mark.parametrize("reader", ["first copy", "later copy", "export"])
+async def test_an_import_leaves_a_snapshot_to_who_reads_it(node, monkeypatch, reader):
+    a, b, c = node("a"), node("b"), node("c")
+    (await c.own(image=False) / "new").write_text("new")
+    archive = await c.export()
+    data = await a.own(image=True)
+    if reader == "later copy":
+        await b.take(a, image=True)
+    fill(data)
+    for number in range(50):
+        (data / f"folder{number}").mkdir()
+        (data / f"folder{number}" / "file").write_bytes(b"x" * 100_000)
+    before = tree(data)
+    stalled, imported, send = asyncio.Event(), asyncio.Event(), End.send
+
+    async def stalling(end, piece):
+        if end.sent > 100_000 and not stalled.is_set():
+            stalled.set()
+            await imported.wait()
+        await send(end, piece)
+
+    monkeypatch.setattr(End, "send", stalling)
+    reading = asyncio.create_task(a.export() if reader == "export" else b.take(a, image=True))
+    await stalled.wait()
+    try:
+        await a.order("import", archive)
+    finally:
+        imported.set()
+        exported = await reading
+    if exported:
+        await b.order("import", exported)
+    assert tree(b.data) == before
+    assert a.contents.snapshot_names() == a.contents.snapshots()
+    assert len(a.contents.snapshots()) == (reader != "export")
+    await b.take(a, image=True)
+    assert tree(b.data) == tree(a.data) == tree(c.data)
 
 
 @BOTH
