@@ -14,6 +14,7 @@ from cluster.defaults import CLUSTER_PORT
 from cluster.objects import NodeEncryption, NodeSubnet, TakenPort
 from cluster.objects.ingress import NodeIngress
 from cluster.protocol.dataplane import DataplaneChanges, NetworkRecord
+from cluster.protocol.diagnosis import Meet
 from cluster.protocol.usage import Trial, TrialUsage
 from cluster.seams import Clock, Random, system_random
 from cluster.spec import NetworkSpec
@@ -491,13 +492,13 @@ class NetPlane:
         return self._overlays.segment(network_id)
 
     async def probe(
-        self, nodes: Mapping[str, str], token: bytes, *, brief: bool = False
+        self, nodes: Mapping[str, str], token: bytes, *, brief: bool = False, meet: Meet | None = None
     ) -> tuple[Exchange, Exchange]:
         """Probe which nodes (id → address) reach this one, in plain VXLAN and through WireGuard.
 
         All of them must probe with the same 16-byte token. Raises NetworkNotReady outside a cluster.
         """
-        return await self._cluster.probe(nodes, token, brief=brief)
+        return await self._cluster.probe(nodes, token, brief=brief, meet=meet)
 
     def set_passwords(self, passwords: Mapping[str, Mapping[str, str]]) -> None:
         """Replace the users of HTTP routes, each with its password's hash, by the names of their secrets."""

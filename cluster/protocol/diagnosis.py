@@ -1,5 +1,6 @@
 """Nodes report on themselves and their connectivity with these structs (`shoal doctor --cluster`)."""
 
+from collections.abc import Awaitable, Callable
 from typing import Any, Literal
 
 import msgspec
@@ -9,6 +10,10 @@ from cluster.released.structs import Adaptable
 Answer = Literal["full", "part", "silent", "away", "old"]
 """A node sent its report (full), only its clock (part), or nothing in an open session (silent); or it has no
 session (away), or a version without diagnosis (old)."""
+Meet = Callable[[], Awaitable[None]]
+"""A node calls this after a step of a diagnosis. It returns when the other nodes have taken that step."""
+HUNG_SECONDS = 100
+"""A whole diagnosis waits for events, however busy the nodes are. It gives up what hangs after this time."""
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="pascal"):

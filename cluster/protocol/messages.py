@@ -112,6 +112,7 @@ class Diagnosis(Message, frozen=True, tag="diagnosis"):
     request: int
     clock: int = 0
     report: NodeReport | None = None
+    step: int | None = None  # it has taken so many steps, and awaits DiagnosisStep; None: it waits for nobody
 
 
 class Usage(Message, frozen=True, tag="usage"):
@@ -259,6 +260,13 @@ class DiagnosisRequest(Message, frozen=True, tag="diagnosis_request"):
     trace: TraceQuery | None = None  # follow this packet, and do nothing else
     access_log: int = 0  # send so many last lines of the access log, and do nothing else
     brief: bool = False  # send small probes only
+    in_steps: bool = False  # send probes once all nodes listen, and listen until all have sent
+
+
+class DiagnosisStep(Message, frozen=True, tag="diagnosis_step"):
+    """All nodes have taken the step after which this one waits."""
+
+    request: int
 
 
 class UsageRequest(Message, frozen=True, tag="usage_request"):
@@ -362,6 +370,7 @@ ManagerMessage = (
     | LogRead
     | LogCancel
     | DiagnosisRequest
+    | DiagnosisStep
     | UsageRequest
     | VolumeOrder
     | VolumesChanged

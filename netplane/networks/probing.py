@@ -12,11 +12,11 @@ import os
 import socket
 import struct
 import time
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import ExitStack, closing
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, field
 
-from cluster.protocol.diagnosis import ProbeTimes
+from cluster.protocol.diagnosis import Meet, ProbeTimes
 from netplane.errors import NetworkError
 from netplane.kernel import links, netns
 from netplane.kernel.netlink import route
@@ -44,7 +44,7 @@ _BUFFER = 16 << 20
 """Bytes: a hundred nodes may send at once, and what is lost here would count as lost on the way."""
 
 _ROUNDS = ((0.5, False), (1.0, True), (1.0, False), (1.0, False))
-"""Seconds before each sending, and whether packets of all sizes are sent. Busy nodes begin seconds late."""
+"""Seconds before each sending, and whether packets of all sizes are sent."""
 _LAST_PAUSE = 1.5
 _LISTEN_AGAIN = 0.2
 HANDSHAKE_ROUNDS = 4
@@ -94,10 +94,10 @@ class Listener:
                 frame = self._socket.recv(1 << 16)
             except BlockingIOError:
                 return
-            said = frame[len(_ETHERNET) :]
-            if said[:_TOKEN] == token:
-                sender = said[_TOKEN + 1 :][: said[_TOKEN]].decode(errors="replace")
-                yield sender, len(said) + self._headers
+            probe = frame[len(_ETHERNET) :]
+            if probe[:_TOKEN] == token:
+                sender = probe[_TOKEN + 1 :][: probe[_TOKEN]].decode(errors="replace")
+                yield sender, len(probe) + self._headers
 
 
 def sizes(mtu: int) -> tuple[int, ...]:
@@ -123,9 +123,16 @@ class Exchange:
 
 
 async def exchange(
-    tunnel: Tunnel, nodes: Mapping[str, str], token: bytes, more_rounds: int = 0, *, brief: bool = False
+    tunnel: Tunnel,
+    nodes: Mapping[str, str],
+    token: bytes,
+    more_rounds: int = 0,
+    *,
+    brief: bool = False,
+    meet: Meet | None = None,
 ) -> Exchange:
-    """Send probes to these nodes (id → address) and listen for theirs; all do so at about the same time.
+    """Send probes to these nodes (id → address) and listen for theirs. With `meet`, it sends once all listen
+    and listens until all have sent; without, all must begin at about the same time.
 
     While some are silent, up to `more_rounds` follow the usual ones. `brief`: send small probes only.
     """
@@ -136,27 +143,41 @@ async def exchange(
     opened, sent = time.monotonic_ns() - begun, []
     usual = (_SMALL,) if brief else (_SMALL, tunnel.mtu)
     try:
-        for pause, every in _ROUNDS:
+        if meet is not None:
+            await meet()
+        for number, (pause, every) in enumerate((*_ROUNDS, *[(1.0, False)] * more_rounds)):
+            if number >= len(_ROUNDS) and (listener is None or nodes.keys() <= unsent.keys() | heard.keys()):
+                break
             await asyncio.sleep(pause)
+            _collect(listener, token, heard)  # first: who is heard at last gets another probe
             chosen = sizes(tunnel.mtu) if every and not brief else usual
             unsent = await asyncio.to_thread(send, tunnel, nodes, chosen, token)
             sent.append(time.monotonic_ns() - begun)
-            _collect(listener, token, heard)
+        if meet is not None:
+            await meet()
         await asyncio.sleep(_LAST_PAUSE)
-        _collect(listener, token, heard)
-        for _ in range(more_rounds):
-            if listener is None or not nodes.keys() - unsent.keys() - heard.keys():
-                break
-            await asyncio.to_thread(send, tunnel, nodes, usual, token)
-            sent.append(time.monotonic_ns() - begun)
-            await asyncio.sleep(1.0)
-            _collect(listener, token, heard)
         times = ProbeTimes(opened=opened, closed=time.monotonic_ns() - begun, sent=tuple(sent))
         _collect(listener, token, heard)
     finally:
         if listener is not None:
             await asyncio.to_thread(listener.close)
     return Exchange(tunnel.mtu, frozenset(nodes.keys() - unsent.keys()), heard, unsent, deaf, times)
+
+
+@asynccontextmanager
+async def meeting_as_one(meet: Meet | None, exchanges: int) -> AsyncIterator[Meet | None]:
+    """Yield a `meet` for exchanges that run side by side: the node has taken a step when they all have."""
+    barrier = asyncio.Barrier(exchanges)
+
+    async def together() -> None:
+        if await barrier.wait() == 0 and meet is not None:
+            await meet()
+        await barrier.wait()
+
+    try:
+        yield together if meet is not None else None
+    finally:
+        await barrier.abort()  # one has failed
 
 
 async def _listen(tunnel: Tunnel) -> tuple[Listener | None, str]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from cluster.networks.encryption import tunnel_address
 from cluster.protocol.dataplane import DataplaneChanges, EndpointRecord, ServiceRecord
+from cluster.protocol.diagnosis import Meet
 from cluster.protocol.usage import Trial
 from cluster.seams import Clock
 from netplane.balancing.balanced import LostBackends
@@ -16,7 +17,7 @@ from netplane.kernel import links
 from netplane.kernel.netlink.wire import NetlinkError
 from netplane.model import SandboxRecord, Segment
 from netplane.networks.overlay import Tunnel
-from netplane.networks.probing import HANDSHAKE_ROUNDS, Exchange, exchange
+from netplane.networks.probing import HANDSHAKE_ROUNDS, Exchange, exchange, meeting_as_one
 from netplane.networks.records import Touched
 from netplane.node.encrypted_networks import EncryptedNetworks
 from netplane.node.host_subnets import HostSubnets
@@ -139,7 +140,7 @@ class ClusterNetworks:
             self._fresh.clear()
 
     async def probe(
-        self, nodes: Mapping[str, str], token: bytes, *, brief: bool = False
+        self, nodes: Mapping[str, str], token: bytes, *, brief: bool = False, meet: Meet | None = None
     ) -> tuple[Exchange, Exchange]:
         """Probe which nodes (id → address) reach this one, in plain VXLAN and through WireGuard.
 
@@ -152,11 +153,14 @@ class ClusterNetworks:
             return Exchange(), Exchange()
         inside = tunnel.within_wireguard()
         ends = {node_id: tunnel_address(node_id) for node_id in nodes} if self._overlays.encrypted() else {}
-        plain, encrypted = await asyncio.gather(
-            exchange(tunnel, nodes, token, brief=brief),
-            exchange(inside, ends, token, HANDSHAKE_ROUNDS, brief=brief) if ends else _nothing(),
-        )
-        return plain, encrypted
+        if not ends:
+            return await exchange(tunnel, nodes, token, brief=brief, meet=meet), Exchange()
+        rounds = HANDSHAKE_ROUNDS if brief else 2 * HANDSHAKE_ROUNDS  # a brief loss counts only if it recurs
+        async with meeting_as_one(meet, 2) as both:
+            return await asyncio.gather(
+                exchange(tunnel, nodes, token, brief=brief, meet=both),
+                exchange(inside, ends, token, rounds, brief=brief, meet=both),
+            )
 
     # --- networks -----------------------------------------------------------------------------------------
 
@@ -400,7 +404,3 @@ class ClusterNetworks:
             await self._work.run(self._balancers.forget_unanswered, stale)
         except NetlinkError as error:
             log.warning("connections that were never answered stay where they are: %s", error)
-
-
-async def _nothing() -> Exchange:
-    return Exchange()

@@ -19,6 +19,7 @@ from cluster.protocol.messages import (
     Assignments,
     DescriptionChanged,
     DiagnosisRequest,
+    DiagnosisStep,
     FloatingWanted,
     Hello,
     ImagesChanged,
@@ -322,6 +323,8 @@ class Agent:
                 self._logs.cancel(request)
             case DiagnosisRequest():
                 self._diagnosing.begin(message, self._channel)
+            case DiagnosisStep():
+                self._diagnosing.proceed(message)
             case UsageRequest():
                 self._metering.begin(self._channel, message)
             case FloatingWanted():

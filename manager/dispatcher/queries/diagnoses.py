@@ -9,8 +9,15 @@ from msgspec.structs import replace
 
 from cluster.errors import Unavailable
 from cluster.objects import Network, Node, Task
-from cluster.protocol.diagnosis import Answer, ClusterDiagnosis, NodeDiagnosis, NodeReport, TraceQuery
-from cluster.protocol.messages import Diagnosis, DiagnosisRequest, ManagerAddress
+from cluster.protocol.diagnosis import (
+    HUNG_SECONDS,
+    Answer,
+    ClusterDiagnosis,
+    NodeDiagnosis,
+    NodeReport,
+    TraceQuery,
+)
+from cluster.protocol.messages import Diagnosis, DiagnosisRequest, DiagnosisStep, ManagerAddress
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import NodeState
 from manager.addresses import manager_addresses
@@ -20,7 +27,8 @@ from manager.store import Store, View
 ACK_TIMEOUT = 3 * SECOND
 """A node that has not begun to answer within this time counts as silent."""
 TIMEOUT = 25 * SECOND
-"""This bounds the whole answer: a busy node takes its time to test what containers need."""
+"""This bounds an answer. A whole diagnosis waits so long for a node with a session to begin, or to take a
+step."""
 _LOOK_AGAIN = SECOND // 10
 MAX_TARGETS = 100
 """A node probes at most this many others: in larger clusters not every pair is tried."""
@@ -38,6 +46,10 @@ class _Asked:
     report: NodeReport | None = None
     gone: bool = False
     """Its session ended meanwhile."""
+    step: int | None = 0
+    """It has taken so many steps; None: it waits for nobody."""
+    waits: Session | None = None
+    """This is its session, while it waits for the others."""
 
 
 @dataclass
@@ -46,6 +58,7 @@ class _Question:
 
     asked: dict[str, _Asked] = field(default_factory=dict)
     news: asyncio.Event = field(default_factory=asyncio.Event)
+    in_steps: bool = False
 
 
 class Diagnoses:
@@ -118,7 +131,8 @@ class Diagnoses:
         if asked.clock is None:
             asked.clock = message.clock - (asked.sent + self._clock.now()) // 2
             asked.delay = max(0, self._clock.now() - asked.sent)
-        asked.report = message.report or asked.report
+        asked.report, asked.step = message.report or asked.report, message.step
+        asked.waits = session if message.step and message.report is None else None
         question.news.set()
 
     def closed(self, session: Session) -> None:
@@ -174,6 +188,7 @@ class Diagnoses:
                         managers=tuple(each for each in managers if each.node_id != node.id),
                         examine=not brief and asker in ("", node.id),
                         brief=brief,
+                        in_steps=not brief,
                     ),
                 )
                 for node in able
@@ -201,24 +216,30 @@ class Diagnoses:
         self._questions[number] = question
         for session, request in requests:
             question.asked[session.id] = _Asked(self._clock.now())
+            question.in_steps = request.in_steps
             session.send(replace(request, request=number))
         try:
-            await self._await_answers(question)
+            await self._await_answers(number, question)
         finally:
             del self._questions[number]
         return question
 
-    async def _await_answers(self, question: _Question) -> None:
+    async def _await_answers(self, number: int, question: _Question) -> None:
         begun = self._clock.monotonic()
+        silent, limit = (TIMEOUT, HUNG_SECONDS * SECOND) if question.in_steps else (ACK_TIMEOUT, TIMEOUT)
         while True:
             question.news.clear()
             waited = self._clock.monotonic() - begun
             open_ = [each for each in question.asked.values() if each.report is None and not each.gone]
-            if waited >= ACK_TIMEOUT:
+            for each in _may_proceed(open_, waited):
+                if each.waits is not None:
+                    each.waits.send(DiagnosisStep(request=number))
+                    each.waits = None
+            if waited >= silent:
                 open_ = [each for each in open_ if each.clock is not None]
-            if not open_ or waited >= TIMEOUT:
+            if not open_ or waited >= limit:
                 return
-            left = (ACK_TIMEOUT if waited < ACK_TIMEOUT else TIMEOUT) - waited
+            left = silent - waited if waited < silent else TIMEOUT - waited % TIMEOUT
             waiting = (
                 asyncio.ensure_future(question.news.wait()),
                 asyncio.ensure_future(self._clock.sleep(left)),
@@ -226,8 +247,17 @@ class Diagnoses:
             try:
                 await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             finally:
-                for each in waiting:
-                    each.cancel()
+                for wait in waiting:
+                    wait.cancel()
+
+
+def _may_proceed(nodes: Sequence[_Asked], waited: int) -> list[_Asked]:
+    """Return the nodes that are ahead of none. Beside an earlier release, which can't wait, all go."""
+    steps = [each.step for each in nodes if each.step is not None]
+    if len(steps) < len(nodes):
+        return list(nodes)
+    reached = max(min(steps, default=0), waited // TIMEOUT)
+    return [each for each, step in zip(nodes, steps, strict=True) if step <= reached]
 
 
 def _targets(nodes: Sequence[str], asker: str) -> dict[str, tuple[str, ...]]:

@@ -15,7 +15,14 @@ from cluster.api.request import flag
 from cluster.api.rules import NODE_VIEWER
 from cluster.children import python
 from cluster.errors import ShoalError, Unavailable
-from cluster.protocol.diagnosis import ClusterDiagnosis, NodeFinding, NodeReport, TraceQuery
+from cluster.protocol.diagnosis import (
+    HUNG_SECONDS,
+    ClusterDiagnosis,
+    Meet,
+    NodeFinding,
+    NodeReport,
+    TraceQuery,
+)
 from cluster.protocol.messages import DiagnosisRequest, ManagerAddress
 from manager.rpc.join import posting
 from netplane.errors import NetworkError
@@ -27,9 +34,9 @@ from worker.api.http import add_route, answer
 log = logging.getLogger("shoal.daemon.agent.diagnosis")
 
 CONNECT_SECONDS = 3.0
-_ASKING = aiohttp.ClientTimeout(total=40, sock_connect=CONNECT_SECONDS)
+_ASKING = aiohttp.ClientTimeout(total=2 * HUNG_SECONDS, sock_connect=CONNECT_SECONDS)
 LOOK_SECONDS = 18.0
-"""The checks of this machine time out before the managers' wait for all nodes does."""
+"""Earlier releases' managers wait a fixed time, before which the checks of this machine must end."""
 
 
 class NodeExaminer:
@@ -47,16 +54,17 @@ class NodeExaminer:
             *([str(run_dir)] if run_dir else []),
         )
 
-    async def __call__(self, request: DiagnosisRequest) -> NodeReport:
+    async def __call__(self, request: DiagnosisRequest, meet: Meet | None = None) -> NodeReport:
         """Exchange packets with the other nodes, and meanwhile look at this one; or follow a packet."""
         if request.trace is not None:
             return await self._trace(request.trace)
         if request.access_log:
             return await self._access_log(request.access_log)
-        looking = asyncio.create_task(self._findings()) if request.examine else None
+        seconds = 0.9 * HUNG_SECONDS if request.in_steps else LOOK_SECONDS
+        looking = asyncio.create_task(self._findings(seconds)) if request.examine else None
         try:
             (plain, encrypted), managers = await asyncio.gather(
-                self._network.probe(request.nodes, request.token, brief=request.brief),
+                self._network.probe(request.nodes, request.token, brief=request.brief, meet=meet),
                 _connect_all(request.managers),
             )
             return NodeReport(
@@ -90,19 +98,19 @@ class NodeExaminer:
         except NetworkError as error:
             return NodeReport(refused=str(error))
 
-    async def _findings(self) -> tuple[NodeFinding, ...]:
-        """Of a process of its own, so that tasks and the session don't wait for it."""
+    async def _findings(self, seconds: float) -> tuple[NodeFinding, ...]:
+        """Of a process of its own, so that the session does not wait for it. Its trials yield to tasks."""
         looking = await asyncio.create_subprocess_exec(
-            *("nice", "-n", "10", *python("shoal.tools.doctor.report", *self._place)),
+            *python("shoal.tools.doctor.report", *self._place),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
         )
         try:
-            async with asyncio.timeout(LOOK_SECONDS):
+            async with asyncio.timeout(seconds):
                 told, errors = await looking.communicate()
         except TimeoutError:
-            return (_unknown(f"this node was too busy to be looked at within {LOOK_SECONDS:.0f} s"),)
+            return (_unknown(f"this node was too busy to be looked at within {seconds:.0f} s"),)
         finally:
             if looking.returncode is None:
                 looking.kill()

@@ -6,7 +6,7 @@ import click
 import msgspec
 
 from cluster.errors import NotFound, ShoalError, Unavailable
-from cluster.protocol.diagnosis import ClusterDiagnosis, NodeDiagnosis, NodeFinding
+from cluster.protocol.diagnosis import HUNG_SECONDS, ClusterDiagnosis, NodeDiagnosis, NodeFinding
 from cluster.seams import MILLISECOND
 from shoal import needs
 from shoal.cli import systems
@@ -115,7 +115,7 @@ def _ask(session: Session) -> Json:
     again = True
     while True:
         try:
-            answer: Json = session.engine.get("/shoal/cluster/diagnosis")
+            answer: Json = session.engine.request("GET", "/shoal/cluster/diagnosis", timeout=2 * HUNG_SECONDS)
         except EngineError as error:
             if error.status == NotFound.status:
                 raise Unavailable(

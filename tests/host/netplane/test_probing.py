@@ -172,12 +172,12 @@ def test_a_port_that_a_program_has_is_an_error(nodes: tuple[Node, Node]) -> None
     assert "Address already in use" in two.do(attempt)
 
 
-@pytest.mark.parametrize(("late", "expected"), [(0, 0), (2, 2), (9, 3)])
+@pytest.mark.parametrize(("late", "expected"), [(0, 1), (2, 3), (9, 3)])
 def test_more_rounds_follow_only_while_a_node_is_silent(
     nodes: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch, late: int, expected: int
 ) -> None:
     """As behind a WireGuard tunnel whose first handshake has failed: the other is heard so many rounds
-    late."""
+    late, and then gets one more probe."""
     one, two = nodes
     send, rounds = probing.send, []
 
@@ -192,3 +192,44 @@ def test_more_rounds_follow_only_while_a_node_is_silent(
     found = two.do(lambda: asyncio.run(probing.exchange(two.tunnel, {"one": one.tunnel.address}, TOKEN, 3)))
     assert len(rounds) == 1 + expected
     assert ("one" in found.heard) == (late <= 3)
+
+
+def test_nodes_that_meet_hear_each_other_however_late_one_is(
+    nodes: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The second begins only when the first waits for it, and each sends once."""
+    one, two = nodes
+    monkeypatch.setattr(probing, "_ROUNDS", ((0.0, False),))
+    waits, barrier = threading.Event(), threading.Barrier(2, timeout=60)
+
+    async def meet() -> None:
+        waits.set()
+        await asyncio.to_thread(barrier.wait)
+
+    def exchange(node: Node, other: Node) -> probing.Exchange:
+        others = {other.tunnel.node_id: other.tunnel.address}
+        return node.do(lambda: asyncio.run(probing.exchange(node.tunnel, others, TOKEN, meet=meet)))
+
+    with ThreadPoolExecutor(1) as thread:
+        early = thread.submit(exchange, one, two)
+        assert waits.wait(60)
+        assert (exchange(two, one).heard, early.result().heard) == ({"one": 1500}, {"two": 1500})
+
+
+async def test_a_node_has_taken_a_step_when_all_its_exchanges_have() -> None:
+    steps = []
+
+    async def meet() -> None:
+        steps.append(None)
+
+    async with probing.meeting_as_one(meet, 2) as both:
+        assert both is not None
+        first = asyncio.ensure_future(both())
+        await asyncio.sleep(0)
+        assert not steps
+        await asyncio.gather(first, both())
+        assert len(steps) == 1
+        left = asyncio.ensure_future(both())
+        await asyncio.sleep(0)
+    with pytest.raises(asyncio.BrokenBarrierError):
+        await left

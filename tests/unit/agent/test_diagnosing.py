@@ -2,8 +2,8 @@
 
 import asyncio
 
-from cluster.protocol.diagnosis import NodeReport
-from cluster.protocol.messages import AgentMessage, Diagnosis, DiagnosisRequest, ManagerMessage
+from cluster.protocol.diagnosis import Meet, NodeReport
+from cluster.protocol.messages import AgentMessage, Diagnosis, DiagnosisRequest, DiagnosisStep, ManagerMessage
 from tests.fakes.clock import ManualClock, settle
 from worker.agent.diagnosis import DiagnosisResponder
 from worker.agent.find_leader import SessionClosed
@@ -55,6 +55,23 @@ async def test_it_says_at_once_that_it_is_there_and_later_what_it_found() -> Non
     node.done.set()
     await settle()
     assert channel.sent[1:] == [Diagnosis(request=7, clock=clock.now(), report=REPORT)]
+
+
+async def test_it_takes_its_next_step_when_the_manager_says_so() -> None:
+    async def examine(request: DiagnosisRequest, meet: Meet | None = None) -> NodeReport:
+        assert meet is not None
+        await meet()
+        await meet()
+        return REPORT
+
+    channel, diagnosing = Channel(), DiagnosisResponder(examine, ManualClock())
+    diagnosing.begin(DiagnosisRequest(request=7, token=bytes(16), nodes={}, in_steps=True), channel)
+    await settle()
+    for request, steps in ((6, [0, 1]), (7, [0, 1, 2]), (7, [0, 1, 2, 3])):
+        diagnosing.proceed(DiagnosisStep(request=request))
+        await settle()
+        assert [each.step for each in channel.sent] == steps
+    assert [each.report for each in channel.sent] == [None, None, None, REPORT]
 
 
 async def test_a_newer_question_takes_an_older_ones_place() -> None:

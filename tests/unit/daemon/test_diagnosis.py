@@ -60,11 +60,11 @@ async def test_a_nodes_report_has_what_it_heard_and_what_it_found(
 ) -> None:
     found = NodeFinding(area="resources", subject="clock", level="note")
 
-    async def findings(_: diagnosis.NodeExaminer) -> tuple[NodeFinding, ...]:
+    async def findings(_: diagnosis.NodeExaminer, seconds: float) -> tuple[NodeFinding, ...]:
         return (found,)
 
     async def probe(
-        _: Network, nodes: dict[str, str], token: bytes, brief: bool
+        _: Network, nodes: dict[str, str], token: bytes, brief: bool, meet: None
     ) -> tuple[Exchange, Exchange]:
         return Exchange(1500, frozenset(nodes), {"n2": 1500}), Exchange()
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from cluster.errors import Unavailable
-from cluster.protocol.diagnosis import ClusterDiagnosis, NodeReport, TraceQuery
-from cluster.protocol.messages import Diagnosis, DiagnosisRequest, Heartbeat
+from cluster.protocol.diagnosis import HUNG_SECONDS, ClusterDiagnosis, NodeReport, TraceQuery
+from cluster.protocol.messages import Diagnosis, DiagnosisRequest, DiagnosisStep, Heartbeat
 from cluster.seams import SECOND
 from manager.dispatcher.queries.diagnoses import ACK_TIMEOUT, MAX_TARGETS, TIMEOUT, _targets
 from tests.fakes.agent import FakeAgent
@@ -69,7 +69,7 @@ async def test_every_node_is_asked_about_the_others_and_answers_at_its_own_pace(
         assert found.nodes[0].report == NodeReport(heard={"n2": 1500, "n3": 1500})
 
 
-async def test_a_silent_node_an_old_one_and_one_that_is_away_keep_nobody_waiting(cluster: Cluster) -> None:
+async def test_a_silent_node_an_old_one_and_one_that_is_away_are_told_apart(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2", "n3", "n4")
     async with running(cluster):
         well = await cluster.agent("n1", diagnosis=True)
@@ -79,13 +79,75 @@ async def test_a_silent_node_an_old_one_and_one_that_is_away_keep_nobody_waiting
         question = begin(cluster, well)
         assert question.nodes == {"n2": "10.0.0.2"}
         report(well, question)
-        await cluster.clock.advance(ACK_TIMEOUT - 1)
+        await beat(cluster, TIMEOUT - SECOND)
         assert not asking.done()
-        await cluster.clock.advance(1)
+        await beat(cluster, SECOND)
         answers = {node.id: node.answer for node in asking.result().nodes}
         assert answers == {"n1": "full", "n2": "silent", "n3": "old", "n4": "away"}
         old.listen()
         assert not [message for message in old.messages if isinstance(message, DiagnosisRequest)]
+
+
+async def take(agent: FakeAgent, step: int | None) -> None:
+    agent.say(Diagnosis(request=asked(agent).request, step=step))
+    await settle()
+
+
+def allowed(agent: FakeAgent) -> int:
+    """How often it was told to take its next step."""
+    agent.listen()
+    return sum(isinstance(message, DiagnosisStep) for message in agent.messages)
+
+
+async def test_each_step_waits_for_the_slowest_node(cluster: Cluster) -> None:
+    await cluster.nodes("n1", "n2")
+    async with running(cluster):
+        quick, slow = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2")]
+        asking = await ask(cluster)
+        assert asked(quick).in_steps
+        for step in (1, 2):
+            await take(quick, step)
+            await beat(cluster, 20 * SECOND)
+            assert (allowed(quick), allowed(slow)) == (step - 1, step - 1)
+            await take(slow, step)
+            assert (allowed(quick), allowed(slow)) == (step, step)
+        report(quick, asked(quick))
+        await beat(cluster, 20 * SECOND)
+        report(slow, asked(slow))
+        await settle()
+        assert [node.answer for node in asking.result().nodes] == ["full", "full"]
+
+
+@pytest.mark.parametrize("other", ["is lost", "is older", "hangs"])
+async def test_no_step_waits_for_a_node_that_will_not_take_it(cluster: Cluster, other: str) -> None:
+    await cluster.nodes("n1", "n2")
+    async with running(cluster):
+        one, two = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2")]
+        asking = await ask(cluster)
+        await take(one, 1)
+        assert not allowed(one)
+        if other == "is lost":
+            two.drop()
+            await settle()
+        elif other == "is older":
+            await take(two, None)
+        else:
+            await beat(cluster, TIMEOUT)
+        assert allowed(one) == 1
+        asking.cancel()
+
+
+async def test_a_short_question_does_not_wait_for_a_silent_node(cluster: Cluster) -> None:
+    await cluster.nodes("n1")
+    async with running(cluster):
+        agent = await cluster.agent("n1", diagnosis=True)
+        asking = asyncio.create_task(cluster.dispatcher.diagnose(brief=True))
+        await settle()
+        assert not asked(agent).in_steps
+        await cluster.clock.advance(ACK_TIMEOUT - 1)
+        assert not asking.done()
+        await cluster.clock.advance(1)
+        assert [node.answer for node in asking.result().nodes] == ["silent"]
 
 
 async def test_one_node_follows_a_packet(cluster: Cluster) -> None:
@@ -112,7 +174,7 @@ async def test_a_node_that_never_ends_is_given_up(cluster: Cluster) -> None:
         agent = await cluster.agent("n1", diagnosis=True)
         asking = await ask(cluster)
         begin(cluster, agent)
-        await beat(cluster, TIMEOUT - SECOND)
+        await beat(cluster, (HUNG_SECONDS - 1) * SECOND)
         assert not asking.done()
         await beat(cluster, SECOND)
         assert [node.answer for node in asking.result().nodes] == ["part"]
