@@ -193,6 +193,9 @@ class Diagnoses:
                 )
                 for node in able
             )
+            for session in every_session.values():  # a node that has a new session is not away
+                if (first := sessions.get(session.node_id)) is not None and first.id in question.asked:
+                    question.asked[first.id].gone = False
             cluster = view.cluster()
             plain = _plain_networks(view, asker)
             return ClusterDiagnosis(

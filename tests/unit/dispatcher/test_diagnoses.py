@@ -192,6 +192,20 @@ async def test_a_node_that_is_lost_meanwhile_is_not_waited_for(cluster: Cluster)
         assert [node.answer for node in asking.result().nodes] == ["away"]
 
 
+async def test_a_node_that_has_a_new_session_meanwhile_is_not_away(cluster: Cluster) -> None:
+    await cluster.nodes("n1", "n2")
+    async with running(cluster):
+        one, two = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2")]
+        asking = await ask(cluster)
+        begin(cluster, one)
+        await settle()
+        one.drop()
+        await cluster.agent("n1", diagnosis=True)
+        report(two, begin(cluster, two))
+        await settle()
+        assert [node.answer for node in asking.result().nodes] == ["part", "full"]
+
+
 async def test_a_worker_learns_of_its_own_ways_only(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2", "n3")
     async with running(cluster):
