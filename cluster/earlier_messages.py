@@ -13,6 +13,7 @@ from typing import Any
 
 from cluster.errors import ErrorCode
 from cluster.states import TaskReason
+from cluster.values.stack_label import REVISION, SEEN
 
 _RPC_ERROR = re.compile(r"^rpc error: code = \w+ desc = ")
 _ERRORS = {
@@ -46,6 +47,25 @@ def _lookup(table: Mapping[str, str], text: str) -> str:
 def error_code(sent: str | None, message: str) -> str:
     """Return the code that came with an error, or else the one that its message stands for."""
     return sent or _lookup(_ERRORS, message) or ErrorCode.OTHER
+
+
+def cause(sent: str | None, message: str) -> str:
+    """Return the refusal of a start-first update without its advice."""
+    return sent or message.partition(". Update with stop-first")[0]
+
+
+def topic(sentence: str) -> tuple[str, str]:
+    """Return the topic of a plan's sentence, and the service that it is about."""
+    if not sentence.startswith("Service "):
+        return "nothing" if sentence == "Nothing would change." else "other", ""
+    return "stays" if " would stay as it is: " in sentence else "service", sentence.split()[1].removesuffix(
+        ":"
+    )
+
+
+def notable(differences: list[str]) -> list[str]:
+    """Return a revision's differences without those in the records of restarts."""
+    return [line for line in differences if REVISION not in line and SEEN not in line]
 
 
 def without_rpc_prefix(message: str) -> str:

@@ -31,7 +31,7 @@ def check_room(view: View, old: Service, new: Service) -> None:
             running.setdefault(task.node_id, []).append(task)
     nodes = [node for node in view.all(Node) if _takes_tasks(new, node)]
     if running and (volume := _exclusive(view, new.spec)):
-        raise _refusal(f"volume {volume} is for one task at a time")
+        raise NoRoom(f"volume {volume} is for one task at a time")
     full = {node.id: why for node in nodes if (why := _full(new.spec, running.get(node.id, [])))}
     stuck = [
         node for node in nodes if node.id in full and any(dirty(wanted, t, node) for t in running[node.id])
@@ -39,14 +39,19 @@ def check_room(view: View, old: Service, new: Service) -> None:
     scaled_down = not is_global(new) and sum(map(len, running.values())) > replicas(new)
     if not stuck or scaled_down or (len(full) < len(nodes) and not is_global(new)):
         return
-    raise _refusal(full[stuck[0].id])
+    raise NoRoom(full[stuck[0].id])
 
 
-def _refusal(why: str) -> InvalidArgument:
-    return InvalidArgument(
-        f"this update can't start new tasks first: {why}, so none fits beside the old ones. "
-        "Update with stop-first (docker service update --update-order stop-first)"
-    ).coded(ErrorCode.NO_ROOM_TO_START_FIRST)
+class NoRoom(InvalidArgument):
+    """No new task fits beside the old ones. `cause` says so without the advice, which is for a command."""
+
+    error_code = ErrorCode.NO_ROOM_TO_START_FIRST
+
+    def __init__(self, why: str) -> None:
+        self.cause = f"this update can't start new tasks first: {why}, so none fits beside the old ones"
+        super().__init__(
+            f"{self.cause}. Update with stop-first (docker service update --update-order stop-first)"
+        )
 
 
 def _exclusive(view: View, spec: ServiceSpec) -> str:

@@ -94,6 +94,15 @@ class ObjectOutcome(_Answer):
     action: str
 
 
+class Line(_Answer):
+    """A line is a sentence of a plan with its topic: what happens to the `service`, that it `stays` as it
+    is, that `nothing` would change, or `other`."""
+
+    text: str
+    topic: str = "other"
+    service: str = ""
+
+
 class Outcome(_Answer, metaclass=Adaptable):
     """An outcome says what a change would do. `complete` is False if the simulation ran out of time."""
 
@@ -113,6 +122,8 @@ class Outcome(_Answer, metaclass=Adaptable):
     """The list of the stack's addresses would have these warnings afterwards."""
     quotas: list[QuotaOutcome] = []
     sentences: list[str] = []
+    lines: list[Line] = []
+    """These are the sentences again, for programs that pick some."""
 
 
 def outcome(before: View, simulation: Simulation, applied: Applied) -> Outcome:

@@ -6,7 +6,7 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
-from cluster.errors import ShoalError
+from cluster.errors import ErrorCode, ShoalError
 from cluster.ids import new_id
 from cluster.objects import Config, Network, Secret, Service
 from cluster.rbac import SHOAL, Caller
@@ -18,6 +18,7 @@ from manager.admission.networks import add_network
 from manager.admission.payloads import add_payload, check_payload
 from manager.admission.references import named
 from manager.admission.services import admit
+from manager.orchestrator.start_first import NoRoom
 from manager.rbac import check_changes
 from manager.rbac.scoped import scoped
 from manager.store import Transaction
@@ -51,6 +52,9 @@ class Refused(msgspec.Struct, frozen=True, rename="pascal"):
     kind: str
     name: str
     message: str
+    code: str = ErrorCode.OTHER
+    cause: str = ""
+    """This is the message without its advice, where a Compose file needs other advice."""
 
 
 def propose(tx: Transaction, proposal: Proposal, now: int, rng: Random) -> Applied:
@@ -83,7 +87,9 @@ def verdicts(
             check_changes(tx, caller, before)
         except ShoalError as error:
             others_pass &= kind == "service"
-            yield Refused(kind, name, str(error))
+            yield Refused(
+                kind, name, str(error), error.error_code, error.cause if isinstance(error, NoRoom) else ""
+            )
         else:
             yield None
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from cluster.quotas.measures import MEASURES
-from manager.planning.outcome import Misfit, Outcome, Place, ServiceOutcome
+from manager.planning.outcome import Line, Misfit, Outcome, Place, ServiceOutcome
 from manager.planning.quotas import QuotaOutcome
 
 _SHOWN = 5
@@ -11,18 +11,25 @@ _SHOWN = 5
 
 def sentences(outcome: Outcome) -> list[str]:
     """Describe an outcome object by object, or say that nothing would change."""
-    lines = [_object(o.kind, o.name, o.action) for o in outcome.objects]
+    return [line.text for line in plan_lines(outcome)]
+
+
+def plan_lines(outcome: Outcome) -> list[Line]:
+    """Return an outcome's sentences with their topics."""
+    lines = [Line(text=_object(o.kind, o.name, o.action)) for o in outcome.objects]
     for service in outcome.services:
-        lines += _service(service)
+        topic = "stays" if _stays(service) else "service"
+        lines += (Line(text=text, topic=topic, service=service.name) for text in _service(service))
     if all(map(_stays, outcome.services)) and not lines:
-        lines = ["Nothing would change."]
+        lines = [Line(text="Nothing would change.", topic="nothing")]
+    rest = []
     if outcome.preempted:
-        lines.append(f"{_tasks(outcome.preempted)} of a lower priority would be stopped to make room.")
+        rest.append(f"{_tasks(outcome.preempted)} of a lower priority would be stopped to make room.")
     if not outcome.complete:
-        lines.append("It would not come to an end within what was looked ahead: the above is the way so far.")
-    lines += map(_quota, outcome.quotas)
+        rest.append("It would not come to an end within what was looked ahead: the above is the way so far.")
+    rest += map(_quota, outcome.quotas)
     empty = (each.message for each in (*outcome.empty_volumes, *outcome.unreached_volumes))
-    return lines + warning_sentences([*empty, *outcome.warnings])
+    return lines + [Line(text=text) for text in rest + warning_sentences([*empty, *outcome.warnings])]
 
 
 def warning_sentences(warnings: Sequence[str]) -> list[str]:

@@ -56,9 +56,10 @@ def _news(state: Convergence, told: list[str]) -> Iterator[str]:
     if told[0] != count:
         told[0] = count
         yield count
-    for error in {slot.error for slot in state.slots if slot.error}.difference(told):
-        told.append(error)
-        yield f"a task {error}" if error.startswith("waits for ") else f"a task failed: {error}"
+    for slot in state.slots:
+        if slot.error and slot.error not in told:
+            told.append(slot.error)
+            yield f"a task {slot.error}" if slot.held else f"a task failed: {slot.error}"
     if state.trial and state.trial not in told:
         told.append(state.trial)
         yield state.trial

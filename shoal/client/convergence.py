@@ -3,26 +3,32 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cluster.extensions.cron import LABEL as SCHEDULE
-from cluster.states import TaskState
-from shoal.client.engine.requests import Json
+from cluster.earlier_messages import reason_in
+from cluster.states import TaskReason, TaskState
+from shoal.client.answers import NodeJson, ServiceJson, StatusJson, TaskJson
 from shoal.client.task_ends import (
+    STOPPED_UPDATES,
+    SlotKey,
     failure_text,
     given_up,
     has_finished,
+    hostname,
     is_job,
     is_retired,
+    is_scheduled,
+    mode_of,
     newest_tasks,
     promotion_text,
+    replicas,
     slot_key,
     trial_text,
+    update_state,
 )
 
 STEPS = ("new", "pending", "assigned", "accepted", "preparing", "ready", "starting", "running")
 """A task passes through these states on its way to running."""
 
 _COMPLETE = TaskState.COMPLETE.word
-_STOPPED_UPDATES = ("paused", "rollback_paused", "rollback_completed")
 
 
 @dataclass(frozen=True)
@@ -33,6 +39,8 @@ class Slot:
     state: str
     node: str
     error: str
+    held: bool = False
+    """The error says which dependency the task waits for, and is no failure."""
 
     @property
     def steps(self) -> int:
@@ -91,7 +99,7 @@ def combined(states: Mapping[str, Convergence]) -> Convergence:
 
 
 def measure(
-    service: Json, tasks: Sequence[Json], nodes: Mapping[str, Json], *, rollback: bool = False
+    service: ServiceJson, tasks: Sequence[TaskJson], nodes: Mapping[str, NodeJson], *, rollback: bool = False
 ) -> Convergence:
     """Return a service's convergence, from its tasks.
 
@@ -102,28 +110,21 @@ def measure(
         rollback: a roll-back was asked for, so that a completed one is no failure.
     """
     newest = newest_tasks(service, tasks)
-    latest_error: dict[tuple[int, str], tuple[str, str]] = {}
-    for task in tasks:
-        key = slot_key(service, task)
-        if message := (task["Status"].get("Err") or ""):
-            latest_error[key] = max(
-                latest_error.get(key, ("", "")), (str(task.get("CreatedAt", "")), message)
-            )
+    erring = (task for task in tasks if task["Status"].get("Err"))
+    troubles = {slot_key(service, task): task["Status"] for task in sorted(erring, key=_creation)}
     finished = {key for key, task in newest.items() if has_finished(service, task)}
     live = {key: task for key, task in newest.items() if key in finished or not is_retired(task)}
-    slots = tuple(
-        _slot(key, task, nodes, latest_error.get(key, ("", ""))[1]) for key, task in sorted(live.items())
-    )
+    slots = tuple(_slot(key, task, nodes, troubles.get(key, {})) for key, task in sorted(live.items()))
     job = is_job(service)
-    update = service.get("UpdateStatus") or {}
-    state = update.get("State", "")
-    stopped = state in _STOPPED_UPDATES and not (rollback and state == "rollback_completed")
+    state = update_state(service)
+    stopped = state in STOPPED_UPDATES and not (rollback and state == "rollback_completed")
     wanted = _wanted(service, len(slots), len(finished))
     running = len(finished) + (0 if job else sum(slot.state == "running" for slot in slots))
     updating = state in ("updating", "rollback_started")
     stuck = promotion_text(service, list(newest.values()))
+    on_each_node = "Global" in mode_of(service) or "GlobalJob" in mode_of(service)
     # An update has its own way with failures, and a cron job is not waited for.
-    if not updating and (running < wanted or not _is_numbered(service)) and not _is_scheduled(service):
+    if not updating and (running < wanted or on_each_node) and not is_scheduled(service):
         counted = (task for key, task in newest.items() if not key[1] or _takes_tasks(nodes.get(key[1])))
         if (failed := given_up(service, counted)) is not None:
             stuck = failure_text(service, failed, nodes)
@@ -135,54 +136,44 @@ def measure(
         slots=slots,
         updating=updating,
         job=job,
-        stopped=_why_stopped(state, update) if stopped else "",
+        stopped=_why_stopped(service) if stopped else "",
     )
 
 
-def _takes_tasks(node: Json | None) -> bool:
+def _takes_tasks(node: NodeJson | None) -> bool:
     if node is None:
         return False
     return node["Status"]["State"] == "ready" and (node.get("Spec") or {}).get("Availability") != "drain"
 
 
-def _slot(key: tuple[int, str], task: Json, nodes: Mapping[str, Json], error: str) -> Slot:
-    node = nodes.get(str(task.get("NodeID", "")), {})
-    hostname = str((node.get("Description") or {}).get("Hostname", ""))
-    state = str(task["Status"]["State"])
+def _creation(task: TaskJson) -> str:
+    return task.get("CreatedAt", "")
+
+
+def _slot(key: SlotKey, task: TaskJson, nodes: Mapping[str, NodeJson], trouble: StatusJson) -> Slot:
+    """`trouble` is the slot's latest status with an error, or empty."""
+    node = nodes.get(task.get("NodeID", ""))
+    host, state = hostname(node), task["Status"]["State"]
+    error, held = trouble.get("Err", ""), reason_in(trouble) == TaskReason.DEPENDENCY
     if state == TaskState.RUNNING.word and task.get("DesiredState") not in ("running", None):
         state = "shutdown"
     if node and node["Status"]["State"] == "down" and state != _COMPLETE:
-        state, error = "pending", f"node {hostname} is down"
-    return Slot(
-        (hostname or key[1]) if key[1] else str(key[0]),
-        state,
-        hostname,
-        "" if state in ("running", _COMPLETE) else error,
-    )
+        state, error, held = "pending", f"node {host} is down", False
+    name = (host or key[1]) if key[1] else str(key[0])
+    return Slot(name, state, host, "" if state in ("running", _COMPLETE) else error, held)
 
 
-def _is_numbered(service: Json) -> bool:
-    return not {"Global", "GlobalJob"} & (service["Spec"].get("Mode") or {}).keys()
-
-
-def _is_scheduled(service: Json) -> bool:
-    return SCHEDULE in (service["Spec"].get("Labels") or {})
-
-
-def _wanted(service: Json, tasks: int, finished: int) -> int:
-    mode = service["Spec"].get("Mode") or {}
-    if _is_scheduled(service):
+def _wanted(service: ServiceJson, tasks: int, finished: int) -> int:
+    if is_scheduled(service):
         return 0  # it runs when its time comes
-    if (job := mode.get("ReplicatedJob")) is not None:
-        return int(job.get("TotalCompletions", job.get("MaxConcurrent", 1)))
-    replicated = mode.get("Replicated")
-    if replicated is not None:
-        return int(replicated.get("Replicas", 1))
+    if (count := replicas(service)) is not None:
+        return count
     status = service.get("ServiceStatus") or {}
-    wanted = int(status.get("DesiredTasks", tasks))
-    return wanted + int(status.get("CompletedTasks", 0)) if "GlobalJob" in mode else wanted + finished
+    ended = status.get("CompletedTasks", 0) if is_job(service) else finished
+    return status.get("DesiredTasks", tasks) + ended
 
 
-def _why_stopped(state: str, update: Mapping[str, str]) -> str:
+def _why_stopped(service: ServiceJson) -> str:
+    update = service.get("UpdateStatus") or {}
     cause = f", because of this: {update['Cause']}" if update.get("Cause") else ""
-    return f"{state}: {update.get('Message', '')}{cause}"
+    return f"{update['State']}: {update.get('Message', '')}{cause}"

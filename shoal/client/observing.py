@@ -5,27 +5,52 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from cluster.errors import NotFound, ShoalError
+from shoal.client.answers import NodeJson, ServiceJson, TaskJson
 from shoal.client.convergence import Convergence, combined, measure
-from shoal.client.engine.requests import Engine, Json
+from shoal.client.engine.requests import Engine
 from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
 
-Unproven = Callable[[Json, list[Json]], bool]
+Unproven = Callable[[ServiceJson, list[TaskJson]], bool]
 """This tells whether a service with these tasks has yet to show that it keeps running."""
 
 
-def service_and_tasks(engine: Engine, service_id: str) -> tuple[Json, list[Json]]:
+def get_service(engine: Engine, service_id: str) -> ServiceJson:
+    """Return one service. Raises EngineError if there is none."""
+    service: ServiceJson = engine.get(f"/services/{service_id}")
+    return service
+
+
+def list_services(engine: Engine, filters: Mapping[str, list[str]]) -> list[ServiceJson]:
+    """Return the services that match."""
+    services: list[ServiceJson] = engine.get("/services", filters=filters)
+    return services
+
+
+def list_tasks(engine: Engine, filters: Mapping[str, list[str]]) -> list[TaskJson]:
+    """Return the tasks that match."""
+    tasks: list[TaskJson] = engine.get("/tasks", filters=filters)
+    return tasks
+
+
+def nodes_by_id(engine: Engine) -> dict[str, NodeJson]:
+    """Return all nodes."""
+    nodes: list[NodeJson] = engine.get("/nodes")
+    return {node["ID"]: node for node in nodes}
+
+
+def service_and_tasks(engine: Engine, service_id: str) -> tuple[ServiceJson, list[TaskJson]]:
     """Return a service with its status, and the tasks of its present spec.
 
     A task from before a rollback has that spec, too; it is left out while its slot has a newer one of
     another.
     """
-    matching = engine.get("/services", filters={"id": [service_id]}, status=True)
-    service: Json = matching[0] if matching else engine.get(f"/services/{service_id}")
-    tasks = engine.get("/tasks", filters={"service": [service_id], "_up-to-date": ["true"]})
+    matching: list[ServiceJson] = engine.get("/services", filters={"id": [service_id]}, status=True)
+    service = matching[0] if matching else get_service(engine, service_id)
+    tasks = list_tasks(engine, {"service": [service_id], "_up-to-date": ["true"]})
     if is_job(service) or not any(map(is_retired, newest_tasks(service, tasks).values())):
         return service, tasks
     ids = {task["ID"] for task in tasks}
-    newest = newest_tasks(service, engine.get("/tasks", filters={"service": [service_id]}))
+    newest = newest_tasks(service, list_tasks(engine, {"service": [service_id]}))
     current = {key for key, task in newest.items() if task["ID"] in ids}
     return service, [task for task in tasks if not is_retired(task) or slot_key(service, task) in current]
 
@@ -50,8 +75,7 @@ def observe(
         EngineError: the service is gone, or the cluster can't answer.
     """
     service, tasks = service_and_tasks(engine, service_id)
-    nodes = {node["ID"]: node for node in engine.get("/nodes")}
-    state = measure(service, tasks, nodes, rollback=rollback)
+    state = measure(service, tasks, nodes_by_id(engine), rollback=rollback)
     return replace(state, unproven=unproven(service, tasks)) if unproven else state
 
 

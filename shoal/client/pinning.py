@@ -4,6 +4,7 @@ from cluster.api.spec_json import spec_json
 from cluster.errors import ErrorCode, InvalidArgument
 from cluster.spec import ContainerSpec, Placement, Platform, TaskSpec
 from cluster.values.reference import Reference
+from shoal.client.answers import SpecJson
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.client.typed import changed, typed
 
@@ -56,7 +57,7 @@ def _platform(platform: Json) -> Platform:
     )
 
 
-def pin(engine: Engine, spec: Json, auth: str = "", kept: str = "", advice: str = _ADVICE) -> bool:
+def pin(engine: Engine, spec: SpecJson, auth: str = "", kept: str = "", advice: str = _ADVICE) -> bool:
     """Pin the image of a service's spec in the API's JSON. Return whether it is now pinned."""
     if "@" in spec["TaskTemplate"]["ContainerSpec"]["Image"]:
         return True

@@ -7,9 +7,9 @@ from datetime import datetime
 from functools import cached_property
 
 from cluster.errors import ShoalError
-from cluster.extensions.cron import LABEL as SCHEDULE
-from shoal.client.engine.requests import Engine, Json
-from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
+from shoal.client.answers import InfoJson, ServiceJson, TaskJson
+from shoal.client.engine.requests import Engine
+from shoal.client.task_ends import is_job, is_retired, is_scheduled, newest_tasks, slot_key
 
 NEW_SECONDS = 5.0
 """A new service's task must run so long. An update has its own monitoring period."""
@@ -17,12 +17,12 @@ CRASH_SECONDS = 60.0
 """A task that has failed sooner after its creation may be part of a crash loop."""
 
 
-def probations(service: Json, tasks: Sequence[Json]) -> Iterator[tuple[Json, float]]:
+def probations(service: ServiceJson, tasks: Sequence[TaskJson]) -> Iterator[tuple[TaskJson, float]]:
     """Yield running tasks with the seconds that they must have run. `tasks` are up to date. Pure.
 
     The successor of a task that has crashed must outlive it.
     """
-    if is_job(service) or SCHEDULE in (service["Spec"].get("Labels") or {}):
+    if is_job(service) or is_scheduled(service):
         return
     retired = newest_tasks(service, filter(is_retired, tasks))
     for task in tasks:
@@ -35,7 +35,7 @@ def probations(service: Json, tasks: Sequence[Json]) -> Iterator[tuple[Json, flo
             yield task, NEW_SECONDS
 
 
-def _life(task: Json) -> float:
+def _life(task: TaskJson) -> float:
     return _seconds(task["Status"].get("Timestamp")) - _seconds(task.get("CreatedAt"))
 
 
@@ -54,13 +54,14 @@ class Probation:
     def _offset(self) -> float:
         now = 0.0
         with suppress(ShoalError):
-            now = _seconds(self._engine.get("/info").get("SystemTime"))
+            info: InfoJson = self._engine.get("/info")
+            now = _seconds(info.get("SystemTime"))
         return (now or time.time()) - self._clock()
 
-    def lasts(self, service: Json, tasks: Sequence[Json]) -> bool:
+    def lasts(self, service: ServiceJson, tasks: Sequence[TaskJson]) -> bool:
         """Return whether one of the service's tasks has yet to run long enough."""
         return sum(self._age(task) < needed for task, needed in probations(service, tasks)) > 0
 
-    def _age(self, task: Json) -> float:
+    def _age(self, task: TaskJson) -> float:
         started = _seconds(task["Status"].get("Timestamp")) - self._offset
         return self._clock() - self._started.setdefault(task.get("ID", ""), min(started, self._clock()))

@@ -8,6 +8,8 @@ from dataclasses import replace
 
 import msgspec
 
+from cluster import earlier_messages
+from cluster.errors import ErrorCode
 from cluster.extensions.cron import LABEL as SCHEDULE
 from cluster.extensions.depends_on import COMPLETED, depends_on
 from cluster.extensions.registry import extension_of
@@ -20,12 +22,12 @@ RETRIES = 3
 
 def with_label_dependencies(services: Mapping[str, Service]) -> dict[str, Service]:
     """Return the services, each depending also on the steps that its own label `shoal.depends-on` names."""
-    found = {}
+    dependent = {}
     for name, service in services.items():
         named = depends_on(service.spec.labels)
         steps = {each.name: each for each in named if each.condition == COMPLETED and each.name in services}
-        found[name] = replace(service, depends_on={**service.depends_on, **steps})
-    return found
+        dependent[name] = replace(service, depends_on={**service.depends_on, **steps})
+    return dependent
 
 
 def awaited_names(services: Sequence[Service]) -> set[str]:
@@ -73,26 +75,29 @@ def _as_job(spec: ServiceSpec) -> ServiceSpec:
     return msgspec.structs.replace(job, labels=labels)
 
 
-def explained(services: Sequence[Service], name: str, refusal: str) -> str:
+def explained(
+    services: Sequence[Service], name: str, refusal: str, code: str | None = None, cause: str | None = None
+) -> str:
     """Return the refusal of the service with this full name; for a step's mode, with why it is a job.
 
-    Advice names the file's key in place of a command's flag.
+    Advice names the file's key in place of a command's flag. Older managers send no `code` and `cause`.
     """
-    refusal = refusal.replace(
-        "docker service update --update-order stop-first", "deploy.update_config.order: stop-first"
-    )
-    if "services only" in refusal and any(each.is_step and each.spec.name == name for each in services):
+    code = earlier_messages.error_code(code, refusal)
+    if code == ErrorCode.NO_ROOM_TO_START_FIRST:
+        cause = earlier_messages.cause(cause, refusal)
+        return f"{cause}. Update with stop-first (deploy.update_config.order: stop-first)"
+    if code == ErrorCode.WRONG_MODE and any(each.is_step and each.spec.name == name for each in services):
         return f"{refusal}, and this one is a job because another waits for it with {COMPLETED}"
     return refusal
 
 
 def needed(services: Sequence[Service], names: Iterable[str]) -> set[str]:
     """Return these names and those of all that they require. `services` are in start order."""
-    found = set(names)
+    required = set(names)
     for service in reversed(services):
-        if service.name in found:
-            found.update(service.depends_on)
-    return found
+        if service.name in required:
+            required.update(service.depends_on)
+    return required
 
 
 def first_services(services: Sequence[Service], new: Collection[str]) -> list[Service]:

@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from cluster.values.cluster_images import pinned
-from shoal.client.engine.requests import Json
+from shoal.client.answers import ImageJson, ServiceJson
 
 
 def base_changes(
-    deployed: Sequence[Json], images: Mapping[str, str], listed: Callable[[], Sequence[Json]]
+    deployed: Sequence[ServiceJson], images: Mapping[str, str], listed: Callable[[], Sequence[ImageJson]]
 ) -> Iterator[str]:
     """Yield a note for each base that differs in a service's new image. `listed` returns cluster images."""
     specs = (each["Spec"] for each in deployed)

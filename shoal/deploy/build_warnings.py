@@ -4,7 +4,9 @@ import os
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from shoal.client.answers import ImageJson
 from shoal.client.engine.requests import Engine
+from shoal.client.observing import nodes_by_id
 from shoal.deploy.context import IGNORE, Listing
 
 
@@ -23,6 +25,6 @@ def taken_secrets(services: str, listing: Listing, private: Collection[Path]) ->
 
 def missing_copies(engine: Engine, references: Collection[str]) -> list[str]:
     """Return the managers' warnings about these images' copies; a cluster of one node gets none."""
-    images = engine.get("/shoal/images")
-    found = [each["Problem"] for each in images if each["Reference"] in references and each["Problem"]]
-    return found if found and len(engine.get("/nodes")) > 1 else []
+    images: list[ImageJson] = engine.get("/shoal/images")
+    problems = [each["Problem"] for each in images if each["Reference"] in references and each["Problem"]]
+    return problems if problems and len(nodes_by_id(engine)) > 1 else []

@@ -37,8 +37,8 @@ class _Command(click.Command):
             return super().parse_args(ctx, args)
         except (click.ClickException, ShoalError) as error:
             if as_json:
-                words = error.format_message() if isinstance(error, click.ClickException) else str(error)
-                print_json(msgspec.to_builtins(Result(error=words)))
+                message = error.format_message() if isinstance(error, click.ClickException) else str(error)
+                print_json(msgspec.to_builtins(Result(error=message)))
             raise
 
 
@@ -91,9 +91,9 @@ def deploy(
     result, show = Result(), say if as_json else print_line
     warned: set[str] = set()
 
-    def warn(words: str) -> None:
-        warned.add(words)
-        say(f"warning: {words}")
+    def warn(message: str) -> None:
+        warned.add(message)
+        say(f"warning: {message}")
 
     try:
         with exit_on_signals():
@@ -138,5 +138,5 @@ def _report(result: Result, show: Callable[[str], None], warned: set[str]) -> No
         say_lines(result.error if result.status is Status.CANARY else f"shoal: {result.error}")
     for failure in result.failures:
         where = f" on {failure.node}" if failure.node else ""
-        said = f"A task of {failure.service} failed{where}: {failure.error}"
-        say_lines("\n".join([f"{said}. Its last lines:", *failure.log]) if failure.log else said)
+        line = f"A task of {failure.service} failed{where}: {failure.error}"
+        say_lines("\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line)

@@ -5,21 +5,22 @@ from collections.abc import Collection, Iterable
 
 from cluster.errors import ShoalError
 from cluster.extensions.cron import LABEL as SCHEDULE
-from shoal.client.engine.requests import Engine, Json
+from shoal.client.answers import TaskJson
+from shoal.client.engine.requests import Engine
+from shoal.client.observing import list_services, list_tasks, nodes_by_id
 from shoal.client.stacks.state import name_of
-from shoal.client.task_ends import is_retired
+from shoal.client.task_ends import FAILED, hostname, is_retired
 from shoal.compose.stack import Stack
 from shoal.deploy.result import Failure
 from shoal.stack.waiting import log_tail
 
 CRASHES = 5
 """A replica that has failed so often in one deployment is not waited for any longer."""
-_FAILED = ("failed", "rejected")
 _ON_ITS_WAY = ("assigned", "accepted", "preparing", "starting")
 _MAX_SHOWN = 3
 
 
-def crashing(failed: Iterable[Json], tasks: Iterable[Json]) -> str:
+def crashing(failed: Iterable[TaskJson], tasks: Iterable[TaskJson]) -> str:
     """Return the id of a service that fails again and again, or "". Pure.
 
     It may only lack another service, so none counts while a task of one that has not failed is on its way.
@@ -42,22 +43,22 @@ class Failures:
         self._engine, self._filter = engine, stack.namespace.filter
         self._names = {each.spec.name for each in stack.services if SCHEDULE not in (each.spec.labels or {})}
         self._names.update(others)
-        earlier = [task for task in self._tasks() if task["Status"]["State"] in _FAILED]
+        earlier = [task for task in self._tasks() if task["Status"]["State"] in FAILED]
         self._earlier = {task["ID"] for task in earlier}
-        self._failed: dict[str, Json] = {}
+        self._failed: dict[str, TaskJson] = {}
         self._services = self._listed() if paused else {}
         self._causes = [task for task in earlier if self._services.get(task["ServiceID"]) in paused]
 
     def _listed(self) -> dict[str, str]:
-        return {each["ID"]: name_of(each) for each in self._engine.get("/services", filters=self._filter)}
+        return {each["ID"]: name_of(each) for each in list_services(self._engine, self._filter)}
 
-    def _tasks(self) -> list[Json]:
-        return list(self._engine.get("/tasks", filters=self._filter))
+    def _tasks(self) -> list[TaskJson]:
+        return list_tasks(self._engine, self._filter)
 
     def look(self) -> str:
         """Note new failures, and return the name of a service that is `crashing`, or ""."""
         tasks = self._tasks()
-        failed = [t for t in tasks if t["Status"]["State"] in _FAILED and t["ID"] not in self._earlier]
+        failed = [t for t in tasks if t["Status"]["State"] in FAILED and t["ID"] not in self._earlier]
         if any(task["ServiceID"] not in self._services for task in failed):
             self._services |= self._listed()
         self._failed |= {t["ID"]: t for t in failed if self._services.get(t["ServiceID"]) in self._names}
@@ -68,19 +69,19 @@ class Failures:
         self.look()
         ordered = sorted((*self._causes, *self._failed.values()), key=lambda task: task["CreatedAt"])
         newest = {self._services[task["ServiceID"]]: task for task in ordered}
-        hosts = {node["ID"]: node["Description"].get("Hostname", "") for node in self._engine.get("/nodes")}
+        nodes = nodes_by_id(self._engine)
         return [
             Failure(
                 name,
                 task["ID"],
-                hosts.get(task.get("NodeID"), ""),
+                hostname(nodes.get(task.get("NodeID", ""))),
                 task["Status"].get("Err", ""),
                 self._log(task),
             )
             for name, task in [each for each in newest.items() if each[0] not in settled][-_MAX_SHOWN:]
         ]
 
-    def _log(self, task: Json) -> list[str]:
+    def _log(self, task: TaskJson) -> list[str]:
         try:
             return log_tail(self._engine, task)
         except ShoalError as error:

@@ -15,7 +15,8 @@ from pathlib import Path
 
 from cluster.errors import Conflict
 from cluster.values.cluster_images import is_cluster_image
-from shoal.client.engine.requests import Engine, Json
+from shoal.client.answers import ObjectJson, ServiceJson
+from shoal.client.engine.requests import Engine
 from shoal.client.stacks.namespace import IMAGE, Namespace
 from shoal.client.stacks.state import name_of
 from shoal.stack.contents import find
@@ -33,18 +34,18 @@ _OF_SERVER = re.compile(r"^(?:git|scm|v3)/(?=.+/)|(?<=/)_git/")
 
 @dataclass(frozen=True)
 class Origin:
-    """An origin has a project's marks, each `KIND:HASH`, and words that name it for people."""
+    """An origin has a project's marks, each `KIND:HASH`, and its name for people."""
 
     marks: tuple[str, ...]
-    words: str
+    name: str
 
 
 def origin_of(folder: Path) -> Origin:
     """Return the origin of the project in a folder. Git need not be installed."""
     place = f"{socket.gethostname()}:{folder.resolve()}"
     marks, names = [_mark("folder", place)], []
-    if found := _git(folder, "rev-parse", "--show-prefix", "--is-shallow-repository"):
-        inside, shallow = found[0], found[-1] == "true"
+    if answer := _git(folder, "rev-parse", "--show-prefix", "--is-shallow-repository"):
+        inside, shallow = answer[0], answer[-1] == "true"
         urls = (
             line.partition(" ")[2] for line in _git(folder, "config", "--get-regexp", r"^remote\..*\.url$")
         )
@@ -57,18 +58,18 @@ def origin_of(folder: Path) -> Origin:
 
 def repository_of(url: str) -> str:
     """Return the path in a remote's URL, whatever its host, protocol and login; "" for a local path."""
-    found = _REMOTE.fullmatch(url.strip().lower())
-    return _OF_SERVER.sub("", found[1]) if found and not url.startswith("file:") else ""
+    match = _REMOTE.fullmatch(url.strip().lower())
+    return _OF_SERVER.sub("", match[1]) if match and not url.startswith("file:") else ""
 
 
 def _mark(kind: str, text: str) -> str:
     return f"{kind}:{hashlib.sha256(text.encode(errors='replace')).hexdigest()[:16]}"
 
 
-def _git(folder: Path, *words: str) -> list[str]:
+def _git(folder: Path, *arguments: str) -> list[str]:
     try:
         done = subprocess.run(
-            ["git", *words],
+            ["git", *arguments],
             cwd=folder,
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -135,7 +136,7 @@ class Record:
         self._engine, self._namespace, self._origin = engine, namespace, origin
         self._name = namespace.scope(RECORD)
 
-    def check(self, wanted: Mapping[str, str], services: Sequence[Json]) -> None:
+    def check(self, wanted: Mapping[str, str], services: Sequence[ServiceJson]) -> None:
         """Raise Conflict if these services are another project's. `wanted` is as for `is_another`."""
         labels = _labels(find(self._engine, "config", self._name))
         running = {self._namespace.descope(name_of(each)): _labels(each).get(IMAGE, "") for each in services}
@@ -149,19 +150,19 @@ class Record:
 
     def write(self, *, anew: bool) -> None:
         """Add this project's marks; with `anew` they replace the earlier ones."""
-        found = find(self._engine, "config", self._name)
-        stored = [] if anew else _labels(found).get(_MARKS, "").split()
+        config = find(self._engine, "config", self._name)
+        stored = [] if anew else _labels(config).get(_MARKS, "").split()
         if set(self._origin.marks) <= set(stored):
             return
         kept = merged(self._origin.marks, stored)
-        labels = self._namespace.labels({_MARKS: " ".join(kept), _ORIGIN: self._origin.words})
-        if found is None:
+        labels = self._namespace.labels({_MARKS: " ".join(kept), _ORIGIN: self._origin.name})
+        if config is None:
             data = base64.b64encode(b"The labels tell `shoal deploy` which project this stack is.\n").decode()
             self._engine.post("/configs/create", {"Name": self._name, "Labels": labels, "Data": data})
         else:
-            spec = {**found["Spec"], "Labels": labels}
-            self._engine.post(f"/configs/{found['ID']}/update", spec, version=found["Version"]["Index"])
+            spec = {**config["Spec"], "Labels": labels}
+            self._engine.post(f"/configs/{config['ID']}/update", spec, version=config["Version"]["Index"])
 
 
-def _labels(found: Json | None) -> dict[str, str]:
-    return dict(found["Spec"].get("Labels") or {}) if found else {}
+def _labels(config: ObjectJson | None) -> dict[str, str]:
+    return dict(config["Spec"].get("Labels") or {}) if config else {}

@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 
 from cluster.values.cluster_images import is_cluster_image
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.answers import LocalImageJson, PlannedJson, SpecJson
+from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.observing import list_services, list_tasks
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.sections.services import Service
 from shoal.deploy.kept_volumes import marked, paths
@@ -26,10 +28,10 @@ class ImageVolumes:
     def _declared(self, image: str, *, never: bool) -> list[str] | None:
         if image not in self._in_registry:
             self._in_registry[image] = self._registries.volumes(image, never=never)
-        found = self._in_registry[image]
-        return self._of_image(image) if found is None else found
+        listed = self._in_registry[image]
+        return self._of_image(image) if listed is None else listed
 
-    def losses(self, planned: Sequence[Json]) -> list[str]:
+    def losses(self, planned: Sequence[PlannedJson]) -> list[str]:
         """Return a sentence for each of a plan's services that would leave an anonymous volume behind."""
         replaced = [each["Name"] for each in planned if each["Replaced"] or each["Moves"]]
         seen = self._in_tasks() if replaced else {}
@@ -42,44 +44,43 @@ class ImageVolumes:
 
     def _in_tasks(self) -> dict[str, set[str]]:
         """Return the paths of the running tasks' anonymous volumes, by service."""
-        names = {each["ID"]: each["Spec"]["Name"] for each in self._of_stack("/services")}
+        names = {
+            each["ID"]: each["Spec"]["Name"] for each in list_services(self._engine, self._namespace.filter)
+        }
         seen: dict[str, set[str]] = {}
-        for task in self._of_stack("/tasks") if names else ():
+        for task in list_tasks(self._engine, self._namespace.filter) if names else ():
             status = task["Status"].get("ContainerStatus") or {}
             if task["DesiredState"] == "running" and task["ServiceID"] in names:
                 seen.setdefault(names[task["ServiceID"]], set()).update(status.get("AnonymousVolumes", ()))
         return seen
 
-    def warnings(self, specs: Sequence[Json]) -> list[str]:
+    def warnings(self, specs: Sequence[SpecJson]) -> list[str]:
         """Return a sentence for each path of these services that starts empty in each task."""
-        seen, found = self._in_tasks(), []
+        seen, warnings = self._in_tasks(), []
         for spec in specs:
             container = spec["TaskTemplate"]["ContainerSpec"]
             mounts, in_tasks = container.get("Mounts") or (), paths(seen.get(spec["Name"], ()))
             image = container["Image"]
             known = self._declared(image, never=True) if is_cluster_image(image) else self._of_image(image)
             declared = paths(known or ()) | in_tasks
-            found += [
+            warnings += [
                 f"service {spec['Name']} loses what its tasks have in {path} now, as that gets a named "
                 "volume only with this deployment: save it first, with `shoal cp`"
                 for path in sorted(in_tasks & marked(mounts))
             ]
-            found += [
+            warnings += [
                 f"service {spec['Name']} loses the data in {path} whenever a task is replaced, as only its "
                 "image declares that volume: list the path under `volumes`, or under `tmpfs` if it may go. "
                 "Save what a running task has there first, with `shoal cp`"
                 for path in sorted(declared - paths(each["Target"] for each in mounts))
             ]
-        return found
-
-    def _of_stack(self, path: str) -> list[Json]:
-        return list(self._engine.get(path, filters=self._namespace.filter))
+        return warnings
 
     def _of_image(self, image: str) -> list[str] | None:
         if image not in self._on_manager:
             try:
-                config = self._engine.get(f"/images/{image}/json").get("Config") or {}
-                self._on_manager[image] = list(config.get("Volumes") or ())
+                answer: LocalImageJson = self._engine.get(f"/images/{image}/json")
+                self._on_manager[image] = list((answer.get("Config") or {}).get("Volumes") or ())
             except EngineError:  # this node lacks the image, or the user may not see a node's images
                 self._on_manager[image] = None
         return self._on_manager[image]

@@ -7,7 +7,7 @@ from dataclasses import replace
 import msgspec
 
 from cluster.spec import ConfigSpec, SecretReference, SecretSpec, ServiceSpec
-from shoal.client.engine.requests import Json
+from shoal.client.answers import ServiceJson
 from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
 
@@ -55,7 +55,7 @@ def exposed_secrets(stack: Stack, configs: Collection[str]) -> Iterator[str]:
         )
 
 
-def left_configs(stack: Stack, deployed: Sequence[Json]) -> Iterator[str]:
+def left_configs(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[str]:
     """Yield a note if the stack's services now have configs of files that are no longer bound."""
     own = {each.spec.name for each in stack.services}
     used = {

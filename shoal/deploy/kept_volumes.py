@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 import msgspec
 
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, VolumeOptions
-from shoal.client.engine.requests import Json
+from shoal.client.answers import MountJson, ServiceJson
 from shoal.client.stacks.namespace import IMAGE
 from shoal.client.stacks.state import name_of
 from shoal.compose.project.storage import anonymous_name
@@ -25,7 +25,7 @@ Declared = Callable[[Service], Collection[str] | None]
 """This returns the paths of the volumes of a service's image, or None if they are not known."""
 
 
-def with_image_volumes(stack: Stack, deployed: Sequence[Json], declared: Declared) -> Stack:
+def with_image_volumes(stack: Stack, deployed: Sequence[ServiceJson], declared: Declared) -> Stack:
     """Return the stack with a named volume for each replica at the paths that only an image declares."""
     present = {name_of(each): each["Spec"] for each in deployed}
     labels = stack.namespace.labels({MARK: "true"})
@@ -36,10 +36,10 @@ def with_image_volumes(stack: Stack, deployed: Sequence[Json], declared: Declare
         mounts = (old["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or ()) if old else ()
         wanted, had = marked(mounts), paths(each["Target"] for each in mounts)
         if old is None or (old.get("Labels") or {}).get(IMAGE) != service.image or had - wanted - own:
-            if (found := declared(service)) is None:
+            if (of_image := declared(service)) is None:
                 unknown.append(service.name)
             else:
-                wanted = {path for path in paths(found) if "{{" not in path} - {"/"}
+                wanted = {path for path in paths(of_image) if "{{" not in path} - {"/"}
         added = [
             Mount(
                 type="volume",
@@ -63,7 +63,7 @@ def with_image_volumes(stack: Stack, deployed: Sequence[Json], declared: Declare
     return replace(stack, services=tuple(services), warnings=(*stack.warnings, *notes))
 
 
-def marked(mounts: Iterable[Json]) -> set[str]:
+def marked(mounts: Iterable[MountJson]) -> set[str]:
     """Return the paths of those of these mounts that an image asked for."""
     return paths(m["Target"] for m in mounts if MARK in ((m.get("VolumeOptions") or {}).get("Labels") or ()))
 

@@ -7,10 +7,11 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from typing import TypedDict
 
 from cluster.api.stack_lease import DURATION_SECONDS, HEADER
 from cluster.errors import Conflict, ShoalError, Unavailable
-from shoal.client.engine.requests import Engine, Json
+from shoal.client.engine.requests import Engine
 
 RENEW_SECONDS = 1.0
 _TRUSTED_SECONDS = 5.0
@@ -18,6 +19,17 @@ _TRUSTED_SECONDS = 5.0
 _POLL_SECONDS = 0.25
 _TIMEOUT_SECONDS = 20.0
 """This is longer than a lease outlives its holder."""
+
+
+class _State(TypedDict, total=False):
+    Granted: bool
+    Held: bool
+    Overtaken: bool
+    Holder: str
+    User: str
+    Revision: str
+    Age: float
+    Idle: float
 
 
 class Lease:
@@ -118,17 +130,19 @@ class Lease:
         elif state["Held"] and not state["Granted"]:
             self._lost_to = _holder(state)
 
-    def _ask(self, *, renewal: bool) -> Json:
+    def _ask(self, *, renewal: bool) -> _State:
         asked = self._clock()
         revision = self._revision if asked - self._renewed >= DURATION_SECONDS else ""
-        state: Json = self._engine.post(self._path, {**self._body, "Renewal": renewal, "Revision": revision})
+        state: _State = self._engine.post(
+            self._path, {**self._body, "Renewal": renewal, "Revision": revision}
+        )
         if state["Granted"] and (asked >= self._renewed or self._clock() < self._renewed):
             self._renewed, self._revision = asked, state.get("Revision", "")
         return state
 
 
-def _holder(state: Json) -> str:
-    return f"{state['Holder']} (user {state['User']})" if state["User"] else str(state["Holder"])
+def _holder(state: _State) -> str:
+    return f"{state['Holder']} (user {state['User']})" if state["User"] else state["Holder"]
 
 
 def _whoami() -> str:

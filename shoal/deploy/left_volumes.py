@@ -4,13 +4,12 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from cluster.api.spec_json import spec_json
-from cluster.spec import ContainerSpec
-from shoal.client.engine.requests import Json
+from cluster.spec import ContainerSpec, Mount, ServiceSpec
+from shoal.client.answers import ServiceJson
 from shoal.client.stacks.state import name_of
+from shoal.client.typed import spec_of
 from shoal.compose.stack import Stack
 
-_FOLDERS = {"Configs": "/", "Secrets": "/run/secrets"}
 _NAMED = 5
 """A warning names so many files."""
 
@@ -19,106 +18,99 @@ class HiddenFiles(NamedTuple):
     """A service gets new files over a volume. They are the `first` if tasks wrote all that it has there."""
 
     service: str
-    words: str
+    warning: str
     first: bool
 
 
-def left_volumes(stack: Stack, deployed: Sequence[Json], spared: Collection[str]) -> Iterator[str]:
+def left_volumes(stack: Stack, deployed: Sequence[ServiceJson], spared: Collection[str]) -> Iterator[str]:
     """Yield a warning for each such volume. The `spared` services are in the files, but inactive."""
-    containers = (each.spec.task_template.container_spec or ContainerSpec() for each in stack.services)
-    told = {mount.source for container in containers for mount in container.mounts or ()}
-    told.update(mount["Source"] for each in deployed if name_of(each) in spared for mount in _volumes(each))
-    for service in sorted(deployed, key=name_of):
-        for mount in _volumes(service):
-            if mount["Source"] not in told:
-                told.add(mount["Source"])
+    specs = sorted(map(spec_of, deployed), key=lambda spec: spec.name)
+    told = {mount.source for each in stack.services for mount in _mounts(each.spec)}
+    told.update(mount.source for spec in specs if spec.name in spared for mount in _volumes(spec))
+    for spec in specs:
+        for mount in _volumes(spec):
+            if mount.source not in told:
+                told.add(mount.source)
                 yield (
-                    f"{name_of(service)} has the volume {_shown(mount)} at {mount['Target']}, but no "
+                    f"{spec.name} has the volume {_shown(mount)} at {mount.target}, but no "
                     "service in the files does: its data is kept, and is not copied to any other mount"
                 )
 
 
-def moved_volumes(stack: Stack, deployed: Sequence[Json]) -> Iterator[str]:
-    """Yield a warning for each volume that a service keeps, but at another path or with another subpath."""
+def _updates(stack: Stack, deployed: Sequence[ServiceJson]) -> list[tuple[ServiceSpec, ServiceSpec]]:
+    """Return the stored spec and the new one of each service that has both."""
     present = {name_of(each): each for each in deployed}
-    for spec in (each.spec for each in stack.services if each.spec.name in present):
-        new = _volumes({"Spec": spec_json(spec)})
-        for mount in _volumes(present[spec.name]):
-            places = [_place(each) for each in new if each["Source"] == mount["Source"]]
+    specs = (each.spec for each in stack.services)
+    return [(spec_of(present[new.name]), new) for new in specs if new.name in present]
+
+
+def moved_volumes(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[str]:
+    """Yield a warning for each volume that a service keeps, but at another path or with another subpath."""
+    for old, new in _updates(stack, deployed):
+        for mount in _volumes(old):
+            places = [_place(each) for each in _volumes(new) if each.source == mount.source]
             if places and _place(mount) not in places:
                 yield (
-                    f"service {spec.name} has the volume {_shown(mount)} at {_place(mount)}, and would have "
+                    f"service {new.name} has the volume {_shown(mount)} at {_place(mount)}, and would have "
                     f"it at {', '.join(places)}: its data is kept, but is no longer at the same paths"
                 )
 
 
-def _place(mount: Json) -> str:
-    target = PurePosixPath(mount["Target"])
-    subpath = PurePosixPath((mount.get("VolumeOptions") or {}).get("Subpath") or "")
+def _place(mount: Mount) -> str:
+    target = PurePosixPath(mount.target)
+    subpath = PurePosixPath(mount.volume_options.subpath if mount.volume_options else "")
     return f"{target} (subpath {subpath})" if subpath.parts else str(target)
 
 
-def hidden_data(stack: Stack, deployed: Sequence[Json]) -> Iterator[tuple[str, str]]:
+def hidden_data(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[tuple[str, str]]:
     """Yield a service's name and a warning for each new mount at a path that lies in a volume now."""
-    present = {name_of(each): each for each in deployed}
-    for spec in (each.spec for each in stack.services if each.spec.name in present):
-        old = {PurePosixPath(each["Target"]): each for each in _mounts(present[spec.name])}
-        for mount in (spec.task_template.container_spec or ContainerSpec()).mounts or ():
+    for old, new in _updates(stack, deployed):
+        mounted = {PurePosixPath(each.target): each for each in _mounts(old)}
+        for mount in _mounts(new):
             target = PurePosixPath(mount.target)
-            outer = next((old[each] for each in target.parents if each in old), None)
-            if target in old or outer is None:
-                continue
-            if outer in _volumes(present[spec.name]) and outer["Source"] != mount.source:
-                words = (
-                    f"the new mount at {target} hides from service {spec.name} whatever the volume "
+            outer = next((mounted[each] for each in target.parents if each in mounted), None)
+            if target not in mounted and outer and outer in _volumes(old) and outer.source != mount.source:
+                warning = (
+                    f"the new mount at {target} hides from service {new.name} whatever the volume "
                     f"{_shown(outer)} has there: that data is kept, and is not copied"
                 )
-                yield spec.name, words
+                yield new.name, warning
 
 
-def hidden_files(stack: Stack, deployed: Sequence[Json]) -> Iterator[HiddenFiles]:
+def hidden_files(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[HiddenFiles]:
     """Yield a warning for each volume that a service keeps, and in which it gains configs or secrets."""
-    present = {name_of(each): each for each in deployed}
-    for spec in (each.spec for each in stack.services if each.spec.name in present):
-        old, new = present[spec.name], {"Spec": spec_json(spec)}
-        kept = {(each["Source"], each["Target"]) for each in _volumes(old)}
-        for mount in (each for each in _volumes(new) if (each["Source"], each["Target"]) in kept):
-            had = _files_in(old, mount["Target"])
-            if gained := sorted(map(str, _files_in(new, mount["Target"]) - had)):
+    for old, new in _updates(stack, deployed):
+        kept = {(each.source, each.target) for each in _volumes(old)}
+        for mount in (each for each in _volumes(new) if (each.source, each.target) in kept):
+            had = _files_in(old, mount.target)
+            if gained := sorted(map(str, _files_in(new, mount.target) - had)):
                 more = f" and {len(gained) - _NAMED} more" if len(gained) > _NAMED else ""
-                words = (
-                    f"new read-only files hide from service {spec.name} whatever its tasks have written to "
+                warning = (
+                    f"new read-only files hide from service {new.name} whatever its tasks have written to "
                     f"{', '.join(gained[:_NAMED])}{more}: that data is kept in the volume {_shown(mount)}"
                 )
-                yield HiddenFiles(spec.name, words, not had)
+                yield HiddenFiles(new.name, warning, not had)
 
 
-def _files_in(service: Json, target: str) -> set[PurePosixPath]:
+def _files_in(spec: ServiceSpec, target: str) -> set[PurePosixPath]:
     """Return the paths of a service's configs and secrets whose nearest mount is that at `target`."""
-    container = service["Spec"]["TaskTemplate"].get("ContainerSpec", {})
-    mounted = {PurePosixPath(each["Target"]) for each in _mounts(service)}
-    paths = (
-        PurePosixPath(folder, each["File"]["Name"])
-        for part, folder in _FOLDERS.items()
-        for each in container.get(part) or ()
-        if each.get("File")
-    )
+    container = spec.task_template.container_spec or ContainerSpec()
+    mounted = {PurePosixPath(each.target) for each in _mounts(spec)}
+    paths = [PurePosixPath("/", each.file.name) for each in container.configs or () if each.file]
+    paths += [PurePosixPath("/run/secrets", each.file.name) for each in container.secrets or () if each.file]
     folder = PurePosixPath(target)
     return {path for path in paths if next(filter(mounted.__contains__, path.parents), None) == folder}
 
 
-def _shown(mount: Json) -> str:
+def _shown(mount: Mount) -> str:
     """Return a volume's name; N stands for the number of a replica that has its own."""
-    source: str = mount["Source"]
-    name = source.replace("{{.Task.Slot}}", "N")
-    return source if name == source else f"{name} (N is a replica's number)"
+    name = mount.source.replace("{{.Task.Slot}}", "N")
+    return name if name == mount.source else f"{name} (N is a replica's number)"
 
 
-def _mounts(service: Json) -> list[Json]:
-    return list(service["Spec"]["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or ())
+def _mounts(spec: ServiceSpec) -> list[Mount]:
+    return (spec.task_template.container_spec or ContainerSpec()).mounts or []
 
 
-def _volumes(service: Json) -> list[Json]:
-    return [
-        each for each in _mounts(service) if each.get("Type", "volume") == "volume" and each.get("Source")
-    ]
+def _volumes(spec: ServiceSpec) -> list[Mount]:
+    return [each for each in _mounts(spec) if each.type in ("", "volume") and each.source]

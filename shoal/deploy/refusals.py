@@ -3,17 +3,15 @@
 from collections.abc import Mapping, Sequence
 
 from cluster.errors import Conflict
-from cluster.extensions.affinity import LABEL as AFFINITY
-from cluster.extensions.affinity import affinity
 from cluster.volumes.empty_volumes import FLAG, HOW_TO_CONFIRM
-from shoal.client.engine.requests import Engine, EngineError, Json
-from shoal.compose.stack import Stack
+from shoal.client.answers import PlanJson, PlannedJson
+from shoal.client.engine.requests import Engine, EngineError
 from shoal.compose.syntax.node import ComposeError, Node
-from shoal.earlier.older_managers import too_old_for
+from shoal.stack.deploy import has_volume
 from shoal.stack.planning import check_volumes
 
 
-def check_plan(engine: Engine, plan: Json, external: Mapping[str, Node], *, allow_empty: bool) -> None:
+def check_plan(engine: Engine, plan: PlanJson, external: Mapping[str, Node], *, allow_empty: bool) -> None:
     """Raise Conflict, or ComposeError for an `external` volume that is not found."""
     for name in () if allow_empty else plan.get("UnknownVolumes", ()):
         if name in external and not _manager_has(engine, name):
@@ -24,7 +22,7 @@ def check_plan(engine: Engine, plan: Json, external: Mapping[str, Node], *, allo
             )
     empty = [*plan.get("EmptyVolumes", ()), *plan.get("UnreachedVolumes", ())]
     check_volumes({"EmptyVolumes": empty}, allowed=allow_empty)
-    stopped = [words for each in plan["Services"] if (words := _stopped(each))]
+    stopped = [line for each in plan["Services"] if (line := _stopped(each))]
     if stopped and plan["Complete"]:
         advice = "Nothing was changed. Make room, change the placement, or remove the service first"
         raise Conflict("\n".join([*stopped, advice]))
@@ -43,27 +41,16 @@ def check_losses(losses: Sequence[str], *, allowed: bool) -> None:
         raise Conflict("\n".join([*losses, HOW_TO_CONFIRM]))
 
 
-def check_groups(engine: Engine, stack: Stack) -> None:
-    """Raise Conflict if a manager would spread tasks that share a volume: an older one refuses no label."""
-    grouped = [each.spec.name for each in stack.services if affinity(each.spec.labels)]
-    if grouped and (old := too_old_for(engine, AFFINITY)):
-        raise Conflict(
-            f"{old[0]} is too old to keep the affinity groups of {', '.join(grouped)} with their volumes: "
-            'upgrade the managers, or constrain these services to one node and set x-shoal: {affinity: "off"}'
-        )
-
-
 def _manager_has(engine: Engine, name: str) -> bool:
     try:
-        found = (engine.get("/volumes", filters={"name": [name]}) or {}).get("Volumes") or ()
+        return has_volume(engine, name)
     except EngineError as error:
         if error.status != 403:  # a user of single stacks may not list a node's volumes
             raise
         return False
-    return any(volume["Name"] == name for volume in found)
 
 
-def _stopped(service: Json) -> str:
+def _stopped(service: PlannedJson) -> str:
     """Say why a running task would be stopped for one that gets no node; "" if none would."""
     slots = {each["Slot"] for each in service["Stops"]}
     for each in service["Unplaced"]:

@@ -3,8 +3,9 @@
 from copy import deepcopy
 
 from cluster.values.cluster_images import is_cluster_image
+from shoal.client.answers import SpecJson, TemplateJson
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.engine.requests import Engine, EngineError
 from shoal.client.pinning import pin
 
 _ADVICE = "if the image is private, log in to its registry with `docker login`, and deploy again"
@@ -16,7 +17,7 @@ class Registries:
     def __init__(self, engine: Engine, credentials: Credentials, *, ask: bool) -> None:
         self._engine, self._credentials, self._ask = engine, credentials, ask
         self._logins: dict[str, str] = {}
-        self._pinned: dict[str, Json | None] = {}
+        self._pinned: dict[str, TemplateJson | None] = {}
 
     def login(self, image: str) -> str:
         """Return X-Registry-Auth for an image; "" without a login, and for an image that anybody may pull."""
@@ -43,17 +44,17 @@ class Registries:
         except EngineError:
             return None
 
-    def pin(self, engine: Engine, spec: Json, auth: str = "", kept: str = "") -> bool:
+    def pin(self, engine: Engine, spec: SpecJson, auth: str = "", kept: str = "") -> bool:
         """Do what `shoal.client.pinning.pin` does, with the image's login and its first answer."""
         template = spec["TaskTemplate"]
         image = template["ContainerSpec"]["Image"]
         if image not in self._pinned:
-            bare = {"TaskTemplate": {"ContainerSpec": {"Image": image}}}
+            bare: SpecJson = {"TaskTemplate": {"ContainerSpec": {"Image": image}}}
             known = pin(engine, bare, auth or self.login(image), kept, _ADVICE)
             self._pinned[image] = bare["TaskTemplate"] if known else None
-        if (found := self._pinned[image]) is None:
+        if (pinned := self._pinned[image]) is None:
             return False
-        template["ContainerSpec"]["Image"] = found["ContainerSpec"]["Image"]
-        if platforms := (found.get("Placement") or {}).get("Platforms"):
-            template["Placement"] = {**(template.get("Placement") or {}), "Platforms": deepcopy(platforms)}
+        template["ContainerSpec"]["Image"] = pinned["ContainerSpec"]["Image"]
+        if platforms := (pinned.get("Placement") or {}).get("Platforms"):
+            template["Placement"] = (template.get("Placement") or {}) | {"Platforms": deepcopy(platforms)}
         return True

@@ -4,7 +4,7 @@ from enum import Enum
 
 import msgspec
 
-from shoal.client.engine.requests import Json
+from shoal.client.answers import AddressJson
 
 
 class Status(Enum):
@@ -53,7 +53,7 @@ class Result(msgspec.Struct, rename="pascal"):
     services: list[Planned] = []
     plan: list[str] = []
     notes: list[str] = []
-    addresses: list[Json] = []
+    addresses: list[AddressJson] = []
     warnings: list[str] = []
     failures: list[Failure] = []
     next: list[str] = []

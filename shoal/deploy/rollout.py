@@ -7,12 +7,13 @@ from dataclasses import replace
 
 from cluster.errors import ShoalError, Unavailable
 from shoal.cli.progress import display, wait
+from shoal.client.answers import ExplanationJson, NodeJson, ServiceJson, TaskJson
 from shoal.client.convergence import Convergence, combined, measure
-from shoal.client.engine.requests import Engine, Json
-from shoal.client.observing import naming_removal, service_and_tasks
+from shoal.client.engine.requests import Engine
+from shoal.client.observing import list_services, naming_removal, nodes_by_id, service_and_tasks
 from shoal.client.probation import NEW_SECONDS, Probation
 from shoal.client.stacks.state import name_of
-from shoal.client.task_ends import newest_tasks, promotion_text
+from shoal.client.task_ends import newest_tasks, promotion_text, update_state
 from shoal.compose.stack import Stack
 from shoal.deploy.failures import CRASHES, Failures
 from shoal.deploy.reconnecting import reconnecting
@@ -30,11 +31,18 @@ class Standing:
     """A standing is a service's state at one instant."""
 
     def __init__(
-        self, service: Json, tasks: list[Json], nodes: Mapping[str, Json], *, unproven: bool = False
+        self,
+        service: ServiceJson,
+        tasks: list[TaskJson],
+        nodes: Mapping[str, NodeJson],
+        *,
+        unproven: bool = False,
     ) -> None:
-        self.id = str(service["ID"])
+        self.id = service["ID"]
         self.convergence = replace(measure(service, tasks, nodes), unproven=unproven)
-        self.update: str = (service.get("UpdateStatus") or {}).get("State", "")
+        self.update = update_state(service)
+        self.cause = (service.get("UpdateStatus") or {}).get("Cause", "")
+        """This is why its update has failed, or empty."""
         self.waits = bool(promotion_text(service, list(newest_tasks(service, tasks).values())))
         """Its canary waits for a person."""
 
@@ -55,23 +63,23 @@ class Standing:
 
 def standings(engine: Engine, services: Mapping[str, str], probation: Probation) -> dict[str, Standing]:
     """Return the standings of services, which are given as ids by name."""
-    nodes = {node["ID"]: node for node in engine.get("/nodes")}
-    found = {}
+    nodes = nodes_by_id(engine)
+    states = {}
     for name, id in services.items():
         with naming_removal(name):
             service, tasks = service_and_tasks(engine, id)
-        found[name] = Standing(service, tasks, nodes, unproven=probation.lasts(service, tasks))
-    return found
+        states[name] = Standing(service, tasks, nodes, unproven=probation.lasts(service, tasks))
+    return states
 
 
-def verdict(found: Mapping[str, Standing]) -> tuple[Status, str]:
+def verdict(states: Mapping[str, Standing]) -> tuple[Status, str]:
     """Return how a rollout has ended, and a line for each service that is not as the file asks. Pure."""
     statuses, lines = set(), []
-    for name, each in found.items():
+    for name, each in states.items():
         if each.update == "rollback_completed":
             statuses.add(Status.ROLLED_BACK)
-            cause = each.convergence.stopped.partition("because of this: ")[2]
-            lines.append(f"service {name} is back at its previous version" + (f": {cause}" if cause else ""))
+            cause = f": {each.cause}" if each.cause else ""
+            lines.append(f"service {name} is back at its previous version{cause}")
         elif each.ended:
             statuses.add(Status.CANARY if each.waits else Status.FAILED)
             lines.append(f"service {name}: {each.convergence.stopped or each.convergence.stuck}")
@@ -95,7 +103,9 @@ class Rollout:
     ) -> None:
         self._engine, self._stack, self._check, self._others = engine, stack, check, others
         self._tell = options.tell
-        self._options = replace(options, tell=self._tell_checked, sleep=self._pause, read_back=True)
+        self._options = replace(
+            options, tell_unchanged=False, checkpoint=check, sleep=self._pause, read_back=True
+        )
         self._failures = reconnecting(lambda: Failures(engine, stack, others, options.paused), self._tell)
         self._probation = Probation(engine)
         self._deployment = Deployment(engine, stack, self._options)
@@ -112,17 +122,17 @@ class Rollout:
             if not isinstance(error, Hopeless) and type(error) is not ShoalError:
                 raise
             broken = error
-        found = reconnecting(lambda: self._settled() if broken else self._standings(), self._tell)
-        result.status, result.error = verdict(found)
+        states = reconnecting(lambda: self._settled() if broken else self._standings(), self._tell)
+        result.status, result.error = verdict(states)
         if broken is None and result.status in (Status.DEPLOYED, Status.CANARY):
             written = self._deployment.written
             reconnecting(lambda: check_untouched(self._engine, self._stack.namespace, written), self._tell)
-        waiting = [name for name, each in found.items() if each.waits]
+        waiting = [name for name, each in states.items() if each.waits]
         result.next = [f"shoal release {verb} {name}" for name in waiting for verb in ("promote", "abort")]
         if broken is not None:
-            self._add(broken, found, result)
+            self._add(broken, states, result)
         if result.status in (Status.FAILED, Status.ROLLED_BACK):
-            well = [name for name, each in found.items() if each.convergence.done]
+            well = [name for name, each in states.items() if each.convergence.done]
             with suppress(ShoalError):  # the cause matters more
                 result.failures = self._failures.latest(well)
             changed = {each.name for each in result.services if each.action in ("create", "update")}
@@ -134,26 +144,26 @@ class Rollout:
                     f"correct it, or try again with `shoal service update --force {name}`"
                 )
 
-    def _add(self, error: ShoalError, found: Mapping[str, Standing], result: Result) -> None:
+    def _add(self, error: ShoalError, states: Mapping[str, Standing], result: Result) -> None:
         """Add why the rollout broke off. A dependency's rollback or canary stays the status."""
-        words = str(error).partition("\nIts l")[0]  # the failures have the log
+        reason = error.reason if isinstance(error, Hopeless) else str(error)  # the failures have the log
         awaited = error.service if isinstance(error, Hopeless) else ""
-        dependency = found.get(self._stack.namespace.scope(awaited))
+        dependency = states.get(self._stack.namespace.scope(awaited))
         if dependency is not None and dependency.waits:
             result.error += "\nAfter the promotion, the same command deploys what depends on it"
         elif dependency is not None and dependency.update == "rollback_completed":
             result.error += "\nServices that depend on it are left as they were"
         else:
             besides = result.error if result.status is not Status.FAILED else ""
-            result.status, result.error = Status.FAILED, f"{words}\n{besides}".rstrip()
+            result.status, result.error = Status.FAILED, f"{reason}\n{besides}".rstrip()
         if not isinstance(error, Hopeless):
-            behind = [each for each in found.values() if not each.convergence.done]
+            behind = [each for each in states.values() if not each.convergence.done]
             for each in behind[:_MAX_EXPLAINED]:
                 with suppress(ShoalError):
-                    told = self._engine.get(f"/shoal/services/{each.id}/explain")
-                    of_task = [words for task in told["Tasks"][:1] for words in task["Why"]]
+                    report: ExplanationJson = self._engine.get(f"/shoal/services/{each.id}/explain")
+                    of_task = [line for task in report["Tasks"][:1] for line in task["Why"]]
                     result.error += "\n" + " ".join(
-                        [told["Summary"], *told["Why"], *of_task, *told["Advice"]]
+                        [report["Summary"], *report["Why"], *of_task, *report["Advice"]]
                     )
 
     def _write(self) -> None:
@@ -162,8 +172,8 @@ class Rollout:
         self._deployment.run()
         self._deployment.written |= {each["ID"]: each["Spec"] for each in self._other_services()}
 
-    def _other_services(self) -> list[Json]:
-        listed = self._engine.get("/services", filters={"name": list(self._others)}) if self._others else ()
+    def _other_services(self) -> list[ServiceJson]:
+        listed = list_services(self._engine, {"name": list(self._others)}) if self._others else ()
         return [each for each in listed if name_of(each) in self._others]
 
     def _standings(self) -> dict[str, Standing]:
@@ -176,12 +186,12 @@ class Rollout:
         """Return the standings when no rollback is under way any more, or after the timeout."""
         deadline = time.monotonic() + self._options.timeout
         while True:
-            found = self._standings()
+            states = self._standings()
             if (
-                all(each.update != "rollback_started" for each in found.values())
+                all(each.update != "rollback_started" for each in states.values())
                 or time.monotonic() > deadline
             ):
-                return found
+                return states
             time.sleep(_LOOK_SECONDS)
 
     def _wait(self, stable: float) -> None:
@@ -189,19 +199,14 @@ class Rollout:
         returning: set[str] = set()
 
         def look() -> Convergence:
-            found = self._standings()
-            for name, each in found.items():
+            states = self._standings()
+            for name, each in states.items():
                 if each.update == "rollback_started" and name not in returning:
                     returning.add(name)
                     self._tell(f"service {name}: the update has failed, and is being rolled back")
-            return combined({name: each.awaited for name, each in found.items()})
+            return combined({name: each.awaited for name, each in states.items()})
 
         wait(look, display(), timeout=self._options.timeout, sleep=self._pause, stable=stable, last="")
-
-    def _tell_checked(self, words: str) -> None:
-        if not words.endswith(": unchanged"):
-            self._tell(words)
-        self._check()
 
     def _pause(self, seconds: float) -> None:
         """Sleep between two looks of a wait. Raises Hopeless for a service that keeps crashing."""

@@ -1,7 +1,7 @@
 """One run of `shoal deploy` takes a project from its folder to the cluster: build, plan, ask, roll out."""
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TypeVar
@@ -11,11 +11,22 @@ import click
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.values.cluster_images import reference_of
 from shoal.cli.output import say
+from shoal.client.answers import (
+    AddressesJson,
+    ObjectJson,
+    PlanJson,
+    PlannedJson,
+    ProposalJson,
+    ServiceJson,
+    SpecJson,
+)
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import Engine, Json
+from shoal.client.engine.requests import Engine
+from shoal.client.observing import list_services
 from shoal.client.probation import Probation
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
+from shoal.client.task_ends import PAUSED_UPDATES, update_state
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.base_changes import base_changes
@@ -30,16 +41,16 @@ from shoal.deploy.lease import Lease
 from shoal.deploy.left_volumes import hidden_data, hidden_files, left_volumes, moved_volumes
 from shoal.deploy.paused import with_paused_kept
 from shoal.deploy.reconnecting import reconnecting
-from shoal.deploy.refusals import check_groups, check_hidden, check_losses, check_plan
+from shoal.deploy.refusals import check_hidden, check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
 from shoal.deploy.task_sentences import task_sentences
-from shoal.earlier.older_managers import warn_of_ignored_options
+from shoal.earlier.older_managers import check_groups, warn_of_ignored_options
 from shoal.stack.deploy import ALWAYS, NEVER, Deployment, Options
 from shoal.stack.failovers import failover_warnings
 from shoal.stack.interference import check_untouched
-from shoal.stack.planning import plan_of, stack_proposal
+from shoal.stack.planning import plan_lines, plan_of, stack_proposal
 from shoal.stack.secret_commands import with_values
 
 T = TypeVar("T")
@@ -84,8 +95,9 @@ class Run:
         self._lease = Lease(engine, project.name, say)
         self._registries = Registries(engine, Credentials.usual(), ask=choices.resolve != NEVER)
         self._image_volumes = ImageVolumes(engine, self._namespace, self._registries)
-        self._planned: list[Json] = []
-        self._found: dict[str, Json] = {}
+        self._planned: list[SpecJson] = []
+        self._warned: list[str] = []
+        self._stored: dict[str, SpecJson] = {}
         """The files' services had these specs when the plan was made, by id."""
         self._options = Options(
             prune=choices.prune or project.removes_orphans,
@@ -97,7 +109,7 @@ class Run:
             timeout=choices.timeout,
             allow_empty_volumes=choices.allow_empty_volumes,
             tell=say,
-            warn=lambda words: None,  # the plan has them
+            warn=lambda warning: None,  # the plan has them
         )
 
     def deploy(self) -> None:
@@ -135,10 +147,10 @@ class Run:
         with self._lease.kept():
             yield
 
-    def _services(self) -> list[Json]:
-        return _again(lambda: list(self._engine.get("/services", filters=self._namespace.filter)))
+    def _services(self) -> list[ServiceJson]:
+        return _again(lambda: list_services(self._engine, self._namespace.filter))
 
-    def _specs(self) -> dict[str, Json]:
+    def _specs(self) -> dict[str, SpecJson]:
         """Return the services' specs without their modes: the autoscaler's work spoils no plan."""
         return {each["ID"]: {**each["Spec"], "Mode": None} for each in self._services()}
 
@@ -156,17 +168,18 @@ class Run:
         return replace(project.stack(images), secrets=outline.secrets)
 
     def _listed(self, services: str, listing: Listing) -> None:
-        found = taken_secrets(services, listing, self._project.private_files)
-        for words in found:
-            if words not in self._result.warnings:
-                self._result.warnings.append(words)
-                self._warn(words)
+        for warning in taken_secrets(services, listing, self._project.private_files):
+            if warning not in self._result.warnings:
+                self._result.warnings.append(warning)
+                self._warn(warning)
 
     def _keep_secrets(self, stack: Stack) -> Stack:
-        if not stack.configs:
-            return stack
-        found = _again(lambda: self._engine.get("/secrets", filters=self._namespace.filter))
-        return with_kept_secrets(stack, [name_of(each) for each in found or ()])
+        return with_kept_secrets(stack, self._names("/secrets")) if stack.configs else stack
+
+    def _names(self, path: str) -> list[str]:
+        """Return the names of the stack's secrets or configs."""
+        listed: list[ObjectJson] = _again(lambda: self._engine.get(path, filters=self._namespace.filter))
+        return [name_of(each) for each in listed or ()]
 
     def _keep_volumes(self, stack: Stack) -> Stack:
         deployed = self._services()
@@ -187,21 +200,26 @@ class Run:
         left = (*self._left(stack, deployed), *self._bases(deployed, images))
         notes = dict.fromkeys((*self._project.notes, *stack.warnings, *left))
         result.notes = [note for note in notes if note not in self._project.warnings]
-        result.plan = [each for each in plan["Sentences"] if " would stay as it is: " not in each]
+        result.plan = [line["Text"] for line in plan_lines(plan) if line["Topic"] not in ("stays", "nothing")]
         result.plan += _again(lambda: list(task_sentences(engine, stack, deployed, plan["Services"])))
         changes = bool(plan["Objects"]) or any(each.action != "keep" for each in result.services)
         if not changes:
-            result.plan = unchanged_plan(result.plan, plan["Services"])
-        self._found = {each["ID"]: each["Spec"] for each in deployed if name_of(each) in images}
+            result.plan.insert(0, idle_heading(plan["Services"]))
+        self._stored = {each["ID"]: each["Spec"] for each in deployed if name_of(each) in images}
         self._planned = proposal["Services"]
         hidden = list(hidden_data(stack, deployed))
         covered = list(hidden_files(stack, deployed))
         spared = set(map(self._namespace.scope, self._project.inactive))
         warnings = [*self._project.warnings, *left_volumes(stack, deployed, spared), *self._exposed(stack)]
-        warnings += [*self._unkept(), *(words for _, words in hidden), *(each.words for each in covered)]
+        warnings += [
+            *self._unkept(),
+            *(warning for _, warning in hidden),
+            *(each.warning for each in covered),
+        ]
         warnings += moved_volumes(stack, deployed)
-        result.plan += [f"Warning: {words}." for words in warnings]
-        hidden += [(each.service, each.words) for each in covered if each.first]
+        self._warned = warnings
+        result.plan += [f"Warning: {warning}." for warning in warnings]
+        hidden += [(each.service, each.warning) for each in covered if each.first]
         self._show(f"Plan for stack {self._project.name}:")
         for line in (*(f"Note: {note}" for note in result.notes), *result.plan):
             self._show(f"  {line}")
@@ -213,15 +231,15 @@ class Run:
         check_losses(_again(lambda: self._image_volumes.losses(plan["Services"])), allowed=allowed)
         return changes
 
-    def _warn_ahead(self, stack: Stack, plan: Json) -> None:
+    def _warn_ahead(self, stack: Stack, plan: PlanJson) -> None:
         """Show the builds' warnings, and those that the deployed stack would get."""
         expected = [*failover_warnings(self._engine, stack), *plan.get("StackWarnings", ())]
-        for words in (*self._result.warnings, *expected):
-            self._warn(words)
+        for warning in (*self._result.warnings, *expected):
+            self._warn(warning)
         if self._choices.dry_run:  # otherwise the result gets those that still hold after the rollout
             self._result.warnings += expected
 
-    def _bases(self, deployed: list[Json], images: dict[str, str]) -> Iterator[str]:
+    def _bases(self, deployed: list[ServiceJson], images: dict[str, str]) -> Iterator[str]:
         """Yield notes on the base images of the built services."""
         yield from base_changes(deployed, images, lambda: _again(lambda: self._engine.get("/shoal/images")))
         unpulled = [key for key, build in self._project.builds.items() if not build.pull]
@@ -236,17 +254,14 @@ class Run:
         ]
 
     def _exposed(self, stack: Stack) -> list[str]:
-        if not stack.secrets:
-            return []
-        found = _again(lambda: self._engine.get("/configs", filters=self._namespace.filter))
-        return list(exposed_secrets(stack, [name_of(each) for each in found or ()]))
+        return list(exposed_secrets(stack, self._names("/configs"))) if stack.secrets else []
 
     def _unkept(self) -> list[str]:
         """Return the warnings about images' volumes that the plan does not have yet."""
-        found = _again(lambda: self._image_volumes.warnings(self._planned))
-        return [words for words in found if f"Warning: {words}." not in self._result.plan]
+        warnings = _again(lambda: self._image_volumes.warnings(self._planned))
+        return [warning for warning in warnings if warning not in self._warned]
 
-    def _ask_for_plan(self, stack: Stack) -> tuple[Json, Json]:
+    def _ask_for_plan(self, stack: Stack) -> tuple[ProposalJson, PlanJson]:
         try:
             proposal = stack_proposal(self._engine, stack, self._options, self._choices.resolve)
             return proposal, plan_of(self._engine, proposal)
@@ -255,7 +270,7 @@ class Run:
                 Deployment(self._engine, stack, self._options).check()  # it names file and line
             raise
 
-    def _left(self, stack: Stack, deployed: list[Json]) -> Iterator[str]:
+    def _left(self, stack: Stack, deployed: list[ServiceJson]) -> Iterator[str]:
         """Yield notes on the services and configs that the files no longer have."""
         spared = set(map(self._namespace.scope, self._project.inactive))
         yield from left_configs(stack, deployed)
@@ -285,13 +300,14 @@ class Run:
             if result.status is Status.DEPLOYED and not changes:
                 result.status = Status.UNCHANGED
         else:
-            _again(lambda: check_untouched(self._engine, self._namespace, self._found))
+            _again(lambda: check_untouched(self._engine, self._namespace, self._stored))
             result.status = Status.UNCHANGED
         result.warnings += failover_warnings(self._engine, stack)
         if result.status not in (Status.FAILED, Status.ROLLED_BACK):
-            found = _again(lambda: self._engine.get(f"/shoal/stacks/{self._project.name}/addresses"))
-            result.addresses = found["Addresses"]
-            result.warnings += found["Warnings"]
+            path = f"/shoal/stacks/{self._project.name}/addresses"
+            answer: AddressesJson = _again(lambda: self._engine.get(path))
+            result.addresses = answer["Addresses"]
+            result.warnings += answer["Warnings"]
             result.warnings += self._unkept() if changes else ()  # new tasks may have shown more
 
     def _write_record(self, *, anew: bool) -> None:
@@ -303,36 +319,38 @@ class Run:
         kept = {each.name for each in self._result.services if each.action == "keep"}
         return [name for name in self._stopped(stack, self._services()) if name in kept]
 
-    def _stopped(self, stack: Stack, deployed: list[Json]) -> list[str]:
+    def _stopped(self, stack: Stack, deployed: list[ServiceJson]) -> list[str]:
         """Return the services whose update has failed, and that get no login."""
-        states = {name_of(each): (each.get("UpdateStatus") or {}).get("State") for each in deployed}
+        states = {name_of(each): update_state(each) for each in deployed}
         return [
             name
             for each in stack.services
-            if states.get(name := each.spec.name) in ("paused", "rollback_paused")
-            and not self._registries.login(each.image)
+            if states.get(name := each.spec.name) in PAUSED_UPDATES and not self._registries.login(each.image)
         ]
 
     def _is_settled(self, stack: Stack) -> bool:
         """Return whether there is nothing to wait for, and no login to renew."""
         names = {each.spec.name for each in stack.services}
         ids = {name_of(each): each["ID"] for each in self._services() if name_of(each) in names}
-        found = standings(self._engine, ids, Probation(self._engine)).values()
-        done = all(each.convergence.done and not each.convergence.unproven for each in found)
+        states = standings(self._engine, ids, Probation(self._engine)).values()
+        done = all(each.convergence.done and not each.convergence.unproven for each in states)
         return done and not any(self._registries.login(each.image) for each in stack.services)
 
 
-def unchanged_plan(sentences: list[str], services: list[Json]) -> list[str]:
-    """Return the sentences of a plan that writes nothing, under a first one that agrees with them."""
-    work = ("Starts", "Stops", "Replaced", "Moves", "Runs", "Finishing")
-    busy = any(each.get(key) for each in services for key in work)
-    return [_ONLY_TASKS if busy else _NOTHING, *(each for each in sentences if each != _NOTHING)]
+def idle_heading(services: Sequence[PlannedJson]) -> str:
+    """Return the first sentence of a plan that writes nothing."""
+    busy = any(_touches_tasks(each) or each.get("Finishing") for each in services)
+    return _ONLY_TASKS if busy else _NOTHING
 
 
-def _action(planned: Json) -> str:
+def _touches_tasks(planned: PlannedJson) -> bool:
+    return any(planned.get(key) for key in ("Starts", "Stops", "Replaced", "Moves", "Runs"))
+
+
+def _action(planned: PlannedJson) -> str:
     """An update to the stored spec that touches no task only clears the status of a rollback."""
-    busy = any(planned[key] for key in ("Changes", "Starts", "Stops", "Replaced", "Moves", "Runs"))
-    return "keep" if planned["Action"] == "update" and not busy else str(planned["Action"])
+    idle = not planned["Changes"] and not _touches_tasks(planned)
+    return "keep" if planned["Action"] == "update" and idle else planned["Action"]
 
 
 def _again(step: Callable[[], T]) -> T:

@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from shoal.client.engine.requests import Engine, Json
+from shoal.client.answers import PlannedJson, ServiceJson
+from shoal.client.engine.requests import Engine
 from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
 from shoal.stack.live_runs import is_in_progress, live_tasks
@@ -10,7 +11,7 @@ from shoal.stack.reruns import lacks_tasks
 
 
 def task_sentences(
-    engine: Engine, stack: Stack, deployed: Sequence[Json], planned: Sequence[Json]
+    engine: Engine, stack: Stack, deployed: Sequence[ServiceJson], planned: Sequence[PlannedJson]
 ) -> Iterator[str]:
     """Yield these sentences for the `planned` services of the managers' plan."""
     present = {name_of(each): each for each in deployed}

@@ -3,13 +3,16 @@
 from collections.abc import Iterable
 from contextlib import suppress
 
-from cluster.errors import ShoalError
+from cluster.errors import Conflict, ShoalError
 from cluster.extensions import http
+from cluster.extensions.affinity import LABEL as AFFINITY
+from cluster.extensions.affinity import affinity
 from cluster.extensions.options import NAMESPACE
 from cluster.extensions.registry import option_of
 from cluster.objects.formats import NEWEST_FORMAT, Format
 from shoal.cli.output import say
 from shoal.client.engine.requests import Engine, OlderEngine
+from shoal.compose.stack import Stack
 
 _GROUPS = {
     Format.FIRST: {"publish"},
@@ -42,6 +45,16 @@ def warn_of_ignored_options(engine: Engine, labels: Iterable[str]) -> None:
                     f"warning: {who} is too old for {', '.join(ignored)}, which has no effect while it "
                     "leads: upgrade the managers with `shoal upgrade FILE`"
                 )
+
+
+def check_groups(engine: Engine, stack: Stack) -> None:
+    """Raise Conflict if a manager would spread tasks that share a volume: an older one refuses no label."""
+    grouped = [each.spec.name for each in stack.services if affinity(each.spec.labels)]
+    if grouped and (old := too_old_for(engine, AFFINITY)):
+        raise Conflict(
+            f"{old[0]} is too old to keep the affinity groups of {', '.join(grouped)} with their volumes: "
+            'upgrade the managers, or constrain these services to one node and set x-shoal: {affinity: "off"}'
+        )
 
 
 def too_old_for(engine: Engine, label: str) -> list[str]:

@@ -14,7 +14,17 @@ from contextlib import suppress
 from functools import partial
 from inspect import Parameter, Signature
 from types import SimpleNamespace, UnionType
-from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
+from typing import (
+    Annotated,
+    Any,
+    Literal,
+    NamedTuple,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
 
 from shoal.released.adapting import named
 
@@ -219,6 +229,8 @@ def fits(value: object, annotation: Any) -> bool:
     origin, arguments = get_origin(annotation) or annotation, get_args(annotation)
     if origin is Annotated:
         return fits(value, arguments[0])
+    if is_typeddict(origin):
+        return isinstance(value, dict)
     if origin in (Union, UnionType):
         return any(fits(value, each) for each in arguments)
     if origin is Literal:

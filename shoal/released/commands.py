@@ -11,6 +11,7 @@ from shoal.cli.formats import TABLE
 from shoal.cli.output import say
 from shoal.cli.session import Session
 from shoal.client import api
+from shoal.client.answers import PlannedJson
 from shoal.client.engine.requests import Json
 from shoal.commands import logs
 from shoal.commands.listing import tasks
@@ -18,6 +19,7 @@ from shoal.commands.listing.rows import natural
 from shoal.commands.stacks import stack
 from shoal.compose.compose_file import read_files
 from shoal.compose.stack import Stack
+from shoal.deploy import run
 from shoal.stack.stack import load
 
 
@@ -68,3 +70,8 @@ def print_warnings(answer: Json | None) -> None:
     """Print the warnings of the answer to a write."""
     for warning in (answer or {}).get("Warnings") or ():
         say(f"warning: {warning}")
+
+
+def unchanged_plan(sentences: list[str], services: list[PlannedJson]) -> list[str]:
+    """Return the sentences of a plan that writes nothing, under a first one that agrees with them."""
+    return [run.idle_heading(services), *(each for each in sentences if each != run.idle_heading([]))]

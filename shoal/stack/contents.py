@@ -5,10 +5,12 @@ with the rest of their specs; other services roll to all of them in one write of
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from typing import TypedDict
 
 from cluster.api.spec_json import spec_json
 from cluster.spec import ContainerSpec
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.answers import ContainerJson, ObjectJson, ServiceJson, SpecJson
+from shoal.client.engine.requests import Engine, EngineError
 from shoal.client.stacks.state import Present, name_of
 from shoal.compose.sections.payloads import Payload
 from shoal.compose.sections.services import Service
@@ -19,6 +21,12 @@ _Key = tuple[str, str]
 """A secret or config is known by its kind and name."""
 _ONE_BY_ONE = (404, 413)
 """Answers of an older manager, and to more content than one request or write holds."""
+
+
+class _Version(TypedDict):
+    ID: str
+    Version: int
+    Services: list[str]
 
 
 class Contents:
@@ -47,7 +55,7 @@ class Contents:
         due = (key for key in self._payloads if key in wanted and key not in self._ids)
         old = {key: id for key in due if (id := self._present(key))}
         for (key, id), made in zip(old.items(), self._versions(old) if old else (), strict=True):
-            self._ids[key] = str(made["ID"])
+            self._ids[key] = made["ID"]
             if made["ID"] != id:
                 self.rolled.update(made["Services"])
                 own = (each.spec.name for each in self._stack.services if key in _used(each))
@@ -67,12 +75,13 @@ class Contents:
     def _present(self, key: _Key) -> str:
         """Return the id of one that may have other content; "" if it is external, or is created now."""
         (kind, name), payload = key, self._payloads[key]
-        found = find(self._engine, kind, name)
-        id = str(found["ID"]) if found else ""
+        stored = find(self._engine, kind, name)
+        id = stored["ID"] if stored else ""
         if payload.spec is not None:
             if id:
                 return id
-            id = str(self._engine.post(f"/{kind}s/create", spec_json(payload.spec))["ID"])
+            made: ObjectJson = self._engine.post(f"/{kind}s/create", spec_json(payload.spec))
+            id = made["ID"]
             self._tell(f"{kind} {name}: created")
         elif not id:
             raise ComposeError(
@@ -81,7 +90,7 @@ class Contents:
         self._ids[key] = id
         return ""
 
-    def _versions(self, old: dict[_Key, str]) -> Sequence[Json]:
+    def _versions(self, old: dict[_Key, str]) -> Sequence[_Version]:
         """Send the content of these, secrets first, and return the managers' answer for each."""
         specs = {key: spec_json(self._payloads[key].spec) for key in old}
         keep = [service.spec.name for service in self._stack.services]
@@ -104,19 +113,19 @@ class Contents:
         ]
 
 
-def find(engine: Engine, kind: str, name: str) -> Json | None:
+def find(engine: Engine, kind: str, name: str) -> ObjectJson | None:
     """Return the secret or config of exactly this name."""
-    listed = engine.get(f"/{kind}s", filters={"name": [name]}) or ()
-    return next((dict(found) for found in listed if name_of(found) == name), None)
+    listed: list[ObjectJson] = engine.get(f"/{kind}s", filters={"name": [name]}) or []
+    return next((each for each in listed if name_of(each) == name), None)
 
 
-def with_ids(spec: Json, secrets: Mapping[str, str], configs: Mapping[str, str]) -> Json:
+def with_ids(spec: SpecJson, secrets: Mapping[str, str], configs: Mapping[str, str]) -> SpecJson:
     """Return the specification with the ids of the secrets and configs that it names."""
     container = spec["TaskTemplate"]["ContainerSpec"]
-    for reference in container.get("Secrets", ()):
-        reference["SecretID"] = secrets[reference["SecretName"]]
-    for reference in container.get("Configs", ()):
-        reference["ConfigID"] = configs[reference["ConfigName"]]
+    for secret in container.get("Secrets", ()):
+        secret["SecretID"] = secrets[secret["SecretName"]]
+    for config in container.get("Configs", ()):
+        config["ConfigID"] = configs[config["ConfigName"]]
     return spec
 
 
@@ -126,14 +135,15 @@ def _used(service: Service) -> set[_Key]:
     return secrets | {("config", each.config_name) for each in container.configs or ()}
 
 
-def _users(services: Sequence[Json], key: _Key, id: str) -> str:
+def _users(services: Sequence[ServiceJson], key: _Key, id: str) -> str:
     """Return the names, with commas, of the stored services that use a secret or config."""
-    field, name = key[0].capitalize(), key[1]
-    return ",".join(
-        name_of(service)
-        for service in services
-        if any(
-            each[f"{field}ID"] == id or each[f"{field}Name"].startswith(name)
-            for each in service["Spec"]["TaskTemplate"]["ContainerSpec"].get(f"{field}s") or ()
+    kind, name = key
+
+    def uses(container: ContainerJson) -> bool:
+        secrets = [(each["SecretID"], each["SecretName"]) for each in container.get("Secrets") or ()]
+        configs = [(each["ConfigID"], each["ConfigName"]) for each in container.get("Configs") or ()]
+        return any(
+            ref[0] == id or ref[1].startswith(name) for ref in (secrets if kind == "secret" else configs)
         )
-    )
+
+    return ",".join(name_of(each) for each in services if uses(each["Spec"]["TaskTemplate"]["ContainerSpec"]))

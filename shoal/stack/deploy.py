@@ -16,10 +16,21 @@ from cluster.errors import Conflict
 from cluster.extensions.depends_on import COMPLETED, Dependency
 from cluster.volumes.empty_volumes import ALLOW, HEADER, HOW_TO_CONFIRM
 from shoal.cli.output import print_line
-from shoal.client.engine.requests import Engine, EngineError, Json
-from shoal.client.observing import naming_removal
+from shoal.client.answers import (
+    ContainerJson,
+    NetworkJson,
+    ObjectJson,
+    PlanJson,
+    ProposalJson,
+    RefusalJson,
+    ServiceJson,
+    SpecJson,
+    VolumesJson,
+)
+from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.observing import get_service, list_services, naming_removal
 from shoal.client.pinning import pin
-from shoal.client.stacks.batches import Write, send
+from shoal.client.stacks.batches import Outcome, Write, send
 from shoal.client.stacks.namespace import IMAGE
 from shoal.client.stacks.state import Present, name_of
 from shoal.client.task_ends import may_still_run
@@ -53,6 +64,12 @@ _NOT_CHECKED = (404, 413)
 """Answers of docker's own engine, which tells one mistake at a time, and to large secrets in great number."""
 
 
+def has_volume(engine: Engine, name: str) -> bool:
+    """Return whether the engine lists a volume of exactly this name."""
+    answer: VolumesJson | None = engine.get("/volumes", filters={"name": [name]})
+    return any(volume["Name"] == name for volume in (answer or {}).get("Volumes") or ())
+
+
 @dataclass
 class Options:
     """These options steer a deployment. `auth` gives X-Registry-Auth for an image, or ""; `timeout` is
@@ -67,7 +84,7 @@ class Options:
     """A long-running service is restarted if one of its tasks has failed for good."""
     resolve: str = ALWAYS
     auth: Callable[[str], str] = lambda image: ""
-    pin: Callable[[Engine, Json, str, str], bool] = pin
+    pin: Callable[[Engine, SpecJson, str, str], bool] = pin
     timeout: float = 600.0
     allow_empty_volumes: bool = False
     read_back: bool = False
@@ -76,6 +93,10 @@ class Options:
     warn: Callable[[str], None] = print_line
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
+    tell_unchanged: bool = True
+    """Services that stay as they are get a line, too."""
+    checkpoint: Callable[[], None] = lambda: None
+    """This is called after each step, and raises ShoalError if the deployment must not go on."""
 
 
 @dataclass
@@ -87,9 +108,9 @@ class Deployment:
     options: Options
     services: dict[str, str] = field(default_factory=dict)
     """Ids of the services that are deployed, by their own names."""
-    written: dict[str, Json] = field(default_factory=dict)
+    written: dict[str, SpecJson] = field(default_factory=dict)
     """With `read_back`, these are the specs as the managers stored them for this run, by id."""
-    _stored: dict[str, Json] = field(default_factory=dict)
+    _stored: dict[str, ServiceJson] = field(default_factory=dict)
     """The services that are deployed have these ids and specs, by their own names."""
     _changed: set[str] = field(default_factory=set)
     """These services got another spec. Only an engine without plans, which gets no revisions, needs this."""
@@ -97,19 +118,19 @@ class Deployment:
     """Each of these services goes on without a dependency that is not required."""
     _unfinished: list[Service] = field(default_factory=list)
     """These steps are deployed, and not yet known to have ended."""
-    _commands: dict[str, Json] = field(default_factory=dict)
+    _commands: dict[str, ContainerJson] = field(default_factory=dict)
     """Each unfinished step was written with this container spec."""
 
     def run(self) -> None:
         """Deploy. Raises ComposeError for what the file needs and does not exist, ShoalError for refusals."""
         present = Present.of(self.engine, self.stack.namespace)
         self.check()
-        there = {name_of(found): found for found in present.services}
+        there = {name_of(each): each for each in present.services}
         moves = Handover(self.engine, self._waiter, self.stack.services, there)
         new = {s.name for s in self.stack.services if s.spec.name not in there and not moves.takes_over(s)}
         first = first_services(self.stack.services, new)
         left_out = self._left_out(present) if self.options.prune else []
-        self._prune([found for found in left_out if not first or is_in_the_way(found, first)], there)
+        self._prune([each for each in left_out if not first or is_in_the_way(each, first)], there)
         self._make_networks(present)
         if first:
             self._contents.create()
@@ -127,11 +148,11 @@ class Deployment:
     @cached_property
     def _waiter(self) -> Waiter:
         options = self.options
-        return Waiter(self.engine, options.timeout, _POLL_SECONDS, options.tell, options.clock, options.sleep)
+        return Waiter(self.engine, options.timeout, _POLL_SECONDS, self._tell, options.clock, options.sleep)
 
     @cached_property
     def _contents(self) -> Contents:
-        return Contents(self.engine, self.stack, self.options.tell)
+        return Contents(self.engine, self.stack, self._tell)
 
     @cached_property
     def _restarting(self) -> list[str]:
@@ -143,12 +164,14 @@ class Deployment:
         """Ask the managers what they would refuse, before anything is made. Raises ComposeError."""
         proposal = self.proposal()
         services = proposal["Services"]
-        refused: list[Json] = []
-        empty: list[Json] = []
+        refused: list[RefusalJson] = []
+        empty: list[RefusalJson] = []
         for first in range(0, max(len(services), 1), CHECKED_AT_ONCE):
             part = {**proposal, "Services": services[first : first + CHECKED_AT_ONCE]}
             try:
-                answer = self.engine.request("POST", "/shoal/plan", body=part, query={"check": "true"})
+                answer: PlanJson = self.engine.request(
+                    "POST", "/shoal/plan", body=part, query={"check": "true"}
+                )
             except EngineError as error:
                 if error.status not in _NOT_CHECKED:
                     raise
@@ -162,7 +185,12 @@ class Deployment:
             **{("service", service.spec.name): service.node for service in self.stack.services},
         }
         wrong = [
-            ComposeError(place, explained(self.stack.services, each["Name"], each["Message"]))
+            ComposeError(
+                place,
+                explained(
+                    self.stack.services, each["Name"], each["Message"], each.get("Code"), each.get("Cause")
+                ),
+            )
             for each in refused
             if (place := places.get((each["Kind"], each["Name"])))  # what is to go may be gone already
         ]
@@ -173,53 +201,54 @@ class Deployment:
         for each in empty:
             self.options.warn(each["Message"])
 
-    def proposal(self, resolve: str = NEVER) -> Json:
+    def proposal(self, resolve: str = NEVER) -> ProposalJson:
         """Return what `run` would ask for, for POST /shoal/plan. By default, images stay as the services
         have them pinned. Raises Conflict if a step would run beside its last run."""
         self._check_outside()
-        payloads = {
+        payloads: ProposalJson = {
             "Secrets": [spec_json(p.spec) for p in self.stack.secrets if p.spec is not None],
             "Configs": [spec_json(p.spec) for p in self.stack.configs if p.spec is not None],
         }
         services = []
         present = Present.of(self.engine, self.stack.namespace)
-        there = {name_of(found): found for found in present.services}
-        remove = [found["ID"] for found in self._left_out(present)] if self.options.prune else []
+        there = {name_of(each): each for each in present.services}
+        remove = [each["ID"] for each in self._left_out(present)] if self.options.prune else []
         stored = {s.name: there[s.spec.name] for s in self.stack.services if s.spec.name in there}
         for service in self.stack.services:
-            spec = spec_json(service.spec)
-            if found := there.get(spec["Name"]):
-                self._keep_image(service, spec, found["Spec"], "", resolve)
+            spec: SpecJson = spec_json(service.spec)
+            if existing := there.get(spec["Name"]):
+                self._keep_image(service, spec, existing["Spec"], "", resolve)
                 failed = self.options.restart_failed
-                spec = with_restart(self.engine, service, spec, found, stored, failed=failed)
+                spec = with_restart(self.engine, service, spec, existing, stored, failed=failed)
                 if service.is_step:
-                    spec = step_spec(self.engine, service, spec, found)
-                    self._check_lost_run(service, spec, found, payloads)
-                remove += [found["ID"]] if is_replaced(service, spec, found, present.services) else []
+                    spec = step_spec(self.engine, service, spec, existing)
+                    self._check_lost_run(service, spec, existing, payloads)
+                remove += [existing["ID"]] if is_replaced(service, spec, existing, present.services) else []
             elif NEVER not in (resolve, service.resolve):
                 self.options.pin(self.engine, spec, "", "")
             services.append(spec)
-        return {
-            "Networks": spec_json(list(self.stack.networks.values())),
-            **payloads,
-            "Services": services,
-            **({"Remove": remove} if remove else {}),
-        }
+        networks = spec_json(list(self.stack.networks.values()))
+        proposal: ProposalJson = {"Networks": networks, **payloads, "Services": services}
+        return {**proposal, "Remove": remove} if remove else proposal
 
-    def _check_lost_run(self, step: Service, spec: Json, found: Json, payloads: Json | None = None) -> None:
+    def _check_lost_run(
+        self, step: Service, spec: SpecJson, existing: ServiceJson, payloads: ProposalJson | None = None
+    ) -> None:
         """Raise Conflict if the spec changes a step whose run may be alive on a node that is down."""
-        hosts = silent_hosts(self.engine, live_tasks(self.engine, found))
+        hosts = silent_hosts(self.engine, live_tasks(self.engine, existing))
         if hosts and (
-            is_replaced(step, spec, found, ()) or would_change(self.engine, spec, payloads) is not False
+            is_replaced(step, spec, existing, ()) or would_change(self.engine, spec, payloads) is not False
         ):
             raise second_run(spec["Name"], hosts)
 
-    def find(self, kind: str, name: str) -> Json | None:
+    def find(self, kind: str, name: str) -> ObjectJson | None:
         """Return the secret or config of exactly this name."""
         return find(self.engine, kind, name)
 
-    def _tell(self, words: str) -> None:
-        self.options.tell(words)
+    def _tell(self, line: str, *, unchanged: bool = False) -> None:
+        if self.options.tell_unchanged or not unchanged:
+            self.options.tell(line)
+        self.options.checkpoint()
 
     # --- networks and volumes ----------------------------------------------------------------------------
 
@@ -227,22 +256,23 @@ class Deployment:
         for name, node in self.stack.outside_networks.items():
             if name in PREDEFINED:
                 continue
-            found = [n for n in self.engine.get("/networks", filters={"name": [name]}) if n["Name"] == name]
-            if not found:
+            listed: list[NetworkJson] = self.engine.get("/networks", filters={"name": [name]})
+            networks = [each for each in listed if each["Name"] == name]
+            if not networks:
                 raise ComposeError(
                     node,
                     f"network {name!r} is declared as external, but could not be found: create it with "
                     f"`shoal network create -d overlay {name}`",
                 )
-            if all(n["Scope"] != "swarm" for n in found):
+            if all(n["Scope"] != "swarm" for n in networks):
                 raise ComposeError(
                     node,
                     f"network {name!r} is declared as external, but it is not in the right scope: "
-                    f"{found[0]['Scope']} instead of swarm",
+                    f"{networks[0]['Scope']} instead of swarm",
                 )
 
     def _make_networks(self, present: Present) -> None:
-        there = {name_of(found) for found in present.networks}
+        there = {name_of(each) for each in present.networks}
         for name, spec in sorted(self.stack.networks.items()):
             if name not in there:
                 self._tell(f"network {name}: created")
@@ -251,14 +281,15 @@ class Deployment:
     def _make_volumes(self) -> None:
         """Make the cluster volumes that are missing. Others keep their data, and their specification."""
         for spec in self.stack.volumes:
-            found = (self.engine.get("/volumes", filters={"name": [spec.name]}) or {}).get("Volumes") or ()
-            if all(volume["Name"] != spec.name for volume in found):
+            if not has_volume(self.engine, spec.name):
                 self.engine.post("/volumes/create", spec_json(spec))
                 self._tell(f"volume {spec.name}: created")
 
     # --- services -----------------------------------------------------------------------------------------
 
-    def _deploy_all(self, services: Sequence[Service], there: Mapping[str, Json], moves: Handover) -> None:
+    def _deploy_all(
+        self, services: Sequence[Service], there: Mapping[str, ServiceJson], moves: Handover
+    ) -> None:
         """Deploy these services in their order; independent ones that follow each other go together."""
         steps = any(service.is_step for service in services)
 
@@ -269,7 +300,7 @@ class Deployment:
             if service.is_step or service.depends_on or name in self._restarting or moves.takes_over(service):
                 return False
             if name in there:  # it waits for the steps before it, and another mode takes two writes
-                mode = {"Mode": spec_json(service.spec.mode)}
+                mode: SpecJson = {"Mode": spec_json(service.spec.mode)}
                 if steps or service.starts_again or is_replaced(service, mode, there[name], there.values()):
                     return False
                 if self.options.restart_failed and may_give_up(there[name]):
@@ -283,7 +314,7 @@ class Deployment:
                 for service in together:
                     self._deploy(service, there, moves)
 
-    def _deploy(self, service: Service, there: Mapping[str, Json], moves: Handover) -> None:
+    def _deploy(self, service: Service, there: Mapping[str, ServiceJson], moves: Handover) -> None:
         """Create or update one service, when its dependencies allow it."""
         for dependency in service.depends_on.values():
             self._wait_for(service.name, dependency)
@@ -297,123 +328,136 @@ class Deployment:
             self._unfinished.append(service)
             self._commands[service.name] = self._command_of(service.name)
 
-    def _deploy_together(self, services: Sequence[Service], there: Mapping[str, Json]) -> None:
+    def _deploy_together(self, services: Sequence[Service], there: Mapping[str, ServiceJson]) -> None:
         """Create or update independent services in one request."""
-        now: dict[str, Json] = {}
+        now: dict[str, ServiceJson] = {}
         if any(service.spec.name in there for service in services):  # they may have been written since
-            listed = self.engine.get("/services", filters=self.stack.namespace.filter)
-            now = {found["ID"]: found for found in listed}
+            listed = list_services(self.engine, self.stack.namespace.filter)
+            now = {each["ID"]: each for each in listed}
         writes = []
         secrets, configs = self._contents.ids("secret"), self._contents.ids("config")
         for service in services:
             spec, auth = with_ids(spec_json(service.spec), secrets, configs), self.options.auth(service.image)
-            if (found := there.get(spec["Name"])) is None:
+            if (existing := there.get(spec["Name"])) is None:
                 if NEVER not in (self.options.resolve, service.resolve):
                     self.options.pin(self.engine, spec, auth, "")
                 writes.append(self._creation(service, spec, auth))
             else:
-                found = now.get(found["ID"]) or self.engine.get(f"/services/{found['ID']}")
-                self._keep_image(service, spec, found["Spec"], auth, self.options.resolve)
-                writes.append(self._change(service, with_stored_labels(spec, found["Spec"]), found, auth))
+                existing = now.get(existing["ID"]) or get_service(self.engine, existing["ID"])
+                self._keep_image(service, spec, existing["Spec"], auth, self.options.resolve)
+                writes.append(
+                    self._change(service, with_stored_labels(spec, existing["Spec"]), existing, auth)
+                )
         send(self.engine, writes, self._headers(""), self._read_back)
 
-    def _read_back(self, outcomes: Sequence[Json]) -> None:
+    def _read_back(self, outcomes: Sequence[Outcome]) -> None:
         """Note the stored specs of a batch, which have ids and defaults that the files lack."""
         ids = {each["ID"] for each in outcomes if each.get("ID")}
         if self.options.read_back and ids:
-            listed = self.engine.get("/services", filters=self.stack.namespace.filter)
+            listed = list_services(self.engine, self.stack.namespace.filter)
             self.written |= {each["ID"]: each["Spec"] for each in listed if each["ID"] in ids}
 
-    def _creation(self, service: Service, spec: Json, auth: str) -> Write:
+    def _creation(self, service: Service, spec: SpecJson, auth: str) -> Write:
         def alone() -> None:
             self.services[service.name] = self._create(service, spec, self._headers(auth))
 
         return Write({"Spec": spec, "RegistryAuth": auth}, partial(self._written, service), alone)
 
-    def _change(self, service: Service, spec: Json, found: Json, auth: str) -> Write:
+    def _change(self, service: Service, spec: SpecJson, existing: ServiceJson, auth: str) -> Write:
         def alone() -> None:
-            self.services[service.name] = self._update(service, spec, found, self._headers(auth))
+            self.services[service.name] = self._update(service, spec, existing, self._headers(auth))
 
-        body = {"ID": found["ID"], "Version": found["Version"]["Index"], "Spec": spec, "RegistryAuth": auth}
+        body = {
+            "ID": existing["ID"],
+            "Version": existing["Version"]["Index"],
+            "Spec": spec,
+            "RegistryAuth": auth,
+        }
         return Write(body, partial(self._written, service), alone)
 
-    def _written(self, service: Service, outcome: Json) -> None:
+    def _written(self, service: Service, outcome: Outcome) -> None:
         self.services[service.name] = outcome["ID"]
         self.written.setdefault(outcome["ID"], {"Name": service.spec.name})  # it may be gone already
-        rolled = service.spec.name in self._contents.rolled
-        self._tell(f"service {service.spec.name}: {'updated' if rolled else outcome['Result']}")
+        result = "updated" if service.spec.name in self._contents.rolled else outcome["Result"]
+        self._tell(f"service {service.spec.name}: {result}", unchanged=result == "unchanged")
 
     def _headers(self, auth: str) -> dict[str, str]:
         headers = {"X-Registry-Auth": auth} if auth else {}
         return headers | ({HEADER: ALLOW} if self.options.allow_empty_volumes else {})
 
-    def _command_of(self, name: str) -> Json:
+    def _command_of(self, name: str) -> ContainerJson:
         """Return a service's container spec now, without what a new version of a secret or config changes."""
         with naming_removal(name):
-            spec = self.engine.get(f"/services/{self.services[name]}")["Spec"]
-        found = spec["TaskTemplate"]["ContainerSpec"]
-        return {key: value for key, value in found.items() if key not in ("Secrets", "Configs")}
+            spec = get_service(self.engine, self.services[name])["Spec"]
+        return {**spec["TaskTemplate"]["ContainerSpec"], "Secrets": [], "Configs": []}
 
-    def _service(self, service: Service, spec: Json, there: Mapping[str, Json]) -> str:
+    def _service(self, service: Service, spec: SpecJson, there: Mapping[str, ServiceJson]) -> str:
         auth = self.options.auth(service.image)
         headers = self._headers(auth)
-        if (found := there.get(spec["Name"])) is None:
+        if (existing := there.get(spec["Name"])) is None:
             if NEVER not in (self.options.resolve, service.resolve):
                 self.options.pin(self.engine, spec, auth, "")
             return self._create(service, spec, headers)
         # A handover, or an older manager with a secret's new version, may just have written it.
-        found = dict(self.engine.get(f"/services/{found['ID']}"))
+        existing = get_service(self.engine, existing["ID"])
         if spec["Name"] in self.options.paused:
-            self._stored[service.name] = found
-            self.written[found["ID"]] = found["Spec"]
-            return str(found["ID"])
-        self._keep_image(service, spec, found["Spec"], auth, self.options.resolve)
+            self._stored[service.name] = existing
+            self.written[existing["ID"]] = existing["Spec"]
+            return existing["ID"]
+        self._keep_image(service, spec, existing["Spec"], auth, self.options.resolve)
         failed = self.options.restart_failed
-        spec = with_restart(self.engine, service, spec, found, self._stored, self._changed, failed=failed)
+        spec = with_restart(self.engine, service, spec, existing, self._stored, self._changed, failed=failed)
         if service.is_step:
-            spec = step_spec(self.engine, service, spec, found)
-            self._check_lost_run(service, spec, found)  # its image may only now have got another digest
-        busy = service.is_step and is_in_progress(live_tasks(self.engine, found))
+            spec = step_spec(self.engine, service, spec, existing)
+            self._check_lost_run(service, spec, existing)  # its image may only now have got another digest
+        busy = service.is_step and is_in_progress(live_tasks(self.engine, existing))
         stops = (
             ", which stops its run in progress unless that ends within its stop grace period" if busy else ""
         )
-        replaced = is_replaced(service, spec, found, there.values())
+        replaced = is_replaced(service, spec, existing, there.values())
         if spec["Name"] in self._restarting and (replaced or would_change(self.engine, spec)):
-            spec = with_new_revision(spec, found)
+            spec = with_new_revision(spec, existing)
         if replaced:
-            self.engine.delete(f"/services/{found['ID']}")
+            self.engine.delete(f"/services/{existing['ID']}")
             self._tell(f"service {spec['Name']}: removed, to be created in another mode{stops}")
             self._changed.add(service.name)
             return self._create(service, spec, headers)
-        return self._update(service, spec, found, headers, stops)
+        return self._update(service, spec, existing, headers, stops)
 
     def _update(
-        self, service: Service, spec: Json, found: Json, headers: Mapping[str, str], stops: str = ""
+        self,
+        service: Service,
+        spec: SpecJson,
+        existing: ServiceJson,
+        headers: Mapping[str, str],
+        stops: str = "",
     ) -> str:
-        update_service(self.engine, found, spec, headers)
-        now = self._stored[service.name] = self.engine.get(f"/services/{found['ID']}")
-        self.written[found["ID"]] = now["Spec"]
-        same = same_spec(now["Spec"], found["Spec"])
+        update_service(self.engine, existing, spec, headers)
+        now = self._stored[service.name] = get_service(self.engine, existing["ID"])
+        self.written[existing["ID"]] = now["Spec"]
+        same = same_spec(now["Spec"], existing["Spec"])
         if not same:
             self._changed.add(service.name)
         untouched = same and spec["Name"] not in self._contents.rolled
-        self._tell(f"service {spec['Name']}: {'unchanged' if untouched else 'updated' + stops}")
-        return str(found["ID"])
+        self._tell(
+            f"service {spec['Name']}: {'unchanged' if untouched else 'updated' + stops}", unchanged=untouched
+        )
+        return existing["ID"]
 
-    def _create(self, service: Service, spec: Json, headers: Mapping[str, str]) -> str:
+    def _create(self, service: Service, spec: SpecJson, headers: Mapping[str, str]) -> str:
         if service.is_step:
             wait_for_predecessor(self.engine, self._waiter, spec["Name"])
         names = (name for name, each in service.depends_on.items() if each.restart and name in self._stored)
         spec = with_seen(spec, {name: self._stored[name]["Spec"] for name in names})
-        made = self.engine.request("POST", "/services/create", body=spec, headers=headers)
+        made: ObjectJson = self.engine.request("POST", "/services/create", body=spec, headers=headers)
         self._stored[service.name] = {"ID": made["ID"], "Spec": spec}
         if self.options.read_back:
             with naming_removal(spec["Name"]):
-                self.written[made["ID"]] = self.engine.get(f"/services/{made['ID']}")["Spec"]
+                self.written[made["ID"]] = get_service(self.engine, made["ID"])["Spec"]
         self._tell(f"service {spec['Name']}: created")
-        return str(made["ID"])
+        return made["ID"]
 
-    def _keep_image(self, service: Service, spec: Json, old: Json, auth: str, resolve: str) -> None:
+    def _keep_image(self, service: Service, spec: SpecJson, old: SpecJson, auth: str, resolve: str) -> None:
         """Pin the image as asked for; else keep the one that the same name was pinned to before."""
         spec["TaskTemplate"]["ForceUpdate"] = old["TaskTemplate"].get("ForceUpdate", 0)
         same = (old.get("Labels") or {}).get(IMAGE) == service.image
@@ -426,17 +470,17 @@ class Deployment:
         if platforms := (old["TaskTemplate"].get("Placement") or {}).get("Platforms"):
             spec["TaskTemplate"]["Placement"]["Platforms"] = platforms
 
-    def _left_out(self, present: Present) -> list[Json]:
+    def _left_out(self, present: Present) -> list[ServiceJson]:
         """Services that are there and not in the files."""
         kept = {service.spec.name for service in self.stack.services}
         kept.update(map(self.stack.namespace.scope, self.options.spared))
-        return [found for found in present.services if name_of(found) not in kept]
+        return [each for each in present.services if name_of(each) not in kept]
 
-    def _prune(self, left_out: Sequence[Json], there: dict[str, Json]) -> None:
-        for found in left_out:
-            if there.pop(name_of(found), None) is not None:
-                self.engine.delete(f"/services/{found['ID']}")
-                self._tell(f"service {name_of(found)}: removed, the file no longer has it")
+    def _prune(self, left_out: Sequence[ServiceJson], there: dict[str, ServiceJson]) -> None:
+        for each in left_out:
+            if there.pop(name_of(each), None) is not None:
+                self.engine.delete(f"/services/{each['ID']}")
+                self._tell(f"service {name_of(each)}: removed, the file no longer has it")
 
     # --- order --------------------------------------------------------------------------------------------
 
@@ -482,17 +526,17 @@ class Deployment:
         if dependency.required:
             self._raise_if_hopeless(name, dependency, now)
         elif not now.met and (name, other) not in self._skipped:
-            self._tell(f"service {name}: goes on without {other}: {now.words}")
+            self._tell(f"service {name}: goes on without {other}: {now.text}")
             self._skipped.add((name, other))
 
     def _raise_if_hopeless(self, name: str, dependency: Dependency, now: Progress) -> None:
         if now.hopeless:
-            words = f"service {name} depends on {dependency.name}, which will not get there: {now.words}"
+            message = f"service {name} depends on {dependency.name}, which will not get there: {now.text}"
             if may_still_run(now.failed):
-                raise Hopeless(words)
+                raise Hopeless(message)
             if dependency.condition == COMPLETED:
-                words += ". The deployment stops here; the same command tries it again"
-            raise Hopeless(words + self._waiter.last_lines(now.failed), dependency.name)
+                message += ". The deployment stops here; the same command tries it again"
+            raise Hopeless(message, dependency.name, self._waiter.last_lines(now.failed))
 
     @property
     def awaited(self) -> dict[str, str]:

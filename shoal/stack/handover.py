@@ -6,8 +6,10 @@ from functools import partial
 from cluster.api.spec_json import spec_json
 from cluster.spec import ContainerSpec, PortConfig, ServiceSpec
 from cluster.validation.handover import claims, port_claim, without_claims
-from shoal.client.engine.requests import Engine, Json
-from shoal.client.typed import typed
+from shoal.client.answers import ServiceJson
+from shoal.client.engine.requests import Engine
+from shoal.client.observing import get_service
+from shoal.client.typed import spec_of, typed
 from shoal.compose.sections.services import Service
 from shoal.stack.conditions import Progress
 from shoal.stack.updating import update_service
@@ -18,15 +20,15 @@ class Handover:
     """A handover knows what the stack's existing services give up; `there` has them by full name."""
 
     def __init__(
-        self, engine: Engine, waiter: Waiter, services: Sequence[Service], there: Mapping[str, Json]
+        self, engine: Engine, waiter: Waiter, services: Sequence[Service], there: Mapping[str, ServiceJson]
     ) -> None:
         self._engine = engine
         self._waiter = waiter
         self._given_up = {
-            service.name: (str(found["ID"]), lost)
+            service.name: (stored["ID"], lost)
             for service in services
-            if (found := there.get(service.spec.name))
-            and (lost := claims(typed(found["Spec"], ServiceSpec)) - claims(service.spec))
+            if (stored := there.get(service.spec.name))
+            and (lost := claims(spec_of(stored)) - claims(service.spec))
         }
 
     def takes_over(self, service: Service) -> bool:
@@ -39,9 +41,9 @@ class Handover:
             if not (moving := lost & claims(service.spec)):
                 continue
             if name not in deployed:
-                found = self._engine.get(f"/services/{id}")
-                spec = without_claims(typed(found["Spec"], ServiceSpec), moving)
-                update_service(self._engine, found, spec_json(spec))
+                stored = get_service(self._engine, id)
+                spec = without_claims(spec_of(stored), moving)
+                update_service(self._engine, stored, spec_json(spec))
                 self._waiter.tell(
                     f"service {spec.name}: gives {', '.join(sorted(moving))} to {service.spec.name}"
                 )
@@ -49,15 +51,15 @@ class Handover:
             self._waiter.until(f"service {service.name}", f"ports of {name}", look)
 
     def _freed(self, id: str, moving: Collection[str]) -> Progress:
-        ports = (self._engine.get(f"/services/{id}").get("Endpoint") or {}).get("Ports") or ()
+        ports = (get_service(self._engine, id).get("Endpoint") or {}).get("Ports") or ()
         held = [claim for port in ports if (claim := port_claim(typed(port, PortConfig))) in moving]
         return Progress(not held, ", ".join(held))
 
 
-def is_in_the_way(found: Json, services: Iterable[Service]) -> bool:
+def is_in_the_way(stored: ServiceJson, services: Iterable[Service]) -> bool:
     """Return whether a service that is to be pruned must go before these start, as a renamed database must:
     it has a host name or port of theirs, or a volume of one that is no step."""
-    old = typed(found["Spec"], ServiceSpec)
+    old = spec_of(stored)
     return any(
         claims(old) & claims(service.spec) or (not service.is_step and _sources(old) & _sources(service.spec))
         for service in services

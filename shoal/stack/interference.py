@@ -7,17 +7,19 @@ from cluster.errors import Conflict, NotFound
 from cluster.extensions.autoscaling import PREFIX as AUTOSCALING
 from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import stored_service
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.answers import SpecJson
+from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.observing import get_service, list_services
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.typed import typed
 
 
-def check_untouched(engine: Engine, namespace: Namespace, written: Mapping[str, Json]) -> None:
+def check_untouched(engine: Engine, namespace: Namespace, written: Mapping[str, SpecJson]) -> None:
     """Raise Conflict unless each service still has its spec in `written`, which is by id."""
-    now = {each["ID"]: each["Spec"] for each in engine.get("/services", filters=namespace.filter)}
+    now = {each["ID"]: each["Spec"] for each in list_services(engine, namespace.filter)}
     for id in written.keys() - now.keys():  # it may only have lost the stack's label
         try:
-            now[id] = engine.get(f"/services/{id}")["Spec"]
+            now[id] = get_service(engine, id)["Spec"]
         except EngineError as error:
             if error.status != NotFound.status:
                 raise
@@ -25,7 +27,7 @@ def check_untouched(engine: Engine, namespace: Namespace, written: Mapping[str, 
         raise Conflict("\n".join([*lines, "That stays so; the same command deploys the files again"]))
 
 
-def interference(written: Mapping[str, Json], now: Mapping[str, Json]) -> Iterator[str]:
+def interference(written: Mapping[str, SpecJson], now: Mapping[str, SpecJson]) -> Iterator[str]:
     """Yield a line for each service that is not as it was written. Both have specs by id. Pure."""
     for id, spec in written.items():
         if id not in now:
@@ -36,14 +38,14 @@ def interference(written: Mapping[str, Json], now: Mapping[str, Json]) -> Iterat
             )
 
 
-def _compared(spec: Json) -> Json:
+def _compared(spec: SpecJson) -> SpecJson:
     """Return the spec in its stored form, without a replica count that the autoscaler sets."""
-    found: Json = spec_json(stored_service(typed(spec, ServiceSpec)))
-    scaled = any(key.startswith(AUTOSCALING) for key in found.get("Labels") or ())
-    return {**found, "Mode": None} if scaled else found
+    stored: SpecJson = spec_json(stored_service(typed(spec, ServiceSpec)))
+    scaled = any(key.startswith(AUTOSCALING) for key in stored.get("Labels") or ())
+    return {**stored, "Mode": None} if scaled else stored
 
 
-def _differences(one: Json, other: Json, prefix: str = "") -> Iterator[str]:
+def _differences(one: Mapping[str, object], other: Mapping[str, object], prefix: str = "") -> Iterator[str]:
     """Yield the paths of the fields that differ. Their values may be confidential."""
     for key in sorted(one.keys() | other.keys()):
         old, new = one.get(key), other.get(key)

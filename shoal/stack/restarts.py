@@ -7,39 +7,36 @@ dependencies in the write that restarts it. Without these labels no restart is d
 from collections.abc import Mapping
 
 from cluster.values.quantities import whole
-from shoal.client.engine.requests import Json
-
-REVISION = "io.shoal.stack.revision"
-SEEN = "io.shoal.stack.seen."
-"""The name of a dependency follows this prefix."""
+from cluster.values.stack_label import REVISION, SEEN
+from shoal.client.answers import ServiceJson, SpecJson
 
 
-def _number(spec: Json, label: str) -> int:
+def _number(spec: SpecJson, label: str) -> int:
     return whole((spec.get("Labels") or {}).get(label) or "0") or 0
 
 
-def _labelled(spec: Json, labels: Mapping[str, str]) -> Json:
+def _labelled(spec: SpecJson, labels: Mapping[str, str]) -> SpecJson:
     return {**spec, "Labels": {**(spec.get("Labels") or {}), **labels}}
 
 
-def with_stored_labels(spec: Json, stored: Json) -> Json:
+def with_stored_labels(spec: SpecJson, stored: SpecJson) -> SpecJson:
     """Return the spec with the revision labels of the stored spec."""
     labels = stored.get("Labels") or {}
     return _labelled(spec, {key: labels[key] for key in labels if key == REVISION or key.startswith(SEEN)})
 
 
-def with_new_revision(spec: Json, found: Json) -> Json:
+def with_new_revision(spec: SpecJson, service: ServiceJson) -> SpecJson:
     """Return the spec with a revision above all that the service has had, also before a rollback."""
-    revision = max(_number(found["Spec"], REVISION) + 1, found["Version"]["Index"])
+    revision = max(_number(service["Spec"], REVISION) + 1, service["Version"]["Index"])
     return _labelled(spec, {REVISION: str(revision)})
 
 
-def unseen(spec: Json, dependencies: Mapping[str, Json]) -> dict[str, str]:
+def unseen(spec: SpecJson, dependencies: Mapping[str, SpecJson]) -> dict[str, str]:
     """Return a label for each dependency that has changed since the dependent with `spec` was restarted."""
     revisions = {SEEN + name: _number(other, REVISION) for name, other in dependencies.items()}
     return {label: str(number) for label, number in revisions.items() if number > _number(spec, label)}
 
 
-def with_seen(spec: Json, dependencies: Mapping[str, Json]) -> Json:
+def with_seen(spec: SpecJson, dependencies: Mapping[str, SpecJson]) -> SpecJson:
     """Return the spec with the present revisions of its dependencies."""
     return _labelled(spec, unseen(spec, dependencies))

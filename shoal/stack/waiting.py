@@ -5,9 +5,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from cluster.errors import ShoalError
-from shoal.client.engine.requests import Engine, Json, log_frames
-from shoal.client.observing import naming_removal, service_and_tasks
-from shoal.client.task_ends import failure_text, may_still_run
+from shoal.client.answers import ExplanationJson, TaskJson
+from shoal.client.engine.requests import Engine, log_frames
+from shoal.client.observing import naming_removal, nodes_by_id, service_and_tasks
+from shoal.client.task_ends import failure_text, may_still_run, mode_of
 from shoal.stack.conditions import Progress, progress
 from shoal.stack.live_runs import silent_hosts
 
@@ -17,12 +18,12 @@ LAST_LINES = 20
 class Hopeless(ShoalError):
     """A service that the deployment waits for will never meet its condition.
 
-    `service` is its name within the stack, if it is a dependency.
+    `service` is its name within the stack, if it is a dependency. The error reads `reason`, then `log`.
     """
 
-    def __init__(self, message: str, service: str = "") -> None:
-        super().__init__(message)
-        self.service = service
+    def __init__(self, message: str, service: str = "", log: str = "") -> None:
+        super().__init__(message + log)
+        self.reason, self.service = message, service
 
 
 @dataclass(frozen=True)
@@ -50,11 +51,11 @@ class Waiter:
             if now.met or now.hopeless:
                 return now
             if not told:
-                self.tell(f"{who}: waits for {what}: {now.words}")
+                self.tell(f"{who}: waits for {what}: {now.text}")
                 told = True
             if self.clock() > deadline:
                 raise ShoalError(
-                    f"{who} waited {self.timeout:.0f} s for {what}: {now.words}. "
+                    f"{who} waited {self.timeout:.0f} s for {what}: {now.text}. "
                     "What is deployed stays; the same command goes on from here"
                 )
             self.sleep(self.interval)
@@ -65,21 +66,21 @@ class Waiter:
             service, tasks = service_and_tasks(self.engine, service_id)
         now = progress(condition, service, tasks)
         if now.failed is not None and may_still_run(now.failed):
-            nodes = {node["ID"]: node for node in self.engine.get("/nodes")}
-            words = failure_text(service, now.failed, nodes)
-            return replace(now, words=f"{words}, and then repeat this command")
-        if now.met or "GlobalJob" not in service["Spec"]["Mode"]:
+            nodes = nodes_by_id(self.engine)
+            text = failure_text(service, now.failed, nodes)
+            return replace(now, text=f"{text}, and then repeat this command")
+        if now.met or "GlobalJob" not in mode_of(service):
             return now
         if tasks:
             hosts = silent_hosts(self.engine, list(filter(may_still_run, tasks)))
-            return replace(now, words=f"{now.words}; no answer from {hosts}") if hosts else now
+            return replace(now, text=f"{now.text}; no answer from {hosts}") if hosts else now
         with naming_removal(name):
-            report = self.engine.get(f"/shoal/services/{service_id}/explain")
+            report: ExplanationJson = self.engine.get(f"/shoal/services/{service_id}/explain")
         why = " ".join(report["Why"]).removesuffix(".")
-        words = f"{now.words}. {why}" if why else now.words
-        return replace(now, words=words, hopeless=now.hopeless or bool(report.get("NoNode")))
+        text = f"{now.text}. {why}" if why else now.text
+        return replace(now, text=text, hopeless=now.hopeless or bool(report.get("NoNode")))
 
-    def last_lines(self, task: Json | None) -> str:
+    def last_lines(self, task: TaskJson | None) -> str:
         """Return the end of a task's log, to be appended to an error; "" if the task never had a
         container."""
         if task is None or not _had_container(task):
@@ -91,11 +92,11 @@ class Waiter:
         return "\n  ".join(["\nIts last lines:", *lines]) if lines else "\nIts log is empty."
 
 
-def _had_container(task: Json) -> bool:
+def _had_container(task: TaskJson) -> bool:
     return bool((task["Status"].get("ContainerStatus") or {}).get("ContainerID"))
 
 
-def log_tail(engine: Engine, task: Json) -> list[str]:
+def log_tail(engine: Engine, task: TaskJson) -> list[str]:
     """Return the last lines of a task's log. Raises ShoalError."""
     if not _had_container(task):
         return []

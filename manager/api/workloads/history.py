@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from cluster.api.documented import LIMIT, SINCE, UNTIL, Query, documented
 from cluster.api.request import moment
@@ -13,6 +14,7 @@ from cluster.objects import AuditRecord, Node, Secret, Service, StoreObject
 from cluster.objects.formats import AUDIT_LOG
 from cluster.rbac import Caller, UserRole
 from cluster.values.quantities import whole
+from cluster.values.stack_label import REVISION, SEEN
 from cluster.values.timestamps import parse_timestamp, rfc3339
 from manager.admission.lookup import find_service
 from manager.api.answer import answer
@@ -106,18 +108,29 @@ async def compare(request: web.Request) -> web.Response:
     return answer({"From": old.index, "To": new.index, "Changes": differing(old, new, covers)})
 
 
-def differing(old: View, new: View, covers: Callable[[StoreObject], bool]) -> list[Json]:
-    """Return the differences of two states, object by object."""
+def differing(
+    old: View, new: View, covers: Callable[[StoreObject], bool], *, notable: bool = False
+) -> list[Json]:
+    """Return the differences of two states, object by object. `notable` adds those that are more than
+    records of restarts."""
     return [
         {
             "Action": change.action,
             "Kind": change.object.kind,
             "Name": _name(change.object),
             "Differences": list(describe_change(*change)),
+            **({"Notable": list(describe_change(*map(_without_restarts, change)))} if notable else {}),
         }
         for change in changes(old, new)
         if covers(change.object)
     ]
+
+
+def _without_restarts(obj: StoreObject | None) -> StoreObject | None:
+    if not isinstance(obj, Service):
+        return obj
+    labels = {k: v for k, v in (obj.spec.labels or {}).items() if k != REVISION and not k.startswith(SEEN)}
+    return replace(obj, spec=replace(obj.spec, labels=labels))
 
 
 def _name(obj: StoreObject) -> str:

@@ -16,7 +16,7 @@ from manager.api.reads import read
 from manager.explain.addresses import stack_warnings
 from manager.planning import Outcome, Proposal, Simulation, outcome, propose
 from manager.planning.proposal import Applied, verdicts
-from manager.planning.sentences import sentences
+from manager.planning.sentences import plan_lines
 from manager.planning.volumes import emptied, not_shared
 from manager.rbac import Visible, check_changes
 from manager.rbac.scoped import scoped
@@ -34,8 +34,8 @@ MAX_TASKS = 10_000
 async def make_plan(request: web.Request) -> web.Response:
     """Preview a change (dry run).
 
-    With `check=true` the response has `Refusals` (`Kind`, `Name`, `Message`) instead, and `EmptyVolumes` if a
-    service would start on one.
+    With `check=true` the response has `Refusals` (`Kind`, `Name`, `Message`, `Code`) instead, and
+    `EmptyVolumes` if a service would start on one.
     """
     access = request.app[ACCESS]
     proposal = await body(request, Proposal)
@@ -90,5 +90,6 @@ async def simulated_outcome(
     proposed = [each for id in applied.services if (each := simulation.view.get(Service, id))]
     proposed.sort(key=lambda each: each.spec.name)
     result.stack_warnings = list(stack_warnings(simulation.view, proposed))
-    result.sentences = sentences(result)
+    result.lines = plan_lines(result)
+    result.sentences = [line.text for line in result.lines]
     return result

@@ -94,7 +94,7 @@ async def plan_rollback(request: web.Request) -> web.Response:
         "FailedSteps": failed_steps,
         "Version": asked.then.index,
         "Time": rfc3339(time_of(asked.now, asked.then.index)),
-        "Changes": differing(asked.now, simulation.view, lambda _: True),
+        "Changes": differing(asked.now, simulation.view, lambda _: True, notable=True),
         "Lost": [*asked.lost, *route_notes(asked.now, asked.then, asked.covers)],
         "Warnings": asked.applied.warnings,
         "Sentences": warning_sentences(asked.applied.warnings),

@@ -1,9 +1,9 @@
 """Writes of services that need not wait for each other go to the managers in one request."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.engine.requests import Engine, EngineError
 
 AT_ONCE = 500
 """One request has at most this many writes."""
@@ -11,11 +11,20 @@ _ONE_BY_ONE = (404, 413)
 """Answers of an older manager or dockerd, and to more than one request holds."""
 
 
+class Outcome(TypedDict, total=False):
+    """The managers' answer to one write of a batch."""
+
+    ID: str
+    Result: str
+    Status: int
+    Message: str
+
+
 class Write(NamedTuple):
     """A write is `body` in a batch, whose outcome `done` takes; `alone` makes it by a request of its own."""
 
-    body: Json
-    done: Callable[[Json], None]
+    body: Mapping[str, object]
+    done: Callable[[Outcome], None]
     alone: Callable[[], None]
 
 
@@ -23,7 +32,7 @@ def send(
     engine: Engine,
     writes: Sequence[Write],
     headers: Mapping[str, str] | None = None,
-    answered: Callable[[list[Json]], None] = lambda outcomes: None,
+    answered: Callable[[list[Outcome]], None] = lambda outcomes: None,
 ) -> None:
     """Make the writes in their order. Raises EngineError for the first that can't be made.
 
@@ -43,11 +52,14 @@ def send(
                 write.done(outcome)
 
 
-def _outcomes(engine: Engine, writes: Sequence[Write], headers: Mapping[str, str] | None) -> list[Json]:
+def _outcomes(engine: Engine, writes: Sequence[Write], headers: Mapping[str, str] | None) -> list[Outcome]:
     if len(writes) > 1:
         body = {"Writes": [write.body for write in writes]}
         try:
-            return list(engine.request("POST", "/shoal/services/batch", body=body, headers=headers))
+            outcomes: list[Outcome] = engine.request(
+                "POST", "/shoal/services/batch", body=body, headers=headers
+            )
+            return outcomes
         except EngineError as error:
             if error.status not in _ONE_BY_ONE:
                 raise

@@ -4,12 +4,13 @@ import time
 from collections.abc import Callable
 
 from cluster.errors import NotFound, ShoalError
-from cluster.states import TaskState
+from shoal.client.answers import TaskJson
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.batches import Write, send
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.order import stop_order
 from shoal.client.stacks.state import Present, name_of
+from shoal.client.task_ends import ENDED
 
 _POLL_SECONDS = 0.2
 _STOP_SECONDS = 120.0
@@ -31,30 +32,28 @@ def remove(
     present = Present.of(engine, namespace)
     if present.empty:
         raise NotFound(f"nothing found in stack: {namespace.name}")
-    ids = {namespace.descope(name_of(found)): str(found["ID"]) for found in present.services}
+    ids = {namespace.descope(name_of(each)): each["ID"] for each in present.services}
     groups = stop_order(present.depends_on(namespace))
     for number, group in enumerate(groups):
         send(engine, [_removal(engine, ids[name], namespace.scope(name), tell) for name in group])
         if wait or number + 1 < len(groups):
             _wait_until_stopped(engine, [ids[name] for name in group], clock, sleep)
-    for kind, objects in (
-        ("secret", present.secrets),
-        ("config", present.configs),
-        ("network", present.networks),
-    ):
-        for found in objects:
-            _delete(engine, f"/{kind}s/{found.get('ID') or found['Id']}")
-            tell(f"{kind} {name_of(found)}: removed")
+    others = [("secret", each["ID"], name_of(each)) for each in present.secrets]
+    others += [("config", each["ID"], name_of(each)) for each in present.configs]
+    others += [("network", each["Id"], name_of(each)) for each in present.networks]
+    for kind, id, name in others:
+        _delete(engine, f"/{kind}s/{id}")
+        tell(f"{kind} {name}: removed")
 
 
 def _removal(engine: Engine, id: str, name: str, tell: Callable[[str], None]) -> Write:
-    words = f"service {name}: removed"
+    line = f"service {name}: removed"
 
     def alone() -> None:
         _delete(engine, f"/services/{id}")
-        tell(words)
+        tell(line)
 
-    return Write({"ID": id, "Remove": True}, lambda _: tell(words), alone)
+    return Write({"ID": id, "Remove": True}, lambda _: tell(line), alone)
 
 
 def _delete(engine: Engine, path: str) -> None:
@@ -82,10 +81,9 @@ def _wait_until_stopped(
 def _alive(engine: Engine, ids: list[str]) -> bool:
     """Whether a task of one of these services, which are gone, may still run."""
     try:
-        tasks = engine.get("/tasks")
+        tasks: list[TaskJson] = engine.get("/tasks")
     except ShoalError as error:
         if error.status < 500:
             raise
         return True  # as at a change of leader
-    ended = {state.word for state in TaskState if state.terminal}
-    return any(task.get("ServiceID") in ids and task["Status"]["State"] not in ended for task in tasks)
+    return any(task.get("ServiceID") in ids and task["Status"]["State"] not in ENDED for task in tasks)

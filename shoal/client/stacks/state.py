@@ -2,30 +2,34 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import TypeVar, cast
 
 from cluster.extensions.depends_on import LABEL, depends_on
-from shoal.client.engine.requests import Engine, Json
+from shoal.client.answers import NetworkJson, ObjectJson, ServiceJson
+from shoal.client.engine.requests import Engine
 from shoal.client.stacks.namespace import Namespace
+
+_Named = TypeVar("_Named", bound=ObjectJson | NetworkJson)
 
 
 @dataclass(frozen=True)
 class Present:
     """The engine lists these objects of one stack."""
 
-    services: tuple[Json, ...]
-    networks: tuple[Json, ...]
-    secrets: tuple[Json, ...]
-    configs: tuple[Json, ...]
+    services: tuple[ServiceJson, ...]
+    networks: tuple[NetworkJson, ...]
+    secrets: tuple[ObjectJson, ...]
+    configs: tuple[ObjectJson, ...]
 
     @classmethod
     def of(cls, engine: Engine, namespace: Namespace) -> "Present":
         """Ask the engine."""
-        lists = (
-            engine.get(path, filters=namespace.filter) or ()
-            for path in ("/services", "/networks", "/secrets", "/configs")
-        )
-        services, networks, secrets, configs = (tuple(sorted(found, key=name_of)) for found in lists)
-        return cls(services, networks, secrets, configs)
+
+        def listed(path: str) -> tuple[_Named, ...]:
+            objects: list[_Named] = engine.get(path, filters=namespace.filter) or []
+            return tuple(sorted(objects, key=name_of))
+
+        return cls(listed("/services"), listed("/networks"), listed("/secrets"), listed("/configs"))
 
     @property
     def empty(self) -> bool:
@@ -35,8 +39,8 @@ class Present:
     def depends_on(self, namespace: Namespace) -> dict[str, set[str]]:
         """Return each service's dependencies, by names within the stack, from the services' labels."""
         return {
-            namespace.descope(name_of(found)): _depends_on(found["Spec"].get("Labels") or {})
-            for found in self.services
+            namespace.descope(name_of(each)): _depends_on(each["Spec"].get("Labels") or {})
+            for each in self.services
         }
 
 
@@ -45,10 +49,10 @@ _LABEL_BEFORE = "shoal.stack.depends-on"
 
 
 def _depends_on(labels: Mapping[str, str]) -> set[str]:
-    said = labels.get(LABEL) or labels.get(_LABEL_BEFORE, "")
-    return {each.name for each in depends_on({LABEL: said})}
+    text = labels.get(LABEL) or labels.get(_LABEL_BEFORE, "")
+    return {each.name for each in depends_on({LABEL: text})}
 
 
-def name_of(found: Json) -> str:
+def name_of(named: ObjectJson | NetworkJson) -> str:
     """Return the name of a service, network, secret or config."""
-    return str(found.get("Name") or found.get("Spec", {}).get("Name", ""))
+    return cast(NetworkJson, named).get("Name") or cast(ObjectJson, named).get("Spec", {}).get("Name", "")

@@ -15,6 +15,7 @@ from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
 from shoal.cli.output import print_line, say
 from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.client.answers import ServiceJson
 from shoal.client.api import write_service
 from shoal.client.engine.requests import EngineError, Json
 from shoal.client.task_ends import is_retired, newest_tasks
@@ -90,7 +91,7 @@ def _changes(service: Json) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _message(session: Session, service: Json) -> str:
+def _message(session: Session, service: ServiceJson) -> str:
     """Return the update's message; during a trial, how the new version's tasks are doing."""
     status = service.get("UpdateStatus") or {}
     if status.get("State") != "updating" or not service.get("Rollout"):

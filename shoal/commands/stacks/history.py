@@ -1,6 +1,7 @@
 """`shoal history` shows the revision history: what changed, and the specs at any moment."""
 
 from collections.abc import Iterator
+from typing import TypedDict
 
 import click
 
@@ -10,7 +11,6 @@ from shoal.cli.formats import TABLE, Columns, show_list
 from shoal.cli.forms import Count, value
 from shoal.cli.output import print_json, print_line, say
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.requests import Json
 from shoal.commands.logs import moment
 
 _COLUMNS = Columns(
@@ -28,6 +28,20 @@ _COLUMNS = Columns(
 _ACTIONS = {"create": "is new", "remove": "is gone"}
 
 
+class Revision(TypedDict, total=False):
+    """The routes of the history answer with some of these keys, also for each of their `Changes`."""
+
+    Version: int
+    Time: str
+    Action: str
+    Kind: str
+    Name: str
+    Differences: list[str]
+    Notable: list[str]
+    Changes: list["Revision"]
+    Services: object
+
+
 def _point(text: str) -> str:
     """A version's number, or a time as the API takes it."""
     return text if text.isascii() and text.isdigit() else moment(text)
@@ -36,9 +50,9 @@ def _point(text: str) -> str:
 point = value("moment", _point)
 
 
-def clock_time(found: Json) -> str:
+def clock_time(revision: Revision) -> str:
     """Return a revision's time in UTC, to the second."""
-    return f"{found['Time'][:19]}Z"
+    return f"{revision['Time'][:19]}Z"
 
 
 @click.command()
@@ -74,33 +88,35 @@ def history(
     if at and diff:
         raise InvalidArgument("--at does not go with --diff")
     if at:
-        found = session.engine.get("/shoal/history/state", at=at, service=service, stack=stack)
-        say(f"version {found['Version']}, of {clock_time(found)}")
-        print_json(found["Services"] if service else found)
+        answer: Revision = session.engine.get("/shoal/history/state", at=at, service=service, stack=stack)
+        say(f"version {answer['Version']}, of {clock_time(answer)}")
+        print_json(answer["Services"] if service else answer)
         return
     if diff:
         begin, end = diff
-        found = session.engine.get(
+        answer = session.engine.get(
             "/shoal/history/changes", **{"from": begin, "to": end, "service": service, "stack": stack}
         )
         if as_json:
-            print_json(found)
+            print_json(answer)
         else:
-            print_line(*(list(differences(found["Changes"])) or ["Nothing differs."]))
+            print_line(*(list(differences(answer["Changes"])) or ["Nothing differs."]))
         return
-    found = session.engine.get(
+    revisions: list[Revision] = session.engine.get(
         "/shoal/history", service=service, stack=stack, since=since, until=until, limit=tail
     )
-    if not found and service and not (since or until):
+    if not revisions and service and not (since or until):
         raise NotFound(f"no version of a service {service} is kept: `shoal history` lists all that are")
-    show_list("json" if as_json else TABLE, _COLUMNS, [_row(each) for each in found], found)
+    show_list("json" if as_json else TABLE, _COLUMNS, [_row(each) for each in revisions], revisions)
 
 
-def _row(found: Json) -> Record:
-    return Record({**found, "Time": clock_time(found), "Differences": "; ".join(found["Differences"])})
+def _row(revision: Revision) -> Record:
+    return Record(
+        {**revision, "Time": clock_time(revision), "Differences": "; ".join(revision["Differences"])}
+    )
 
 
-def differences(changes: list[Json]) -> Iterator[str]:
+def differences(changes: list[Revision]) -> Iterator[str]:
     """Yield one line for each difference in these changes."""
     for change in changes:
         name = f"{change['Kind']} {change['Name']}"

@@ -2,17 +2,29 @@
 
 import math
 import sys
+from typing import TypedDict
 
 import click
 
+from cluster.earlier_messages import notable
 from cluster.errors import InvalidArgument, ShoalError
 from shoal.cli.output import print_line, say
 from shoal.cli.progress import wait_for_services
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.requests import Json
-from shoal.commands.stacks.history import clock_time, differences, point
-from shoal.stack.restarts import REVISION, SEEN
+from shoal.commands.stacks.history import Revision, clock_time, differences, point
+
+
+class _Plan(Revision, total=False):
+    Sentences: list[str]
+    Lost: list[str]
+    Steps: list[str]
+    FailedSteps: list[str]
+
+
+class _Done(TypedDict):
+    Undo: int
+    Services: dict[str, str]
 
 
 @click.command()
@@ -47,9 +59,15 @@ def rollback(
     if timeout is not None and not wait:
         raise InvalidArgument("--timeout limits --wait: give both")
     wanted = {"To": to, "Service": service or "", "Stack": stack or "", "All": everything}
-    planned = session.engine.post("/shoal/rollback/plan", wanted)
+    planned: _Plan = session.engine.post("/shoal/rollback/plan", wanted)
     print_line(f"Back to version {planned['Version']}, of {clock_time(planned)}:")
-    shown = (line for line in differences(planned["Changes"]) if REVISION not in line and SEEN not in line)
+    # An older manager does not say which differences are more than records of restarts.
+    shown = differences(
+        [
+            {**each, "Differences": each.get("Notable", notable(each["Differences"]))}
+            for each in planned["Changes"]
+        ]
+    )
     lines = [*shown, *planned["Sentences"], *planned["Lost"]]
     nothing = "Only the records of restarts would change." if planned["Changes"] else "Nothing would change."
     print_line(*(f"  {line}" for line in lines or [nothing]))
@@ -69,12 +87,12 @@ def rollback(
         )
 
 
-def _confirmed(session: Session, wanted: Json, yes: bool) -> dict[str, str]:
+def _confirmed(session: Session, wanted: dict[str, object], yes: bool) -> dict[str, str]:
     """Ask unless `yes`, roll back, and return the ids of the changed services by name."""
     if not yes:
         if not sys.stdin.isatty():
             raise InvalidArgument("nothing was changed: nobody can be asked here, so say --yes")
         click.confirm("Do it?", abort=True)
-    done = session.engine.post("/shoal/rollback", wanted)
+    done: _Done = session.engine.post("/shoal/rollback", wanted)
     say(f"done; `--to {done['Undo']}` undoes it")
-    return dict(done["Services"])
+    return done["Services"]

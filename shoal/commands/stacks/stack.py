@@ -14,6 +14,7 @@ from shoal.cli.progress import wait_for_services
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.engine.credentials import Credentials
+from shoal.client.observing import list_services
 from shoal.client.probation import Probation
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.remove import remove
@@ -81,16 +82,16 @@ def read_stack(
     """Load the stack that a command line names, print its warnings, and get its secrets' values."""
     paths, name = files_and_name(files, arguments)
     source = read_files(paths, os.environ, sys.stdin.buffer.read() if "-" in paths else b"")
-    found = load(source, name)
-    if any(service.profiles for service in found.services):
+    loaded = load(source, name)
+    if any(service.profiles for service in loaded.services):
         active = profiles or [
             each.strip() for each in source.variables.get("COMPOSE_PROFILES", "").split(",")
         ]
-        existing = session.engine.get("/services", filters=found.namespace.filter)
-        found = with_profiles(found, active, set(map(name_of, existing)))
-    for warning in found.warnings:
+        existing = list_services(session.engine, loaded.namespace.filter)
+        loaded = with_profiles(loaded, active, set(map(name_of, existing)))
+    for warning in loaded.warnings:
         say(f"warning: {warning}")
-    return with_values(found, source.folder, allowed=allow_commands)
+    return with_values(loaded, source.folder, allowed=allow_commands)
 
 
 @stack.command()
@@ -139,13 +140,13 @@ def deploy(
 
     Services start in the order of depends_on. The command may be broken off and run again.
     """
-    found = read_stack(session, files, arguments, profiles, allow_commands)
+    loaded = read_stack(session, files, arguments, profiles, allow_commands)
     if dry_run:
-        show_stack(session, found, prune, "table")
+        show_stack(session, loaded, prune, "table")
         return
-    confirm(session.engine, found, allow_new_reading)
+    confirm(session.engine, loaded, allow_new_reading)
     warn_of_ignored_options(
-        session.engine, {key for each in found.services for key in each.spec.labels or ()}
+        session.engine, {key for each in loaded.services for key in each.spec.labels or ()}
     )
     credentials = Credentials.usual()
     options = Options(
@@ -155,21 +156,21 @@ def deploy(
         timeout=timeout,
         allow_empty_volumes=session.allow_empty_volumes,
         read_back=wait or not detach,
-        tell=(lambda words: None) if quiet else print_line,
-        warn=lambda words: say(f"warning: {words}"),
+        tell=(lambda line: None) if quiet else print_line,
+        warn=lambda line: say(f"warning: {line}"),
     )
-    deployment = Deployment(session.engine, found, options)
+    deployment = Deployment(session.engine, loaded, options)
     try:
         deployment.run()
         if wait or not detach:
             awaited, unproven = deployment.awaited, Probation(session.engine).lasts
             wait_for_services(session.engine, awaited, quiet=quiet, timeout=timeout, unproven=unproven)
-            check_untouched(session.engine, found.namespace, deployment.written)
+            check_untouched(session.engine, loaded.namespace, deployment.written)
     except KeyboardInterrupt:
         say("interrupted: what is deployed stays, and a step that runs goes on. The same command resumes")
         raise
     finally:
-        for warning in failover_warnings(session.engine, found):  # last, where it is read
+        for warning in failover_warnings(session.engine, loaded):  # last, where it is read
             say(f"warning: {warning}")
 
 
@@ -204,13 +205,13 @@ def config(arguments: tuple[str, ...], files: tuple[str, ...], skip_interpolatio
     if skip_interpolation:
         remarks, readable = Remarks(), False
         with without_collector():
-            found = read(source, remarks, interpolated=False)
+            merged = read(source, remarks, interpolated=False)
     else:
         examined = examine(source, Namespace("stack"))
-        found, remarks, readable = examined.files, examined.remarks, examined.readable
+        merged, remarks, readable = examined.files, examined.remarks, examined.readable
     if quiet or not readable:
         remarks.check()
     for warning in (*remarks.warnings, *(str(mistake) for mistake in remarks.mistakes)):
         say(f"warning: {warning}")
     if not quiet:
-        print_data(yaml_text(found.config))
+        print_data(yaml_text(merged.config))

@@ -243,7 +243,10 @@ def test_the_timeout_ends_the_wait() -> None:
 
 
 def test_a_step_that_waits_has_not_failed_and_one_that_completed_does_not_run() -> None:
-    slots = (Slot("a.0", "complete", "", ""), Slot("b.0", "pending", "", "waits for a to complete"))
+    slots = (
+        Slot("a.0", "complete", "", ""),
+        Slot("b.0", "pending", "", "waits for a to complete", held=True),
+    )
     assert list(progress._news(Convergence(2, 1, slots, False, ""), [""])) == [
         "1 out of 2 tasks run or have completed (1 completed)",
         "a task waits for a to complete",

@@ -25,7 +25,7 @@ secrets:
 class Manager:
     def __init__(self, nodes: int, problem: str) -> None:
         images = [{"Reference": IMAGE, "Problem": problem}, {"Reference": "other", "Problem": "not ours"}]
-        self.answers = {"/nodes": [{}] * nodes, "/shoal/images": images}
+        self.answers = {"/nodes": [{"ID": str(n)} for n in range(nodes)], "/shoal/images": images}
 
     def get(self, path: str) -> Any:
         return self.answers[path]

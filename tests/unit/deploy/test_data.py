@@ -17,11 +17,12 @@ from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.left_volumes import moved_volumes
 from shoal.deploy.paused import with_paused_kept
-from shoal.deploy.refusals import check_groups, check_losses, check_plan
+from shoal.deploy.refusals import check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result, Status
 from shoal.deploy.rollout import Rollout
 from shoal.deploy.run import Choices, Run
+from shoal.earlier.older_managers import check_groups
 from shoal.stack.deploy import Options
 from tests.fakes.engine_api import FakeEngine, serve
 

@@ -71,7 +71,7 @@ def test_clones_agree_and_the_folders_of_one_repository_do_not(tmp_path: Path) -
     """
     subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
     first = origin_of(tmp_path / "one/a")
-    assert first.words == "the repository ann/shop/a"
+    assert first.name == "the repository ann/shop/a"
     for folder, another in (("two/a", False), ("shallow/a", False), ("one/b", True)):
         assert is_another(origin_of(tmp_path / folder).marks, first.marks, {"x": ""}, BLOG) is another
 

@@ -8,7 +8,7 @@ from cluster.errors import Conflict
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.steps import explained
-from shoal.deploy.run import unchanged_plan
+from shoal.released.commands import unchanged_plan
 from shoal.stack.interference import check_untouched, interference
 from tests.fakes.engine_api import serve
 

@@ -55,7 +55,7 @@ def test_jobs_are_done_when_all_completions_are() -> None:
     assert progress(COMPLETED, _service(job, CompletedTasks=3), []).met
     now = progress(COMPLETED, _service(job, CompletedTasks=1), [_task(1, "failed", err="exit 1")])
     assert (now.met, now.hopeless) == (False, False)
-    assert now.words == "1 of 3 tasks completed (exit 1)"
+    assert now.text == "1 of 3 tasks completed (exit 1)"
 
 
 def test_what_is_not_restarted_will_never_complete() -> None:
@@ -67,7 +67,7 @@ def test_what_is_not_restarted_will_never_complete() -> None:
 def test_an_update_that_stopped_brings_nothing() -> None:
     service = _service() | {"UpdateStatus": {"State": "paused", "Message": "update paused due to failure"}}
     now = progress(HEALTHY, service, [_task(1, "running")])
-    assert (now.hopeless, now.words) == (True, "its update stopped: update paused due to failure")
+    assert (now.hopeless, now.text) == (True, "its update stopped: update paused due to failure")
 
 
 def test_no_replicas_are_enough_for_none() -> None:

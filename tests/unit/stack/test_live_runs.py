@@ -22,7 +22,7 @@ def test_a_change_is_refused_until_the_step_is_removed(mode: str, desired: str) 
 
 def test_the_wait_for_a_global_step_names_its_silent_node() -> None:
     _, engine, _ = deployment("global", "down", "complete")
-    assert "no answer from h3" in Waiter(engine, 1, 0, print).progress("m", "s", DONE).words
+    assert "no answer from h3" in Waiter(engine, 1, 0, print).progress("m", "s", DONE).text
 
 
 def test_a_deployment_says_that_it_stops_a_run() -> None:

@@ -43,8 +43,8 @@ def test_a_step_on_a_silent_node_has_failed_and_is_not_run_twice() -> None:
     engine = Mock(get=lambda path, **query: answers[path])
     now = Waiter(engine, 1, 0, print).progress("m", "s", DONE)
     assert now.hopeless
-    assert "lost its node h2" in now.words
-    assert f"`shoal service update --force {step.spec.name}`" in now.words
+    assert "lost its node h2" in now.text
+    assert f"`shoal service update --force {step.spec.name}`" in now.text
     assert step_spec(engine, step, spec, found) == spec
     task["Status"]["State"] = "shutdown"
     assert step_spec(engine, step, spec, found)["TaskTemplate"]["ForceUpdate"] == 1

@@ -30,7 +30,7 @@ def engine(mode: str, **explained: Any) -> Mock:
 def test_a_global_step_without_tasks_has_a_cause(no_node: bool) -> None:
     asked = engine("GlobalJob", Why=["Node a: no task: it is drained."], NoNode=no_node)
     now = Waiter(asked, 0, 0, print).progress("migrate", "s", COMPLETED)
-    assert (now.hopeless, now.words) == (no_node, "0 of 1 task completed. Node a: no task: it is drained")
+    assert (now.hopeless, now.text) == (no_node, "0 of 1 task completed. Node a: no task: it is drained")
 
 
 def test_a_removed_step_is_named() -> None:

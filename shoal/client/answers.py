@@ -1,0 +1,171 @@
+"""Types for the engine's JSON, so that mypy knows its keys. They are plain dicts when the code runs.
+
+Only the keys that deployments and waits use are declared. `typed.spec_of` gives a whole spec as a struct.
+"""
+
+# ruff: noqa: UP013 (a small part of an answer reads best in one line)
+
+from typing import TypedDict
+
+_Empty = TypedDict("_Empty", {})
+_Index = TypedDict("_Index", {"Index": int})
+_Replicated = TypedDict("_Replicated", {"Replicas": int}, total=False)
+_Job = TypedDict("_Job", {"MaxConcurrent": int, "TotalCompletions": int}, total=False)
+RestartsJson = TypedDict("RestartsJson", {"Condition": str, "MaxAttempts": int}, total=False)
+_Placement = TypedDict("_Placement", {"Platforms": list[object]}, total=False)
+_Labelled = TypedDict("_Labelled", {"Labels": dict[str, str]}, total=False)
+_Secret = TypedDict("_Secret", {"SecretID": str, "SecretName": str})
+_Config = TypedDict("_Config", {"ConfigID": str, "ConfigName": str})
+MountJson = TypedDict("MountJson", {"Target": str, "VolumeOptions": _Labelled})
+
+
+class ModeJson(TypedDict, total=False):
+    Replicated: _Replicated
+    Global: _Empty
+    ReplicatedJob: _Job
+    GlobalJob: _Empty
+
+
+class ContainerJson(TypedDict, total=False):
+    Image: str
+    TTY: bool
+    Mounts: list[MountJson]
+    Secrets: list[_Secret]
+    Configs: list[_Config]
+
+
+class TemplateJson(TypedDict, total=False):
+    ContainerSpec: ContainerJson
+    RestartPolicy: RestartsJson | None
+    Placement: _Placement
+    ForceUpdate: int
+
+
+class SpecJson(_Labelled, total=False):
+    """A service's spec. Those of secrets and configs have its name and labels, too."""
+
+    Name: str
+    TaskTemplate: TemplateJson
+    Mode: ModeJson | None
+
+
+class ObjectJson(TypedDict, total=False):
+    """What services, secrets and configs have in common."""
+
+    ID: str
+    Version: _Index
+    Spec: SpecJson
+
+
+_Update = TypedDict("_Update", {"State": str, "Message": str, "Cause": str}, total=False)
+_Counts = TypedDict("_Counts", {"RunningTasks": int, "DesiredTasks": int, "CompletedTasks": int}, total=False)
+_Rollout = TypedDict("_Rollout", {"LastGood": object, "Share": str}, total=False)
+_JobStatus = TypedDict("_JobStatus", {"LastExecution": str}, total=False)
+_Endpoint = TypedDict("_Endpoint", {"Ports": list[object]}, total=False)
+
+
+class ServiceJson(ObjectJson, total=False):
+    PreviousSpec: SpecJson
+    Endpoint: _Endpoint
+    UpdateStatus: _Update | None
+    ServiceStatus: _Counts
+    JobStatus: _JobStatus
+    Rollout: _Rollout
+
+
+_Container = TypedDict("_Container", {"ContainerID": str, "AnonymousVolumes": list[str]}, total=False)
+
+
+class StatusJson(TypedDict, total=False):
+    """A task's status. `Message` and `Err` are for people; code decides by `State` and `Reason`."""
+
+    State: str
+    Reason: str
+    Timestamp: str
+    Message: str
+    Err: str
+    ContainerStatus: _Container
+
+
+class TaskJson(TypedDict, total=False):
+    ID: str
+    CreatedAt: str
+    ServiceID: str
+    NodeID: str
+    Slot: int
+    Spec: TemplateJson
+    Status: StatusJson
+    DesiredState: str
+    JobIteration: _Index
+
+
+_NodeSpec = TypedDict("_NodeSpec", {"Availability": str}, total=False)
+_Host = TypedDict("_Host", {"Hostname": str}, total=False)
+_State = TypedDict("_State", {"State": str})
+NodeJson = TypedDict("NodeJson", {"ID": str, "Spec": _NodeSpec, "Description": _Host, "Status": _State})
+InfoJson = TypedDict("InfoJson", {"SystemTime": str}, total=False)
+NetworkJson = TypedDict("NetworkJson", {"Id": str, "Name": str, "Scope": str})
+_Volume = TypedDict("_Volume", {"Name": str})
+VolumesJson = TypedDict("VolumesJson", {"Volumes": list[_Volume]}, total=False)
+ImageJson = TypedDict("ImageJson", {"Reference": str, "Problem": str, "Bases": dict[str, str]})
+_ImageConfig = TypedDict("_ImageConfig", {"Volumes": dict[str, object]}, total=False)
+LocalImageJson = TypedDict("LocalImageJson", {"Config": _ImageConfig}, total=False)
+AddressJson = TypedDict("AddressJson", {"Service": str, "URL": str, "EveryNode": bool})
+AddressesJson = TypedDict("AddressesJson", {"Addresses": list[AddressJson], "Warnings": list[str]})
+_Why = TypedDict("_Why", {"Why": list[str]})
+
+
+class ExplanationJson(_Why, total=False):
+    """The answer of GET /shoal/services/{id}/explain."""
+
+    Summary: str
+    Advice: list[str]
+    Tasks: list[_Why]
+    NoNode: bool
+
+
+class ProposalJson(TypedDict, total=False):
+    """The body of POST /shoal/plan."""
+
+    Networks: list[object]
+    Secrets: list[object]
+    Configs: list[object]
+    Services: list[SpecJson]
+    Remove: list[str]
+
+
+_Place = TypedDict("_Place", {"Slot": int})
+_Misfit = TypedDict("_Misfit", {"Slot": int, "Reason": str, "Instead": str, "Waits": bool})
+RefusalJson = TypedDict("RefusalJson", {"Kind": str, "Name": str, "Message": str, "Code": str, "Cause": str})
+LineJson = TypedDict("LineJson", {"Text": str, "Topic": str, "Service": str})
+
+
+class PlannedJson(TypedDict, total=False):
+    """What a plan does to one service."""
+
+    Name: str
+    Action: str
+    Changes: list[str]
+    Starts: list[_Place]
+    Stops: list[_Place]
+    Replaced: list[_Place]
+    Moves: list[_Place]
+    Finishing: list[_Place]
+    Unplaced: list[_Misfit]
+    Runs: bool
+
+
+class PlanJson(TypedDict, total=False):
+    """The answer of POST /shoal/plan."""
+
+    Services: list[PlannedJson]
+    Objects: list[object]
+    Complete: bool
+    Refusals: list[RefusalJson]
+    EmptyVolumes: list[RefusalJson]
+    UnreachedVolumes: list[RefusalJson]
+    UnknownVolumes: list[str]
+    StackWarnings: list[str]
+    Sentences: list[str]
+    Lines: list[LineJson]
+    NewReading: list[str]
