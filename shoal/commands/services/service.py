@@ -3,7 +3,7 @@
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import click
 
@@ -20,6 +20,7 @@ from shoal.cli.output import print_line
 from shoal.cli.progress import wait_for_service
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.client.answers import SpecJson
 from shoal.client.api import scaled, write_service
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Json
@@ -131,7 +132,7 @@ def update(session: Session, /, name: str, **flags: Any) -> None:
         return dict(spec_json(_pinned(session, spec, flags) if flags["image"] else spec))
 
     if session.planning:
-        show(session, {"Services": [change(current.json["Spec"])]})
+        show(session, {"Services": [cast(SpecJson, change(current.json["Spec"]))]})
         return
     session.client.update_service(current, change, **_write_options(session, flags))
     print_line(name)
@@ -215,7 +216,7 @@ def scale(session: Session, targets: tuple[str, ...], detach: bool, quiet: bool)
         scaled(current.json["Spec"], replicas) for _, current, replicas in changes
     ]  # refuses before a write
     if session.planning:
-        show(session, {"Services": specs})
+        show(session, {"Services": cast(list[SpecJson], specs)})
         return
     for name, current, replicas in changes:
         session.client.scale_service(current, replicas, allow_empty_volumes=session.allow_empty_volumes)
