@@ -1,6 +1,8 @@
-"""These helpers write files so that they survive a power loss."""
+"""Writes files so that they survive a power loss, and closes descriptors."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 
@@ -15,8 +17,14 @@ def replace_synced(path: Path, temporary: Path, content: bytes, mode: int = 0o66
 
 def sync_directory(path: Path) -> None:
     """Flush a directory's entries to disk."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_DIRECTORY)) as descriptor:
         os.fsync(descriptor)
+
+
+@contextmanager
+def closing_fd(descriptor: int) -> Iterator[int]:
+    """Close a file descriptor at the end of a `with` block, as `contextlib.closing` does with an object."""
+    try:
+        yield descriptor
     finally:
         os.close(descriptor)

@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
+from cluster.files import closing_fd
 from cluster.libc import check, libc
 
 # <linux/landlock.h>; the numbers of the system calls are the same on every architecture.
@@ -94,8 +95,7 @@ def restrict_self(rules: int) -> None:
 
 
 def _allow(rules: int, path: Path, rights: int) -> None:
-    descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_PATH | os.O_CLOEXEC)) as descriptor:
         if not path.is_dir():
             rights &= _OF_FILES
         rule = _PathBeneathAttr(rights, descriptor)
@@ -103,5 +103,3 @@ def _allow(rules: int, path: Path, rights: int) -> None:
             libc.syscall(_SYS_ADD_RULE, rules, _RULE_PATH_BENEATH, ctypes.byref(rule), 0),
             f"landlock_add_rule {path}",
         )
-    finally:
-        os.close(descriptor)

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from cluster.files import closing_fd
 from cluster.libc import check, libc
 
 MS_RDONLY = 0x1
@@ -190,8 +191,5 @@ def exchange(one: str, other: str) -> None:
 
 def sync_file_system(path: str) -> None:
     """Flush the file system that holds this path to its disk (syncfs(2))."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_CLOEXEC)) as descriptor:
         check(libc.syncfs(descriptor), f"sync {path}")
-    finally:
-        os.close(descriptor)

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from cluster.values import text_file
 
 _CERTIFICATE = re.compile(r"-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----.*?-----END \1-----", re.DOTALL)
@@ -84,12 +85,9 @@ def load_chain(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
             path.write_bytes(certificate + b"\n" + key)
             context.load_cert_chain(path)
         return
-    descriptor = os.memfd_create("tls", os.MFD_CLOEXEC)
-    try:
+    with closing_fd(os.memfd_create("tls", os.MFD_CLOEXEC)) as descriptor:
         os.write(descriptor, certificate + b"\n" + key)
         context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-    finally:
-        os.close(descriptor)
 
 
 def _blocks(kind: re.Pattern[str], text: str) -> Iterator[str]:

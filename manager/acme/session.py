@@ -20,6 +20,7 @@ from acme import errors, messages
 from acme.client import ClientNetwork, ClientV2
 from requests.adapters import HTTPAdapter
 
+from cluster.files import closing_fd
 from cluster.pki.tls_files import as_docker
 from cluster.seams import SECOND
 from cluster.values.quantities import whole
@@ -168,9 +169,6 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
 @contextlib.contextmanager
 def _file(text: str) -> Iterator[str]:
     """A file that is on no disk, with this text."""
-    descriptor = os.memfd_create("acme-ca")
-    try:
+    with closing_fd(os.memfd_create("acme-ca")) as descriptor:
         os.write(descriptor, text.encode())
         yield f"/proc/self/fd/{descriptor}"
-    finally:
-        os.close(descriptor)

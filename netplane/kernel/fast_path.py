@@ -18,6 +18,7 @@ import threading
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from cluster.files import closing_fd
 from cluster.protocol.dataplane import mac_for
 from netplane.errors import NetworkError
 from netplane.kernel import links, shortcuts
@@ -185,11 +186,8 @@ def missing(*, receiving: bool = False) -> str:
 def _loaded(code: Program, maps: Mapping[str, bpf.Map]) -> Iterator[int]:
     """A program's descriptor, until something in the kernel keeps it."""
     descriptors = {name: each.descriptor for name, each in maps.items()}
-    program = bpf.load_program(_NAME, code.assemble(descriptors), kind=bpf.SCHED_CLS)
-    try:
+    with closing_fd(bpf.load_program(_NAME, code.assemble(descriptors), kind=bpf.SCHED_CLS)) as program:
         yield program
-    finally:
-        os.close(program)
 
 
 def _word(number: int) -> bytes:

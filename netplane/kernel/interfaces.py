@@ -8,8 +8,10 @@ import functools
 import hashlib
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 
+from cluster.files import closing_fd
 from netplane.errors import NetworkError
 from netplane.kernel import netns
 from netplane.kernel.links import name_of, own_mac
@@ -106,11 +108,8 @@ def delete_left() -> None:
 
     Raises NetlinkError.
     """
-    host = NetlinkSocket(ROUTE)  # another one is not to wait for this
-    try:
+    with closing(NetlinkSocket(ROUTE)) as host:  # another one is not to wait for this
         host.execute([route.delete_group(LEFT)], "deleting links", ignore=(errno.ENODEV,))
-    finally:
-        host.close()
 
 
 def leave_inside(path: Path, interfaces: Sequence[Interface]) -> None:
@@ -122,17 +121,11 @@ def leave_inside(path: Path, interfaces: Sequence[Interface]) -> None:
     children = [each for each in interfaces if each.kind]
     if not children or not netns.is_namespace(path):
         return
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_CLOEXEC)) as descriptor:
         netns.enter_namespace(descriptor)
-    finally:
-        os.close(descriptor)
-    inside = NetlinkSocket(ROUTE)
-    try:
+    with closing(NetlinkSocket(ROUTE)) as inside:
         messages = [child.delete_link(each.index) for each in children]
         inside.execute(messages, "deleting links", ignore=(errno.ENODEV,))
-    finally:
-        inside.close()
 
 
 def _veth(interface: Interface, namespace: int) -> bytes:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
+from cluster.files import closing_fd
 from netplane.errors import NamespaceTaken, NetworkError
 from netplane.kernel.holding import holding
 
@@ -139,11 +140,8 @@ async def inside(path: Path, work: Callable[[], T]) -> T:
     """Run `work` in the namespace mounted at `path`."""
 
     def run() -> T:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
+        with closing_fd(os.open(path, os.O_RDONLY | os.O_CLOEXEC)) as descriptor:
             enter_namespace(descriptor)
-        finally:
-            os.close(descriptor)
         return work()
 
     return await in_thread(run)

@@ -202,10 +202,7 @@ def neighbours(host: NetlinkSocket, link: int = 0) -> defaultdict[int, set[IPAdd
 
 def remove_all() -> None:
     """Delete Shoal's rules, and the routes that do not go with its bridges. Raises NetlinkError."""
-    host = NetlinkSocket(ROUTE)
-    try:
+    with contextlib.closing(NetlinkSocket(ROUTE)) as host:
         messages = [rule_message(each, add=False) for each in rules(host)]
         messages += [route_message(each, add=False) for each in routes(host) if each.table == UNDERLAY]
         host.execute(messages, "deleting routing rules", ignore=(errno.ENOENT, errno.ESRCH))
-    finally:
-        host.close()

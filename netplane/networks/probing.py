@@ -8,7 +8,6 @@ traffic is neither seen nor touched; their Ethernet type is one for local experi
 import asyncio
 import errno
 import ipaddress
-import os
 import socket
 import struct
 import time
@@ -16,6 +15,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, field
 
+from cluster.files import closing_fd
 from cluster.protocol.diagnosis import Meet, ProbeTimes
 from netplane.errors import NetworkError
 from netplane.kernel import links, netns
@@ -58,18 +58,12 @@ class Listener:
 
     def __init__(self, local: str, port: int) -> None:
         self._headers = _HEADERS[ipaddress.ip_address(local).version]
-        host = netns.current()
-        try:
+        with closing_fd(netns.current()) as host:
             netns.leave()
-            here = netns.current()
-            try:
+            with closing_fd(netns.current()) as here:
                 netns.enter_namespace(host)
                 links.add_vxlan_elsewhere("probe", here, vni=_VNI, local=local, port=port)
                 netns.enter_namespace(here)
-            finally:
-                os.close(here)
-        finally:
-            os.close(host)
         with ExitStack() as made:
             kernel = made.enter_context(closing(NetlinkSocket(ROUTE)))
             made.callback(kernel.execute, [route.delete_link("probe")], "deleting the probes' device")

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+from contextlib import closing
 from pathlib import Path
 
 from netplane.errors import NetworkError
@@ -61,11 +62,8 @@ class AccessLog:
                 log.error("the access log is not written: %s", error)
                 await asyncio.sleep(_TRY_AGAIN_SECONDS)
                 continue
-            watch = ExitWatch(self._writer.pid, self._changed.set)
-            try:
+            with closing(ExitWatch(self._writer.pid, self._changed.set)):
                 await self._changed.wait()
-            finally:
-                watch.close()
 
     def close(self) -> None:
         """Detach from the writer, which keeps running for the next daemon to adopt."""

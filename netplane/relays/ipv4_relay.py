@@ -14,6 +14,7 @@ import asyncio
 import resource
 import socket
 import sys
+from contextlib import closing
 from ipaddress import IPv6Address
 from pathlib import Path
 
@@ -34,11 +35,8 @@ async def _connect(name: str, client: Address, wanted: Address) -> Upstream:
 async def _run(state: Path) -> None:
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))  # each client takes one or two
-    datagrams = UdpRelay()
-    try:
+    with closing(UdpRelay()) as datagrams:
         await serve(state, (RELAY, RELAY_VIA), _connect, others={DATAGRAMS: datagrams.port})
-    finally:
-        datagrams.close()
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from cluster.children import python
+from cluster.files import closing_fd
 from netplane.errors import NetworkError
 
 _IDLE_SECONDS = 10.0  # for which it may do nothing before it listens
@@ -170,12 +171,8 @@ class RelaySupervisor:
 def end_all(run_dir: Path) -> None:
     """Kill every relay and proxy process that daemons left, also those that are still draining."""
     for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            descriptor = os.pidfd_open(int(process.name))
-            try:
-                arguments = process.joinpath("cmdline").read_text(errors="replace").split("\0")
-                ours = any(word.startswith("netplane.") or word.endswith("/haproxy") for word in arguments)
-                if ours and str(run_dir) in map(os.path.dirname, arguments):
-                    signal.pidfd_send_signal(descriptor, signal.SIGKILL)
-            finally:
-                os.close(descriptor)
+        with contextlib.suppress(OSError), closing_fd(os.pidfd_open(int(process.name))) as descriptor:
+            arguments = process.joinpath("cmdline").read_text(errors="replace").split("\0")
+            ours = any(word.startswith("netplane.") or word.endswith("/haproxy") for word in arguments)
+            if ours and str(run_dir) in map(os.path.dirname, arguments):
+                signal.pidfd_send_signal(descriptor, signal.SIGKILL)

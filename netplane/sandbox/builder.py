@@ -5,9 +5,11 @@ import os
 import socket
 import struct
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.files import closing_fd
 from cluster.protocol.dataplane import address6_for, mac_for
 from netplane.errors import NetworkError, NetworkFull
 from netplane.kernel import entry_node, netns, sysctl
@@ -128,8 +130,7 @@ def plug(
     caller unplugs the interface.
     """
     segments = {segment.network_id: segment}
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_CLOEXEC)) as descriptor:
         netns.enter_namespace(descriptor)
         _make([interface], segments, descriptor, host)
         messages = [*_inside([interface], segments), *_ways_out(interfaces)]
@@ -139,8 +140,6 @@ def plug(
         _join(_attach([interface], segments), host)
         if open_sockets:
             _open_sockets(handles, rules=True, name_server=True)
-    finally:
-        os.close(descriptor)
 
 
 def unplug(
@@ -156,13 +155,10 @@ def unplug(
         host.execute(leaving, "detaching from the network", ignore=(_ENODEV, _ENOENT))
         ends.delete_left()
     ends.leave_inside(path, [interface])
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_CLOEXEC)) as descriptor:
         netns.enter_namespace(descriptor)
         if messages := _ways_out(remaining):
             _within(messages, "configuring the network namespace")
-    finally:
-        os.close(descriptor)
 
 
 def _make(
@@ -190,11 +186,8 @@ def _lead_back(interfaces: Iterable[Interface], owner: Path | None) -> None:
 
 
 def _within(messages: Sequence[bytes], what: str, ignore: Sequence[int] = ()) -> None:
-    inside = NetlinkSocket(ROUTE)
-    try:
+    with closing(NetlinkSocket(ROUTE)) as inside:
         inside.execute(messages, what, ignore)
-    finally:
-        inside.close()
 
 
 def _open_sockets(handles: Handles, *, rules: bool, name_server: bool) -> None:

@@ -5,6 +5,7 @@ namespace still reach the sandbox.
 """
 
 from collections.abc import Collection
+from contextlib import closing
 
 from netplane.kernel.netlink import nft
 from netplane.kernel.netlink import nft_expressions as ex
@@ -39,8 +40,5 @@ def end_silence(interfaces: Collection[Interface]) -> None:
 
 
 def _commit(messages: list[bytes]) -> None:
-    inside = NetlinkSocket(NETFILTER)
-    try:
+    with closing(NetlinkSocket(NETFILTER)) as inside:
         nft.commit(inside, messages)
-    finally:
-        inside.close()

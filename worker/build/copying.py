@@ -14,6 +14,7 @@ from posixpath import basename, dirname
 from typing import IO
 
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from worker.build.linking import LARGE, Links
 from worker.build.syntax.modes import Mode
 from worker.build.syntax.patterns import NOTHING, Ignored
@@ -68,11 +69,8 @@ def make_folders(root: Root, path: str, owner: tuple[int, int] | None, mode: int
     above = "/"
     for name in filter(None, path.split("/")):
         if not root.is_directory(f"{above}{name}"):
-            parent = root.open(above, os.O_PATH)
-            try:
+            with closing_fd(root.open(above, os.O_PATH)) as parent:
                 inherited = os.fstat(parent).st_mode & stat.S_ISGID
-            finally:
-                os.close(parent)
             root.make_directories(f"{above}{name}", *(owner or (0, -1)), mode | inherited)
         above = f"{above}{name}/"
 
@@ -85,11 +83,8 @@ class _Copier:
 
     def copy(self, source: Root, path: str, place: str, *, several: bool) -> None:
         folder = place.endswith("/")
-        opened = source.open(f"/{path}", os.O_PATH)
-        try:
+        with closing_fd(source.open(f"/{path}", os.O_PATH)) as opened:
             info = os.fstat(opened)
-        finally:
-            os.close(opened)
         above, _, below = path.partition(PIVOT)
         if below:
             if below in self._how.excluded and not self._how.excluded.exceptions:
@@ -113,16 +108,12 @@ class _Copier:
                 "copy the directory that holds it, or leave it out of the sources"
             )
         self._make(dirname(place))
-        parent = self._target.open(dirname(place) or "/", _FOLDER)
-        try:
+        with (
+            closing_fd(self._target.open(dirname(place) or "/", _FOLDER)) as parent,
             # A link that is named itself is followed: what it leads to is copied.
-            file = source.open(f"/{path}", os.O_RDONLY | os.O_NONBLOCK)
-            try:
-                self._put_file(file, info, parent, basename(place), place)
-            finally:
-                os.close(file)
-        finally:
-            os.close(parent)
+            closing_fd(source.open(f"/{path}", os.O_RDONLY | os.O_NONBLOCK)) as file,
+        ):
+            self._put_file(file, info, parent, basename(place), place)
 
     def _make(self, folder: str) -> None:
         make_folders(self._target, folder, self._how.owner, self._how.folder_mode)
@@ -136,34 +127,26 @@ class _Copier:
             above, place = f"{above}/{name}", f"{place}/{name}"
             new = not self._target.is_directory(place)
             self._make(place)
-            inner = source.open(f"/{above}", _FOLDER)
-            try:
-                outer = self._target.open(place, _FOLDER)
-                try:
-                    info = os.fstat(inner)
-                    if new:
-                        self._finish(inner, info, outer, ".")
-                    else:
-                        change_mode(outer, ".", stat.S_IMODE(info.st_mode))
-                finally:
-                    os.close(outer)
-            finally:
-                os.close(inner)
+            with (
+                closing_fd(source.open(f"/{above}", _FOLDER)) as inner,
+                closing_fd(self._target.open(place, _FOLDER)) as outer,
+            ):
+                info = os.fstat(inner)
+                if new:
+                    self._finish(inner, info, outer, ".")
+                else:
+                    change_mode(outer, ".", stat.S_IMODE(info.st_mode))
         return f"{place}/"
 
     def _copy_folder(self, source: Root, path: str, place: str, below: str) -> None:
         self._make(place)
-        inner = source.open(f"/{path}", _FOLDER)
-        try:
-            outer = self._target.open(place, _FOLDER)
-            try:
-                self._copy_content(inner, outer, below, place.rstrip("/"))
-                if below:
-                    self._finish(inner, os.fstat(inner), outer, ".")
-            finally:
-                os.close(outer)
-        finally:
-            os.close(inner)
+        with (
+            closing_fd(source.open(f"/{path}", _FOLDER)) as inner,
+            closing_fd(self._target.open(place, _FOLDER)) as outer,
+        ):
+            self._copy_content(inner, outer, below, place.rstrip("/"))
+            if below:
+                self._finish(inner, os.fstat(inner), outer, ".")
 
     def _copy_content(self, source: int, target: int, above: str, place: str) -> None:
         excluded = self._how.excluded
@@ -197,16 +180,10 @@ class _Copier:
         except FileExistsError:
             if not stat.S_ISDIR(os.stat(name, dir_fd=target, follow_symlinks=False).st_mode):
                 raise InvalidArgument(f"cannot copy to non-directory: {place}") from None
-        inner = os.open(name, _FOLDER | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=source)
-        try:
-            outer = os.open(name, _FOLDER | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=target)
-            try:
+        with closing_fd(os.open(name, _FOLDER | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=source)) as inner:
+            with closing_fd(os.open(name, _FOLDER | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=target)) as outer:
                 self._copy_content(inner, outer, path, place)
-            finally:
-                os.close(outer)
             self._finish(inner, info, target, name)
-        finally:
-            os.close(inner)
 
     def _put_file(self, file: int, info: os.stat_result, parent: int, name: str, place: str) -> None:
         self._make_way(parent, name, place)
@@ -218,17 +195,11 @@ class _Copier:
         key = (info.st_dev, info.st_ino)
         if info.st_nlink > 1 and key in self._linked:
             first = self._linked[key]
-            above = self._target.open(dirname(first), _FOLDER)
-            try:
+            with closing_fd(self._target.open(dirname(first), _FOLDER)) as above:
                 os.link(basename(first), name, src_dir_fd=above, dst_dir_fd=parent, follow_symlinks=False)
-            finally:
-                os.close(above)
             return
-        made = os.open(name, _NEW, 0o600, dir_fd=parent)
-        try:
+        with closing_fd(os.open(name, _NEW, 0o600, dir_fd=parent)) as made:
             _copy_bytes(file, made)
-        finally:
-            os.close(made)
         self._finish(file, info, parent, name)
         if info.st_nlink > 1:
             self._linked[key] = place
@@ -262,11 +233,8 @@ class _Copier:
                 mode = self._how.mode(mode, stat.S_ISDIR(info.st_mode))
             change_mode(parent, name, mode)
         if source >= 0:
-            made = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
-            try:
+            with closing_fd(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)) as made:
                 attributes.copy(source, made)
-            finally:
-                os.close(made)
         os.utime(name, ns=(info.st_atime_ns, info.st_mtime_ns), dir_fd=parent, follow_symlinks=False)
 
     def _unpack(self, source: Root, path: str, place: str) -> bool:

@@ -13,6 +13,7 @@ from itertools import takewhile
 from posixpath import basename, join, normpath
 
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from worker.build.syntax.patterns import NOTHING, Ignored, components, has_wildcards
 from worker.images.tar import attributes
 from worker.runtime.rootfs import Root
@@ -117,12 +118,9 @@ def _folders(root: Root, path: str) -> list[str]:
     folders = [path]
     for above in folders:
         for name in _names(root, above):
-            opened = root.open(f"/{above}/{name}", os.O_PATH | os.O_NOFOLLOW)
-            try:
+            with closing_fd(root.open(f"/{above}/{name}", os.O_PATH | os.O_NOFOLLOW)) as opened:
                 if stat.S_ISDIR(os.fstat(opened).st_mode):
                     folders.append(f"{above}/{name}".lstrip("/"))
-            finally:
-                os.close(opened)
     return folders
 
 
@@ -160,20 +158,14 @@ def _described(root: Root, path: str, excluded: Ignored, dated: bool) -> Iterato
     above, _, below = path.partition(PIVOT)
     for name in below.split("/")[:-1]:
         above = f"{above}/{name}"
-        folder = root.open(f"/{above}", _FOLDER)
-        try:
+        with closing_fd(root.open(f"/{above}", _FOLDER)) as folder:
             yield _line(name, os.fstat(folder), folder)
-        finally:
-            os.close(folder)
-    opened = root.open(f"/{path}", os.O_RDONLY | os.O_NONBLOCK)
-    try:
+    with closing_fd(root.open(f"/{path}", os.O_RDONLY | os.O_NONBLOCK)) as opened:
         info = os.fstat(opened)
         if stat.S_ISDIR(info.st_mode):
             yield from _below(opened, below, excluded, dated)
         else:
             yield _line(below or basename(path), info, opened, dated)
-    finally:
-        os.close(opened)
 
 
 def _below(folder: int, above: str, excluded: Ignored, dated: bool) -> Iterator[bytes]:
@@ -188,17 +180,11 @@ def _below(folder: int, above: str, excluded: Ignored, dated: bool) -> Iterator[
         if stat.S_ISLNK(info.st_mode):
             yield _line(f"{path}\0{os.readlink(name, dir_fd=folder)}", info)
         elif stat.S_ISDIR(info.st_mode):
-            inner = os.open(name, _FOLDER | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=folder)
-            try:
+            with closing_fd(os.open(name, _FOLDER | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=folder)) as inner:
                 yield from _below(inner, path, excluded, dated)
-            finally:
-                os.close(inner)
         elif stat.S_ISREG(info.st_mode):
-            file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=folder)
-            try:
+            with closing_fd(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=folder)) as file:
                 yield _line(path, info, file, dated)
-            finally:
-                os.close(file)
         else:
             yield _line(f"{path}\0{info.st_rdev}", info)
 

@@ -16,6 +16,7 @@ from typing import Any
 from urllib.parse import quote_plus
 
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from worker.buildkit import filemode
 from worker.buildkit.file_writer import IncomingFile, Writer
 from worker.buildkit.messages import wire
@@ -114,8 +115,7 @@ class Receiver:
             raise InvalidArgument(f"the client sent an impossible link: {info.path!r} to {info.link!r}")
         above, name = dirname(info.path), basename(info.path)
         kind = info.mode & filemode.KIND
-        parent = root.open(f"/{above}", _FOLDER)
-        try:
+        with closing_fd(root.open(f"/{above}", _FOLDER)) as parent:
             if kind == filemode.FOLDER:
                 os.mkdir(name, 0o700, dir_fd=parent)
                 self._folders.append((info.path, info))
@@ -136,8 +136,6 @@ class Receiver:
                 return True
             os.utime(name, ns=(info.modified, info.modified), dir_fd=parent, follow_symlinks=False)
             return False
-        finally:
-            os.close(parent)
 
     def _link_known(self, known: Root, info: Any, parent: int, name: str) -> bool:
         """Whether a file is here from the last time. That folder may be removed meanwhile."""
@@ -151,22 +149,16 @@ class Receiver:
 
     @staticmethod
     def _link(root: Root, path: str, parent: int, name: str) -> None:
-        above = root.open(f"/{dirname(path)}", _FOLDER)
-        try:
+        with closing_fd(root.open(f"/{dirname(path)}", _FOLDER)) as above:
             os.link(basename(path), name, src_dir_fd=above, dst_dir_fd=parent, follow_symlinks=False)
-        finally:
-            os.close(above)
 
     async def _write(self, root: Root, number: int, data: bytes) -> None:
         if number not in self._wanted:
             raise InvalidArgument("the client sent a file that was not asked for")
         info = self._wanted[number]
         if number not in self._open:
-            parent = root.open(f"/{dirname(info.path)}", _FOLDER)
-            try:
+            with closing_fd(root.open(f"/{dirname(info.path)}", _FOLDER)) as parent:
                 file = os.open(basename(info.path), _AGAIN, dir_fd=parent)
-            finally:
-                os.close(parent)
             self._open[number] = IncomingFile(file, filemode.permissions(info.mode), info.modified)
         if data:
             self.received += len(data)
@@ -178,12 +170,9 @@ class Receiver:
     def _finish(self, root: Root) -> None:
         """Give folders their modes and times, the innermost first: until now they were being filled."""
         for path, info in reversed(self._folders):
-            parent = root.open(f"/{dirname(path)}", _FOLDER)
-            try:
+            with closing_fd(root.open(f"/{dirname(path)}", _FOLDER)) as parent:
                 change_mode(parent, basename(path), filemode.permissions(info.mode))
                 os.utime(basename(path), ns=(info.modified, info.modified), dir_fd=parent)
-            finally:
-                os.close(parent)
 
 
 def _same(root: Root, info: Any) -> bool:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
+from cluster.files import closing_fd
 from worker import syscalls
 from worker.images.tar import attributes
 from worker.images.tar.rootdir import split
@@ -76,13 +77,10 @@ def write_tar(root: Root, path: str, write: Write, *, exact: bool = False) -> No
 
 def write_tree(root: Root, write: Write) -> None:
     """Write a tar of the whole root file system, without a top-level directory."""
-    top = root.open("/", os.O_RDONLY | os.O_DIRECTORY)
-    try:
+    with closing_fd(root.open("/", os.O_RDONLY | os.O_DIRECTORY)) as top:
         archive = _Archive(root, write)
         for name in sorted(os.listdir(top)):
             archive.add(top, name, name)
-    finally:
-        os.close(top)
     write(bytes(2 * tarfile.BLOCKSIZE))
 
 
@@ -171,8 +169,7 @@ class _Archive:
 
     def _add_file(self, parent: int, name: str, member: tarfile.TarInfo) -> None:
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-        file = os.open(name, flags, dir_fd=parent)
-        try:
+        with closing_fd(os.open(name, flags, dir_fd=parent)) as file:
             if self._exact and not member.size and os.read(file, 1) and not os.fstat(file).st_size:
                 raise Conflict(
                     f"{member.name} has content but no size, as in /proc: use `shoal exec` and `cat`"
@@ -188,8 +185,6 @@ class _Archive:
                 self._write(data)
                 left -= len(data)
             self._write(bytes(-member.size % tarfile.BLOCKSIZE))
-        finally:
-            os.close(file)
 
 
 def _is_of_the_kernel(directory: int) -> bool:
@@ -295,24 +290,18 @@ def _extract(
 def _finish(root: Root, directories: dict[str, Entry]) -> None:
     """Give directories their modes and times, each after all that is in it."""
     for name, entry in sorted(directories.items(), key=lambda each: each[0], reverse=True):
-        directory = root.open(name, os.O_RDONLY | os.O_DIRECTORY)
-        try:
+        with closing_fd(root.open(name, os.O_RDONLY | os.O_DIRECTORY)) as directory:
             if ~entry.mode & stat.S_IRWXU:
                 os.chmod(directory, entry.mode)
             os.utime(directory, ns=(entry.mtime, entry.mtime))
-        finally:
-            os.close(directory)
 
 
 def _check_writable(root: Root, directory: int) -> None:
     """InvalidArgument where nothing can be written: what is mounted there counts, by whatever path."""
     if not os.fstatvfs(directory).f_flag & os.ST_RDONLY:
         return
-    above = root.open("/", os.O_PATH)
-    try:
+    with closing_fd(root.open("/", os.O_PATH)) as above:
         own = os.fstat(above).st_dev == os.fstat(directory).st_dev
-    finally:
-        os.close(above)
     raise InvalidArgument(f"{'container rootfs' if own else 'mounted volume'} is marked read-only")
 
 
@@ -320,8 +309,7 @@ def _put(
     root: Root, top: str, where: str, name: str, entry: Entry, reader: TarReader, how: Extraction
 ) -> None:
     root.make_directories(where, gid=-1 if how.inherit_group else 0)
-    parent = root.open(where, os.O_RDONLY | os.O_DIRECTORY)
-    try:
+    with closing_fd(root.open(where, os.O_RDONLY | os.O_DIRECTORY)) as parent:
         if not _make_way(parent, name, entry, how):
             match entry.kind:
                 case Kind.DIRECTORY:
@@ -346,19 +334,14 @@ def _put(
         if entry.kind is not Kind.SYMLINK:
             change_mode(parent, name, entry.mode | (stat.S_IRWXU if entry.kind is Kind.DIRECTORY else 0))
         os.utime(name, ns=(entry.mtime, entry.mtime), dir_fd=parent, follow_symlinks=False)
-    finally:
-        os.close(parent)
 
 
 def _put_attributes(root: Root, parent: int, name: str, entry: Entry) -> None:
     """Set extended attributes. A user's own take the permission to write, which an ACL may end."""
     change_mode(parent, name, entry.mode & 0o777 | stat.S_IRUSR | stat.S_IWUSR)
-    file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
-    try:
+    with closing_fd(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)) as file:
         ordered = sorted(entry.xattrs.items(), key=lambda each: not each[0].startswith("user."))
         attributes.restore(file, dict(ordered), root.outside(0, 0)[0])
-    finally:
-        os.close(file)
 
 
 def _put_whole(
@@ -396,11 +379,8 @@ def _make_way(parent: int, name: str, entry: Entry, how: Extraction) -> bool:
 
 def _put_file(parent: int, name: str, entry: Entry, reader: TarReader) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-    file = os.open(name, flags, 0o600, dir_fd=parent)
-    try:
+    with closing_fd(os.open(name, flags, 0o600, dir_fd=parent)) as file:
         reader.write_to(file, entry)
-    finally:
-        os.close(file)
 
 
 def _put_unnamed(parent: int, name: str, entry: Entry, reader: TarReader) -> bool:

@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator
 from pathlib import Path
 
+from cluster.files import closing_fd
 from worker.containers.stream import STDERR, STDOUT
 from worker.runtime.oci import OCIRuntime
 
@@ -129,11 +130,8 @@ def _connect(path: Path) -> socket.socket:
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_CLOEXEC)
     try:
         # A socket's path has 107 bytes at most, which a deep run directory exceeds.
-        directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
+        with closing_fd(os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)) as directory:
             sock.connect(f"/proc/self/fd/{directory}/{path.name}")
-        finally:
-            os.close(directory)
     except BaseException:
         sock.close()
         raise

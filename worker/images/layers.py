@@ -26,7 +26,7 @@ from pathlib import Path
 
 import msgspec
 
-from cluster.files import replace_synced, sync_directory
+from cluster.files import closing_fd, replace_synced, sync_directory
 from cluster.protocol.codec import UNREADABLE
 from worker.images.errors import InvalidImage
 from worker.images.oci.digest import hex_of
@@ -180,11 +180,8 @@ class LayerStore:
 
 def sync(path: Path | str) -> None:
     """Flush a file or a directory to disk (fsync)."""
-    fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)) as fd:
         os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def sync_below(path: Path) -> None:
@@ -208,13 +205,10 @@ def _regular(path: str) -> bool:
 
 def sync_file_system(path: Path) -> None:
     """Write back everything on the file system that holds `path` (syncfs(2))."""
-    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_CLOEXEC)) as fd:
         if _libc.syncfs(fd) != 0:
             code = ctypes.get_errno()
             raise OSError(code, os.strerror(code), str(path))
-    finally:
-        os.close(fd)
 
 
 def write_durably(path: Path, content: bytes) -> None:

@@ -17,6 +17,7 @@ from pathlib import Path
 import msgspec
 
 from cluster.errors import NotFound, NotImplementedHere, ShoalError
+from cluster.files import closing_fd
 from cluster.protocol.codec import UNREADABLE
 from worker.model.container import ContainerConfig
 from worker.runtime import rootfs, spawn
@@ -228,9 +229,6 @@ def _bind_targets(spec: Mapping[str, object]) -> list[str]:
 
 def _mount_id(root: rootfs.Root, target: str) -> int:
     """The mount at a place: links on the way there lead elsewhere inside the container."""
-    place = root.open(target, os.O_PATH)
-    try:
+    with closing_fd(root.open(target, os.O_PATH)) as place:
         text = Path(f"/proc/self/fdinfo/{place}").read_text()
-    finally:
-        os.close(place)
     return int(text.partition("mnt_id:")[2].split()[0])

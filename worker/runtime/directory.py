@@ -24,6 +24,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.files import closing_fd
 from cluster.protocol.codec import UNREADABLE
 from worker import syscalls
 from worker.model.container import (
@@ -336,9 +337,6 @@ def _new(path: Path) -> Path:
 
 
 def _write(path: Path, data: bytes, mode: int) -> None:
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
-    try:
+    with closing_fd(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)) as descriptor:
         while data:
             data = data[os.write(descriptor, data) :]
-    finally:
-        os.close(descriptor)

@@ -11,6 +11,7 @@ import os
 from pathlib import Path
 
 from cluster.errors import Unavailable
+from cluster.files import closing_fd
 from worker import syscalls
 
 CONTROLLERS = Path("/sys/fs/cgroup/unified/cgroup.controllers")
@@ -85,8 +86,7 @@ def _pin(file: Path, empty: Path, origin: int) -> bool:
     syscalls.unshare(syscalls.CLONE_NEWNS)
     syscalls.mount("", "/", "", syscalls.MS_REC | syscalls.MS_SLAVE)
     syscalls.mount(str(empty), str(CONTROLLERS), "", syscalls.MS_BIND)
-    ours = os.open("/proc/thread-self/ns/mnt", os.O_RDONLY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open("/proc/thread-self/ns/mnt", os.O_RDONLY | os.O_CLOEXEC)) as ours:
         syscalls.setns(origin, syscalls.CLONE_NEWNS)
         try:
             syscalls.mount(f"/proc/self/fd/{ours}", str(file), "", syscalls.MS_BIND)
@@ -96,8 +96,6 @@ def _pin(file: Path, empty: Path, origin: int) -> bool:
             return False
         syscalls.setns(ours, syscalls.CLONE_NEWNS)
         return True
-    finally:
-        os.close(ours)
 
 
 def release(run: Path) -> None:

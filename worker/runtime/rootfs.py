@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from cluster.values.linux import CAPABILITIES
 from worker import syscalls
 from worker.model.id_map import IdMap
@@ -187,22 +188,16 @@ class Root:
 @contextmanager
 def opened(path: Path, ids: IdMap | None = None) -> Iterator[Root]:
     """Open the root file system at `path`; `ids` is as for Root."""
-    descriptor = os.open(path, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)) as descriptor:
         yield Root(descriptor, ids)
-    finally:
-        os.close(descriptor)
 
 
 def change_mode(parent: int, name: str, mode: int) -> None:
     """Change a file's mode without following a symlink, which a running container could have just put there
     to reach a file of the host."""
-    descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
-    try:
+    with closing_fd(os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)) as descriptor:
         if not stat.S_ISLNK(os.fstat(descriptor).st_mode):
             os.chmod(f"/proc/self/fd/{descriptor}", mode)
-    finally:
-        os.close(descriptor)
 
 
 def copy_up(root: Root, path: str, volume: Path) -> None:

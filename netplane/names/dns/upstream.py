@@ -4,6 +4,7 @@ import asyncio
 import secrets
 import socket
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 
 from netplane.names.dns import wire
@@ -83,8 +84,7 @@ class Upstreams:
 async def _over_udp(data: bytes, end: int, server: str, make_socket: SocketFactory) -> bytes:
     loop = asyncio.get_running_loop()
     family = socket.AF_INET6 if ":" in server else socket.AF_INET
-    sock = await make_socket(server, family, socket.SOCK_DGRAM)
-    try:
+    with closing(await make_socket(server, family, socket.SOCK_DGRAM)) as sock:
         await loop.sock_connect(sock, (server, PORT))
         identifier = secrets.token_bytes(2)
         await loop.sock_sendall(sock, identifier + data[2:])
@@ -92,15 +92,12 @@ async def _over_udp(data: bytes, end: int, server: str, make_socket: SocketFacto
             answer = await loop.sock_recv(sock, 65535)
             if _answers(answer, identifier, data, end):
                 return data[:2] + answer[2:]
-    finally:
-        sock.close()
 
 
 async def _over_tcp(data: bytes, end: int, server: str, make_socket: SocketFactory) -> bytes:
     loop = asyncio.get_running_loop()
     family = socket.AF_INET6 if ":" in server else socket.AF_INET
-    sock = await make_socket(server, family, socket.SOCK_STREAM)
-    try:
+    with closing(await make_socket(server, family, socket.SOCK_STREAM)) as sock:
         await loop.sock_connect(sock, (server, PORT))
         identifier = secrets.token_bytes(2)
         await loop.sock_sendall(sock, len(data).to_bytes(2, "big") + identifier + data[2:])
@@ -109,8 +106,6 @@ async def _over_tcp(data: bytes, end: int, server: str, make_socket: SocketFacto
         if not _answers(answer, identifier, data, end):
             raise EOFError("answer to another question")
         return data[:2] + answer[2:]
-    finally:
-        sock.close()
 
 
 async def _receive(sock: socket.socket, length: int) -> bytes:

@@ -11,6 +11,7 @@ import stat
 from collections.abc import Sequence
 from pathlib import Path
 
+from cluster.files import closing_fd
 from manager.keys.locks import Lock
 from shoal.daemon.membership import MembershipStore
 from shoal.daemon.settings.manager_account import Account
@@ -80,8 +81,7 @@ class ManagersFiles:
 
 def _give(path: Path, account: Account, mode: int) -> None:
     """Neither a link nor a file with a second name is followed: its owner may be about to trick root."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)) as descriptor:
         status = os.fstat(descriptor)
         if not stat.S_ISDIR(status.st_mode) and not (stat.S_ISREG(status.st_mode) and status.st_nlink == 1):
             raise PermissionError(f"{path} is neither a directory nor a plain file: remove it")
@@ -89,8 +89,6 @@ def _give(path: Path, account: Account, mode: int) -> None:
             os.fchown(descriptor, *account)
         if stat.S_IMODE(status.st_mode) != mode:
             os.fchmod(descriptor, mode)
-    finally:
-        os.close(descriptor)
 
 
 def _give_tree(directory: Path, account: Account) -> None:

@@ -73,12 +73,9 @@ def remove(config: DaemonConfig) -> None:
             tunnel_links.refuse_rest(refuse=False, subnet=subnet)
     for note in host_sysctls.put_back(run / "network"):
         say(note)
-    rules = LibNftables()
-    try:
+    with contextlib.closing(LibNftables()) as rules:
         for table in _TABLES.findall(rules.list("tables")):
             rules.run(f"delete table {table}\n")
-    finally:
-        rules.close()
     close_up()
     cgroups.remove(config.container_cgroup.strip("/"))
     shutil.rmtree(run, ignore_errors=True)

@@ -9,6 +9,7 @@ from importlib import resources
 from pathlib import Path
 
 from cluster.errors import Conflict, ShoalError, Unavailable
+from cluster.files import closing_fd
 from shoal.daemon.settings.config import DEFAULT_CONFIG_FILE, DaemonConfig, listeners
 from shoal.tools.install import docker_service, release
 
@@ -54,8 +55,7 @@ def alone() -> Iterator[None]:
     Raises:
         Conflict: another one is at work.
     """
-    folder = os.open(UNIT.parent, os.O_RDONLY | os.O_DIRECTORY)
-    try:
+    with closing_fd(os.open(UNIT.parent, os.O_RDONLY | os.O_DIRECTORY)) as folder:
         try:
             fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -63,8 +63,6 @@ def alone() -> Iterator[None]:
                 "another `shoal install` or `shoal uninstall` is at work: wait for its end"
             ) from None
         yield
-    finally:
-        os.close(folder)
 
 
 def has_dockers_socket(config: DaemonConfig) -> bool:

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cluster.errors import Unavailable
+from cluster.files import closing_fd
 from shoal.tools.playground.condition import explained
 
 _SECONDS = 120.0
@@ -27,11 +28,8 @@ def locked(directory: Path, *, make: bool = False) -> Iterator[None]:
         Unavailable: another command does not end, or the machine refuses something.
     """
     try:
-        folder = _lock(directory, make=make)
-        try:
+        with closing_fd(_lock(directory, make=make)):
             yield
-        finally:
-            os.close(folder)
     except OSError as error:
         raise Unavailable(explained(error, directory)) from error
 

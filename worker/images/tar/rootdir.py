@@ -14,6 +14,7 @@ from pathlib import Path
 from posixpath import normpath
 from typing import Self
 
+from cluster.files import closing_fd
 from worker.images.errors import InvalidImage
 
 _SYS_OPENAT2 = 437
@@ -109,13 +110,12 @@ class RootDir:
         return self._openat2(path)
 
     def _make_directory(self, parts: tuple[str, ...]) -> None:
-        above = self._openat2("/".join(parts[:-1]) or ".")
-        try:
-            with contextlib.suppress(FileExistsError):
-                os.mkdir(parts[-1], _IMPLIED_MODE, dir_fd=above)
-                os.chmod(parts[-1], _IMPLIED_MODE, dir_fd=above)
-        finally:
-            os.close(above)
+        with (
+            closing_fd(self._openat2("/".join(parts[:-1]) or ".")) as above,
+            contextlib.suppress(FileExistsError),
+        ):
+            os.mkdir(parts[-1], _IMPLIED_MODE, dir_fd=above)
+            os.chmod(parts[-1], _IMPLIED_MODE, dir_fd=above)
 
     def _openat2(self, path: str) -> int:
         how = _OpenHow(

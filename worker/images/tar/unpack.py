@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Protocol
 
+from cluster.files import closing_fd
 from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.tar import attributes
 from worker.images.tar.decompress import decompressed
@@ -241,15 +242,12 @@ class _Writer:
 
     def _file(self, entry: Entry, reader: TarReader, parent: int, name: str) -> None:
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-        fd = os.open(name, flags, 0o600, dir_fd=parent)
-        try:
+        with closing_fd(os.open(name, flags, 0o600, dir_fd=parent)) as fd:
             reader.write_to(fd, entry)
             os.fchown(fd, entry.uid, entry.gid)
             os.fchmod(fd, entry.mode)
             attributes.restore(fd, entry.xattrs)
             os.utime(fd, ns=(entry.mtime, entry.mtime))
-        finally:
-            os.close(fd)
         self.size += entry.size
 
     def _directory(self, entry: Entry, parent: int, parts: list[str]) -> None:

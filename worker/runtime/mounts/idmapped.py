@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cluster.errors import Unavailable
+from cluster.files import closing_fd
 from worker import syscalls
 from worker.runtime import rootfs
 from worker.runtime.user_namespaces import UserNamespace
@@ -49,14 +50,11 @@ def mount_read_only(
 def bind(source: Path, place: Path, namespace: UserNamespace, *, recursive: bool = True) -> bool:
     """Mount a folder or file, by default with all that is mounted below. False where a file system can't map
     ids."""
-    descriptor = syscalls.copied_mount(str(source), recursive=recursive)
-    try:
+    with closing_fd(syscalls.copied_mount(str(source), recursive=recursive)) as descriptor:
         if not _map(descriptor, namespace):
             return False
         syscalls.attach_mount(descriptor, str(place))
         return True
-    finally:
-        os.close(descriptor)
 
 
 def check(folder: Path, namespace: UserNamespace) -> None:

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import PurePosixPath
 
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from worker.model.container import ContainerConfig
 from worker.runtime.rootfs import Root, change_mode
 from worker.runtime.users import User, resolve_user
@@ -40,14 +41,11 @@ def _make_mount_parents(root: Root, config: ContainerConfig) -> None:
 def _prepare_etc(root: Root) -> None:
     """Files to mount on, which the container's copies keep, and the list of mounts."""
     root.make_directories("/etc")
-    etc = root.open("/etc", os.O_PATH | os.O_DIRECTORY)
-    try:
+    with closing_fd(root.open("/etc", os.O_PATH | os.O_DIRECTORY)) as etc:
         for name in ("hostname", "hosts", "resolv.conf"):
             _create_empty(etc, name)
         with suppress(FileExistsError):
             os.symlink("/proc/mounts", "mtab", dir_fd=etc)
-    finally:
-        os.close(etc)
 
 
 def _mark_as_container(root: Root) -> None:

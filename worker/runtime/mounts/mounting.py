@@ -14,6 +14,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from worker import syscalls
 from worker.model.container import ContainerConfig, MountKind, MountPoint
 from worker.runtime import rootfs
@@ -72,13 +73,10 @@ def shared_memory(config: ContainerConfig, paths: ContainerPaths) -> Path | None
 
     def copy() -> None:
         try:
-            other = os.open(Path(namespace).with_name("mnt"), os.O_RDONLY | os.O_CLOEXEC)
-            try:
+            with closing_fd(os.open(Path(namespace).with_name("mnt"), os.O_RDONLY | os.O_CLOEXEC)) as other:
                 syscalls.unshare(syscalls.CLONE_FS)
                 syscalls.setns(other, syscalls.CLONE_NEWNS)
                 copies.append(syscalls.copied_mount("/dev/shm"))  # noqa: S108 - the place itself
-            finally:
-                os.close(other)
         except OSError as error:
             failures.append(error)
 

@@ -9,6 +9,7 @@ from itertools import count
 from pathlib import Path
 
 from cluster.errors import Conflict, InvalidArgument
+from cluster.files import closing_fd
 from worker import syscalls
 from worker.model.container import ContainerConfig, ContainerState, MountKind, MountPoint
 from worker.runtime import rootfs
@@ -102,11 +103,8 @@ def _bind_mounts(config: ContainerConfig, root: rootfs.Root) -> None:
     for point in sorted(config.mounts, key=lambda item: item.target.count("/")):
         if point.kind not in (MountKind.BIND, MountKind.VOLUME) or point.source is None:
             continue
-        source = _source(point.source, point.subpath)
-        try:
+        with closing_fd(_source(point.source, point.subpath)) as source:
             _bind(source, root, point)
-        finally:
-            os.close(source)
 
 
 def _source(path: Path, subpath: str) -> int:
@@ -136,9 +134,6 @@ def _bind(source: int, root: rootfs.Root, point: MountPoint) -> None:
 
 
 def _make_read_only(root: rootfs.Root, place: str) -> None:
-    mounted = root.open(place, os.O_PATH)
-    try:
+    with closing_fd(root.open(place, os.O_PATH)) as mounted:
         flags = syscalls.MS_BIND | syscalls.MS_REMOUNT | syscalls.MS_RDONLY
         syscalls.mount("", f"/proc/self/fd/{mounted}", "", flags)
-    finally:
-        os.close(mounted)

@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from cluster.files import closing_fd
 from cluster.libc import libc
 from worker.runtime.security.enosys import with_enosys
 
@@ -163,11 +164,8 @@ def _add(library: ctypes.CDLL, context: int, rule: dict[str, Any], default: int)
 
 
 def _export(library: ctypes.CDLL, context: int) -> bytes:
-    descriptor = os.memfd_create("seccomp")
-    try:
+    with closing_fd(os.memfd_create("seccomp")) as descriptor:
         result = library.seccomp_export_bpf(context, descriptor)
         if result < 0:
             raise OSError(-result, "seccomp_export_bpf")
         return os.pread(descriptor, os.fstat(descriptor).st_size, 0)
-    finally:
-        os.close(descriptor)
