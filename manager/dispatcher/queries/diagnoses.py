@@ -4,6 +4,7 @@ import asyncio
 import itertools
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -93,27 +94,21 @@ class Diagnoses:
         self, sessions: Sequence[Session], places: Sequence[ManagerAddress]
     ) -> dict[str, Mapping[str, str]]:
         """Have nodes connect to these addresses; return each answering node's errors, "" for success."""
-        async with self._alone:
-            request = DiagnosisRequest(
-                request=0, token=self._token(), nodes={}, managers=tuple(places), examine=False
-            )
-            question = await self._put((session, request) for session in sessions)
-        answers = ((session.node_id, question.asked[session.id].report) for session in sessions)
-        return {node_id: report.managers for node_id, report in answers if report is not None}
+        reports = await self._ask_only(sessions, managers=tuple(places))
+        return {node_id: report.managers for node_id, report in reports.items() if report is not None}
 
     async def trace(self, session: Session, query: TraceQuery) -> NodeReport | None:
         """Have a node trace a packet; return None if it does not answer."""
-        async with self._alone:
-            request = DiagnosisRequest(request=0, token=self._token(), nodes={}, examine=False, trace=query)
-            question = await self._put([(session, request)])
-        return question.asked[session.id].report
+        return (await self._ask_only([session], trace=query))[session.node_id]
 
     async def access_logs(self, sessions: Sequence[Session], tail: int) -> dict[str, NodeReport | None]:
         """Have nodes send the last lines of their access logs; None for one that does not answer."""
+        return await self._ask_only(sessions, access_log=tail)
+
+    async def _ask_only(self, sessions: Sequence[Session], **fields: Any) -> dict[str, NodeReport | None]:
+        """Ask for these fields of a request, without probes or checks; return the reports by node id."""
         async with self._alone:
-            request = DiagnosisRequest(
-                request=0, token=self._token(), nodes={}, examine=False, access_log=tail
-            )
+            request = DiagnosisRequest(request=0, token=self._token(), nodes={}, examine=False, **fields)
             question = await self._put((session, request) for session in sessions)
         return {session.node_id: question.asked[session.id].report for session in sessions}
 
