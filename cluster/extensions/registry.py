@@ -6,7 +6,7 @@ import pkgutil
 import re
 from collections.abc import Iterator
 from functools import lru_cache
-from itertools import islice
+from itertools import chain, islice, repeat
 from typing import Any
 
 import cluster.extensions
@@ -112,7 +112,13 @@ def closest_label(key: str) -> str:
 def label_warnings(spec: ServiceSpec) -> list[str]:
     """Return a sentence for each of a service's labels that does not do what it seems to: one that is
     mistyped, misplaced, doubtful, or stored with a bad value. Never raises."""
-    return list(dict.fromkeys(islice(_warnings(spec), _MAX_WARNINGS)))
+    return list(placed_warnings(spec))
+
+
+def placed_warnings(spec: ServiceSpec) -> dict[str, bool]:
+    """Return the warnings of labels, each with whether it is about a label of the container."""
+    placed = chain(zip(_warnings(spec), repeat(False)), zip(_container_warnings(spec), repeat(True)))
+    return dict(islice(placed, _MAX_WARNINGS))
 
 
 def _warnings(spec: ServiceSpec) -> Iterator[str]:
@@ -131,6 +137,9 @@ def _warnings(spec: ServiceSpec) -> Iterator[str]:
             yield f"label {key[:_MAX_SHOWN]!r} is unknown and has no effect: {hint}"
     for extension in EXTENSIONS:
         yield from extension.doubts(spec) if extension.doubts else ()
+
+
+def _container_warnings(spec: ServiceSpec) -> Iterator[str]:
     container = spec.task_template.container_spec
     for key in sorted((container.labels if container else None) or ()):
         if key not in _ELSEWHERE and (meant := key if option_of(key) else _meant(key)):

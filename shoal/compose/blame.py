@@ -8,11 +8,11 @@ from cluster.errors import ShoalError
 
 Place = tuple[str | int, ...]
 """Keys and numbers of items, from the outside in."""
-Make = Callable[[Any], object]
+Make = Callable[[Any], object]  # type: ignore[explicit-any]
 """Makes something of a value, or refuses it with a ShoalError."""
 
 
-def refusal(make: Make, value: Any) -> str:
+def refusal(make: Make, value: object) -> str:
     """Return the message with which `make` refuses a value; "" if it accepts it."""
     try:
         make(value)
@@ -21,7 +21,7 @@ def refusal(make: Make, value: Any) -> str:
     return ""
 
 
-def blame(make: Make, value: Any) -> Iterator[tuple[Place, str]]:
+def blame(make: Make, value: object) -> Iterator[tuple[Place, str]]:
     """Yield the place and the message of each mistake within a value.
 
     Each part of a refused mapping or list is tried alone. If that brings the same words, the parts are to
@@ -30,7 +30,7 @@ def blame(make: Make, value: Any) -> Iterator[tuple[Place, str]]:
     words = refusal(make, value)
     if not words:
         return
-    parts: list[tuple[str | int, Any, Make]] = []
+    parts: list[tuple[str | int, object, Make]] = []
     if isinstance(value, dict):
         parts = [(key, part, partial(_inside, make, key)) for key, part in value.items()]
     elif isinstance(value, list):
@@ -42,5 +42,5 @@ def blame(make: Make, value: Any) -> Iterator[tuple[Place, str]]:
         yield (), words
 
 
-def _inside(make: Make, key: str, value: Any) -> object:
+def _inside(make: Make, key: str, value: object) -> object:
     return make({key: value})

@@ -15,14 +15,14 @@ from shoal.compose.sections.service_section import Fallback, ServiceReader
 from shoal.compose.syntax import environment, reading
 from shoal.compose.syntax.document import parse
 from shoal.compose.syntax.interpolation import Variables
+from shoal.compose.syntax.long_form import LongFile
 from shoal.compose.syntax.merging import merge
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import Config
 
 LATEST = "3.13"
 """The version of a file that names none."""
-_BROKEN: Config = {"external": True}
-"""Stands for a network, volume, secret or config with a mistake, so that what uses it has none for that."""
+PartReader = Callable[[str, Node], Mapping[str, object]]
+"""Reads a service, network, volume, secret or config by its key."""
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ def read_files(paths: Sequence[str], environ: Mapping[str, str], stdin: bytes = 
 class ComposeFiles:
     """The Compose files are here merged into one, beside each file's tree."""
 
-    config: Config
+    config: LongFile
     roots: Sequence[Node]
 
     def at(self, *path: str | int) -> Node:
@@ -111,14 +111,14 @@ def read_trees(
     roots: Sequence[Node],
     source: Source,
     remarks: Remarks,
-    own: Mapping[str, Callable[[str, Node], Config]] | None = None,
+    own: Mapping[str, PartReader] | None = None,
     *,
     fallback: Fallback | None,
 ) -> ComposeFiles:
     """Read and merge the trees of the files. `own` has other readers for services, networks and so on."""
     service = ServiceReader(source.folder, source.variables, remarks, fallback=fallback)
     payload = partial(payloads.read, folder=source.folder)
-    parts: dict[str, Callable[[str, Node], Config]] = {
+    parts: dict[str, PartReader] = {
         "services": lambda key, node: service(node),
         "networks": networks.read_network,
         "volumes": mounts.read_volume,
@@ -128,34 +128,33 @@ def read_trees(
     }
     readers: dict[str, reading.Reader] = {
         "version": lambda node: reading.word(node).replace("3", LATEST, reading.word(node) == "3"),
-        "name": reading.text,
         reading.X_SHOAL: reading.ignored,
         **{part: partial(_entries, part, read_one, remarks) for part, read_one in parts.items()},
     }
-    merged: Config | None = None
+    merged: LongFile | None = None
     for root in roots:
         try:
             extensions.warn_of_ignored(root, remarks)
-            found = reading.section(root, readers) | reading.extensions(root)
+            found = reading.with_extensions(reading.record(root, LongFile, readers), root)
         except ComposeError as error:
             remarks.mistakes.append(error)
             continue
         earlier, merged = merged, found if merged is None else merge(merged, found, remarks.tell)
         extensions.apply_nulls(earlier, merged, remarks)
-    config = {"version": LATEST, "services": {}, **(merged or {})}
+    config = LongFile(version=LATEST, services={}) | (merged or {})
     return ComposeFiles(config, roots or [Node(None, source.texts[0][0], 1, "")])
 
 
 def _entries(
-    part: str, read_one: Callable[[str, Node], Config], remarks: Remarks, node: Node
-) -> dict[str, Config]:
+    part: str, read_one: PartReader, remarks: Remarks, node: Node
+) -> dict[str, Mapping[str, object]]:
     """The services, networks … by their names in the file."""
-    found: dict[str, Config] = {}
+    found: dict[str, Mapping[str, object]] = {}
     for key, item in reading.mapping(node).items():
         try:
             found[key] = read_one(key, item)
         except ComposeError as error:
             remarks.mistakes.append(error)
             if part != "services":
-                found[key] = _BROKEN
+                found[key] = {"external": True}  # so that what uses it has no mistake for that
     return found

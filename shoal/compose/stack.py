@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from cluster.errors import InvalidArgument, ShoalError
-from cluster.extensions.registry import label_warnings
+from cluster.extensions.registry import placed_warnings
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, VolumeSpec
 from cluster.validation.specs import check_config, check_network, check_secret, check_service_content
 from cluster.values.addresses import is_ip
@@ -23,10 +23,12 @@ from shoal.compose.sections.payloads import Payload
 from shoal.compose.sections.service_section import IGNORED
 from shoal.compose.sections.services import Service
 from shoal.compose.steps import awaited_names, with_label_dependencies, with_steps
+from shoal.compose.syntax.long_form import LongNetwork, LongPayload, LongService, PayloadPart
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import X_SHOAL, Config
+from shoal.compose.syntax.reading import X_SHOAL
 
 T = TypeVar("T")
+_Part = TypeVar("_Part")
 _USUAL_MODES = frozenset(
     f"{owner}{group}{others}"
     for owner in (4, 5, 6, 7)
@@ -104,8 +106,8 @@ class _Checker:
             networks=made,
             places=places,
             outside_networks=outside,
-            secrets=tuple(self._payloads("secret", SecretSpec, check_secret)),
-            configs=tuple(self._payloads("config", ConfigSpec, check_config)),
+            secrets=tuple(self._payloads("secrets")),
+            configs=tuple(self._payloads("configs")),
             volumes=tuple(self._volumes()),
             warnings=tuple(self._remarks.warnings),
         )
@@ -113,17 +115,17 @@ class _Checker:
     def _wrong(self, words: str, *path: str | int) -> None:
         self._remarks.mistakes.append(ComposeError(self._files.at(*path), words))
 
+    def _warn(self, warning: str, service: str, *path: str) -> None:
+        self._remarks.warn(self._files.at("services", service, *path), warning)
+
     # --- services -----------------------------------------------------------------------------------------
 
     def _services(self) -> dict[str, Service]:
         found: dict[str, Service] = {}
         for name, given in self._config["services"].items():
             if "image" not in given:
-                self._wrong(
-                    "image is missing: a cluster runs images from a registry, it builds none",
-                    "services",
-                    name,
-                )
+                message = "image is missing: a cluster runs images from a registry, it builds none"
+                self._wrong(message, "services", name)
                 continue
             self._remark(name, given)
             try:
@@ -133,9 +135,9 @@ class _Checker:
                 for path, words in self._refusals(name, given):
                     self._wrong(words, "services", name, *path)
                 continue
-            for words in label_warnings(spec):
-                inner = ("labels",) if words.startswith("container label") else ("deploy", "labels")
-                self._remarks.warn(self._files.at("services", name, *inner), words)
+            for warning, of_container in placed_warnings(spec).items():
+                inner = ("labels",) if of_container else ("deploy", "labels")
+                self._warn(warning, name, *inner)
             node, profiles = self._files.at("services", name), tuple(given.get("profiles", ()))
             found[name] = Service(
                 name,
@@ -148,10 +150,10 @@ class _Checker:
             )
         return found
 
-    def _refusals(self, name: str, given: Config) -> Iterator[tuple[Place, str]]:
+    def _refusals(self, name: str, given: LongService) -> Iterator[tuple[Place, str]]:
         """What the managers would say of a service, and of which of its keys."""
 
-        def make(name: str, part: Config) -> None:
+        def make(name: str, part: LongService) -> None:
             check_service_content(services.spec(name, {"image": "a", **part}, self._config, self._namespace))
 
         if words := refusal(partial(make, name), {}):
@@ -164,36 +166,29 @@ class _Checker:
         else:
             yield from blame(whole, rest)
 
-    def _remark(self, name: str, given: Config) -> None:
+    def _remark(self, name: str, given: LongService) -> None:
         """Warn of what means little, or another thing than it seems to."""
         node = self._files.at("services", name)
         if ignored := [*(key for key in IGNORED if key in node.items), *container_options.ignored(given)]:
             self._remarks.warn(node, f"ignored in a cluster: {', '.join(ignored)}")
         for key in ("command", "entrypoint"):
             if any("\u00a0" in word for word in given.get(key, ())):
-                self._remarks.warn(
-                    self._files.at("services", name, key),
-                    "a no-break space separates no words, as with docker: type a plain one",
-                )
-        for key in ("secrets", "configs"):
-            for reference in given.get(key, ()):
+                self._warn("a no-break space separates no words, as with docker: type a plain one", name, key)
+        for part in ("secrets", "configs"):
+            for reference in given.get(part, ()):
                 digits = str(reference.get("mode", ""))
                 if digits in _USUAL_MODES:
-                    self._remarks.warn(
-                        self._files.at("services", name, key),
+                    self._warn(
                         f"mode {digits} is a decimal number, 0{int(digits):o} in octal: write 0{digits}",
+                        name,
+                        part,
                     )
         for server in given.get("dns", ()):
             if not is_ip(server):
-                self._remarks.warn(
-                    self._files.at("services", name, "dns"), f"{server!r} is no IP address, and left out"
-                )
+                self._warn(f"{server!r} is no IP address, and left out", name, "dns")
         for network, attachment in given.get("networks", {}).items():
             if fixed := {"ipv4_address", "ipv6_address"} & (attachment or {}).keys():
-                self._remarks.warn(
-                    self._files.at("services", name, "networks", network),
-                    f"ignored in a cluster: {', '.join(sorted(fixed))}",
-                )
+                self._warn(f"ignored in a cluster: {', '.join(sorted(fixed))}", name, "networks", network)
 
     def _with_steps(self, ordered: list[Service]) -> list[Service]:
         """Return the services with the steps as jobs, and warn of others that seem to run once."""
@@ -202,16 +197,17 @@ class _Checker:
         for service in found:
             given = self._config["services"][service.name]
             if service.name in awaited and not service.is_step:
-                self._remarks.warn(
-                    self._files.at("services", service.name),
+                self._warn(
                     "with a schedule or 0 replicas this is no step: a deployment does not run it, and may "
                     "update the services that wait for it all the same",
+                    service.name,
                 )
             if given.get("restart") == "no" and service.spec.task_template.restart_policy is None:
-                self._remarks.warn(
-                    self._files.at("services", service.name, "restart"),
+                self._warn(
                     "ignored as with docker, unless another service waits for this one to complete: write "
                     "deploy.restart_policy.condition: none",
+                    service.name,
+                    "restart",
                 )
         return found
 
@@ -220,7 +216,7 @@ class _Checker:
         for name, service in found.items():
             if unknown := [other for other in service.depends_on if other not in self._config["services"]]:
                 words = f"no service of the file, and not waited for: {', '.join(unknown)}"
-                self._remarks.warn(self._files.at("services", name, "depends_on"), words)
+                self._warn(words, name, "depends_on")
             known = {other: how for other, how in service.depends_on.items() if other in found}
             found[name] = replace(service, depends_on=known)
         while True:
@@ -230,7 +226,7 @@ class _Checker:
             except Circle as circle:
                 first = circle.names[0]
                 words = f"this goes in a circle, and is not waited for: {circle}"
-                self._remarks.warn(self._files.at("services", first, "depends_on"), words)
+                self._warn(words, first, "depends_on")
                 for name in circle.names:
                     others = {k: v for k, v in found[name].depends_on.items() if k not in circle.names}
                     found[name] = replace(found[name], depends_on=others)
@@ -242,7 +238,7 @@ class _Checker:
         made: dict[str, NetworkSpec] = {}
         places: dict[str, Node] = {}
         outside: dict[str, Node] = {}
-        given: Mapping[str, Config] = self._config.get("networks", {})
+        given = self._config.get("networks", {})
         for key in networks.used(self._config["services"].values()):
             network = given.get(key, {})
             if network.get("external"):
@@ -254,7 +250,7 @@ class _Checker:
                     places[spec.name] = self._files.at("networks", key)
         return made, places, outside
 
-    def _checked(self, make: Callable[[Config], T], given: Config, *path: str) -> T | None:
+    def _checked(self, make: Callable[[_Part], T], given: _Part, *path: str) -> T | None:
         """What `make` makes of a part of the files; None when it refuses, which becomes remarks."""
         try:
             return make(given)
@@ -263,7 +259,7 @@ class _Checker:
                 self._wrong(words, *path, *inner)
             return None
 
-    def _network(self, key: str, network: Config) -> NetworkSpec:
+    def _network(self, key: str, network: LongNetwork) -> NetworkSpec:
         spec = networks.spec(key, network, self._namespace)
         check_network(spec)
         return spec
@@ -277,21 +273,25 @@ class _Checker:
                 except InvalidArgument as error:
                     self._wrong(str(error), "volumes", key, cluster_volumes.KEY)
 
-    def _payloads(
-        self, kind: str, cls: type[SecretSpec] | type[ConfigSpec], check: Callable[..., None]
-    ) -> Iterator[Payload]:
-        def make(key: str, payload: Config) -> SecretSpec | ConfigSpec:
-            spec = payloads.spec(cls, key, payload, self._namespace, self._variables)
-            check(msgspec.structs.replace(spec, data="YQ==") if payloads.command_of(payload) else spec)
+    def _payloads(self, part: PayloadPart) -> Iterator[Payload]:
+        def make(key: str, payload: LongPayload) -> SecretSpec | ConfigSpec:
+            kind = SecretSpec if part == "secrets" else ConfigSpec
+            spec = payloads.spec(kind, key, payload, self._namespace, self._variables)
+            if isinstance(spec, SecretSpec):
+                check_secret(
+                    msgspec.structs.replace(spec, data="YQ==") if payloads.command_of(payload) else spec
+                )
+            else:
+                check_config(spec)
             return spec
 
-        for key, payload in self._config.get(f"{kind}s", {}).items():
-            node = self._files.at(f"{kind}s", key)
+        for key, payload in self._config.get(part, {}).items():
+            node = self._files.at(part, key)
             if words := payloads.ignored_command(payload):
                 self._remarks.warn(node, words)
             if payload.get("external"):
                 yield Payload(payload.get("name", key), node, None)
-            elif spec := self._checked(partial(make, key), payload, f"{kind}s", key):
+            elif spec := self._checked(partial(make, key), payload, part, key):
                 command = payloads.command_of(payload)
-                written = self._files.at(f"{kind}s", key, X_SHOAL, "command") if command else None
+                written = self._files.at(part, key, X_SHOAL, "command") if command else None
                 yield Payload(spec.name, node, spec, command, written)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
@@ -14,16 +14,26 @@ from shoal.client.engine.requests import Json
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.typed import typed
 from shoal.compose import compose_file
+from shoal.compose.project.translation import Translation
 from shoal.compose.sections import deploy_section, mounts, networks, outside, payloads, services
 from shoal.compose.sections.payloads import Payload
-from shoal.compose.sections.service_section import Fallback, ServiceReader
+from shoal.compose.sections.service_section import SERVICE, Fallback, ServiceReader
 from shoal.compose.stack import Stack
 from shoal.compose.syntax import document, environment, reading
 from shoal.compose.syntax.interpolation import Variables
+from shoal.compose.syntax.long_form import LongAttachment, LongFile, LongMount, LongVolume
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import Config
 from shoal.earlier.compose.comparison import refused_env_file
 from shoal.released.merging import merge
+
+Config = dict[str, Any]
+MOUNT = reading.readers(LongMount)
+ATTACHMENT = reading.readers(LongAttachment)
+FIELDS = (*SERVICE, "env_file", "volumes")
+
+
+def part(self: Translation, name: str) -> Any:
+    return self.config.get(name)
 
 
 @contextmanager
@@ -112,7 +122,8 @@ def nano_cpus(node: Node) -> int:
 
 def external(node: Node, given: Mapping[str, Node], key: str) -> tuple[bool, str]:
     readers: dict[str, reading.Reader] = {"name": reading.text, "external": outside.external}
-    named = outside.named(key, node, {name: readers[name](given[name]) for name in readers if name in given})
+    read = cast("LongVolume", {name: readers[name](given[name]) for name in readers if name in given})
+    named = outside.named(key, node, read)
     if named.get("external") and (extra := sorted(given.keys() - readers.keys())):
         raise ComposeError(node, f'conflicting parameters "external" and {", ".join(map(repr, extra))}')
     return bool(named.get("external")), named.get("name", "")
@@ -121,8 +132,8 @@ def external(node: Node, given: Mapping[str, Node], key: str) -> tuple[bool, str
 # --- the key `deploy` ---------------------------------------------------------------------------------------
 
 
-def _deploy(key: str, node: Node) -> Config:
-    return dict(deploy_section.read(node.of({key: node})).get(key, {}))
+def _deploy(key: str, node: Node) -> Any:
+    return deploy_section.read(node.of({key: node})).get(key, {})
 
 
 def _has_nodes(given: Mapping[str, object]) -> bool:
@@ -251,7 +262,7 @@ def service(name: str, node: Node, around: Surroundings) -> services.Service:
     remarks.check()
     around.warnings.extend(remarks.warnings)
     around.networks.attachments(node.items.get("networks"), name)  # so they count as used
-    top: Config = {"networks": around.networks._config, "volumes": around.mounts._config}
+    top: LongFile = {"networks": around.networks._config, "volumes": around.mounts._config}
     top |= {"secrets": around.secrets._config, "configs": around.configs._config}
     with _at(node):
         spec = services.spec(name, given, top, around.namespace)

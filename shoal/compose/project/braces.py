@@ -1,5 +1,6 @@
 """Keep `{{…}}` as text, as Compose does, in the fields in which a node would expand it as a template."""
 
+from collections.abc import Mapping
 from contextlib import suppress
 
 from cluster.errors import InvalidArgument
@@ -9,7 +10,6 @@ from shoal.compose.project.origin import path
 from shoal.compose.project.translation import Translation
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import Node
-from shoal.compose.syntax.reading import Config
 
 _TEXT = "{{…}} stays text, as with Compose; only `shoal stack deploy` expands templates here"
 _TEMPLATE = "{{…}} is expanded as a template for each task, unlike with Compose: a name can't have braces"
@@ -20,7 +20,7 @@ def note_templates(work: Translation) -> None:
     for name, given in work.services.items():
         if "{{" in given.get("hostname", ""):
             work.note(name, work.at(name, "hostname"), _TEMPLATE)
-    for key, volume in work.part("volumes").items():
+    for key, volume in work.config["volumes"].items():
         if "{{" in volume.get("name", ""):
             work.note(key, work.files.at("volumes", key, "name"), _TEMPLATE)
 
@@ -36,7 +36,7 @@ def _place(work: Translation, part: str, owner: str, key: str, name: str) -> Nod
     files = whole.items.get("env_file")
     if files is None or (key in whole.items and name in reading.pairs(whole.items[key])):
         return node
-    for item in reversed(files.value if isinstance(files.value, list) else [files]):
+    for item in reversed(files.listed):
         with suppress(InvalidArgument):  # an optional file may be missing
             lines = text_file.read(path(item.items.get("path", item))).splitlines()
             if any(line.partition("=")[0].split()[-1:] == [name] for line in lines):
@@ -52,20 +52,23 @@ def escape(work: Translation) -> None:
             work.note(owner, _with_braces(node), _TEXT)
         return escaped(text)
 
-    def values(owner: str, given: Config, part: str, key: str) -> None:
-        if key in given:
-            given[key] = {
-                name: literal(owner, _place(work, part, owner, key, name), text) if "{{" in text else text
-                for name, text in given[key].items()
-            }
+    def values(part: str, owner: str, key: str, given: Mapping[str, str | None]) -> dict[str, str]:
+        return {
+            name: literal(owner, _place(work, part, owner, key, name), text)
+            for name, text in given.items()
+            if text and "{{" in text
+        }
 
     for name, given in work.services.items():
-        values(name, given, "services", "environment")
+        if "environment" in given:
+            given["environment"].update(values("services", name, "environment", given["environment"]))
         if "tmpfs" in given:
             given["tmpfs"] = [literal(name, work.at(name, "tmpfs"), each) for each in given["tmpfs"]]
         for mount in given.get("volumes", ()):
-            for key in ("source", "target") if mount["type"] == "bind" else ("target",):
-                mount[key] = literal(name, work.at(name, "volumes"), mount[key])
-    for name, volume in work.part("volumes").items():
-        values(name, volume, "volumes", "labels")
-        values(name, volume, "volumes", "driver_opts")
+            if mount["type"] == "bind":
+                mount["source"] = literal(name, work.at(name, "volumes"), mount["source"])
+            mount["target"] = literal(name, work.at(name, "volumes"), mount["target"])
+    for name, volume in work.config["volumes"].items():
+        for key in ("labels", "driver_opts"):
+            if key in volume:
+                volume[key] |= values("volumes", name, key, volume[key])

@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from typing import Annotated, TypedDict
 
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
@@ -11,6 +12,7 @@ from shoal.compose.project.service import variable_pairs
 from shoal.compose.project.translation import Translation
 from shoal.compose.sections import payloads
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongReference
 from shoal.compose.syntax.node import ComposeError, Node
 
 UNBUILT = "unbuilt"
@@ -44,19 +46,19 @@ def _other_contexts(node: Node) -> dict[str, str]:
     }
 
 
-_FIELDS: dict[str, reading.Reader] = {
-    **dict.fromkeys(_WITHOUT_EFFECT, reading.plain),
-    **dict.fromkeys(_REFUSED, _refused),
-    **dict.fromkeys(("dockerfile", "dockerfile_inline", "target"), reading.text),
-    **dict.fromkeys(("no_cache", "pull"), reading.truth),
-    "additional_contexts": _other_contexts,
-    "args": reading.pairs,
-    "context": _context,
-    "labels": reading.labels,
-    "no_cache_filter": reading.one_or_more,
-    "platforms": lambda node: tuple(reading.strings(node)),
-    "secrets": payloads.read_references,
-}
+class _Section(TypedDict, total=False):
+    context: Annotated[Path, _context]
+    dockerfile: str
+    dockerfile_inline: str
+    target: str
+    labels: dict[str, str]
+    additional_contexts: Annotated[dict[str, str], _other_contexts]
+    no_cache: bool
+    pull: bool
+    platforms: list[str]
+    args: dict[str, str | None]
+    no_cache_filter: Annotated[list[str], reading.one_or_more]
+    secrets: Annotated[list[LongReference], payloads.read_references]
 
 
 def read_builds(work: Translation) -> dict[str, Build]:
@@ -109,31 +111,42 @@ def _images_read(build: Build) -> list[str]:
 def _build(work: Translation, name: str) -> Build:
     """Read the build of a service that has one. Raises ComposeError."""
     node = work.at(name, "build")
-    given: reading.Config = (
-        {"context": _context(node)} if isinstance(node.value, str) else reading.section(node, _FIELDS)
+    others = {**dict.fromkeys(_WITHOUT_EFFECT, reading.ignored), **dict.fromkeys(_REFUSED, _refused)}
+    given = (
+        _Section(context=_context(node))
+        if isinstance(node.value, str)
+        else reading.record(node, _Section, others)
     )
-    for key, words in _WITHOUT_EFFECT.items():
-        if given.pop(key, None):
-            work.note(name, node.items[key], words)
-    if given.pop("no_cache_filter", None):
-        given["no_cache"] = True
-        work.note(
-            name, node.items["no_cache_filter"], "all stages are built without the cache, not only these"
-        )
+    for key, note in _WITHOUT_EFFECT.items():
+        if key in node.items and node.items[key].value:
+            work.note(name, node.items[key], note)
+    if "no_cache_filter" in given:
+        note = "all stages are built without the cache, not only these"
+        work.note(name, node.items["no_cache_filter"], note)
     if "dockerfile" in given and "dockerfile_inline" in given:
         raise ComposeError(node, "dockerfile and dockerfile_inline exclude each other: leave one out")
-    args = variable_pairs(node.items["args"]) if given.get("args") else {}
-    given["args"] = {key: value for key, value in args.items() if value is not None}
-    given["secrets"] = dict(_secret(work, node, each) for each in given.get("secrets", ()))
-    if platform := work.services[name].get("platform"):
-        given["platforms"] = (platform,)
-    return Build(**{"context": origin(node).folder, **given}, place=node)
+    args = variable_pairs(node.items["args"]) if "args" in given else {}
+    platform = work.services[name].get("platform")
+    return Build(
+        context=given.get("context", origin(node).folder),
+        dockerfile=given.get("dockerfile", Build.dockerfile),
+        dockerfile_inline=given.get("dockerfile_inline", ""),
+        args={key: value for key, value in args.items() if value is not None},
+        target=given.get("target", ""),
+        labels=given.get("labels", {}),
+        secrets=dict(_secret(work, node, each) for each in given.get("secrets", ())),
+        additional_contexts=given.get("additional_contexts", {}),
+        no_cache=given.get("no_cache", "no_cache_filter" in given),
+        pull=given.get("pull", False),
+        platforms=(platform,) if platform else tuple(given.get("platforms", ())),
+        place=node,
+    )
 
 
-def _secret(work: Translation, node: Node, reference: reading.Config) -> tuple[str, bytes]:
+def _secret(work: Translation, node: Node, reference: LongReference) -> tuple[str, bytes]:
     """Return a build's secret. A variable that the secret's own file has is its content by now."""
-    key: str = reference.get("source", "")
-    secret = work.part("secrets").get(key, {})
+    key = reference.get("source", "")
+    secret = work.config["secrets"].get(key, {})
     try:
         if not {"file", "environment", "content"} & secret.keys():
             raise InvalidArgument("define it under secrets at the top, with file or environment")

@@ -44,8 +44,7 @@ def sources(root: Node) -> Iterator[Path]:
     named = [secret.items.get("file") for secret in root.items.get("secrets", root.of(None)).items.values()]
     for service in root.items.get("services", root.of(None)).items.values():
         if (node := service.items.get("env_file")) is not None:
-            items = node.value if isinstance(node.value, list) else [node]
-            named += (item.items.get("path", item) for item in items)
+            named += (item.items.get("path", item) for item in node.listed)
     for each in filter(None, named):
         with suppress(ComposeError):  # its reader reports it, if it is in use
             yield path(each)

@@ -2,13 +2,15 @@
 
 import re
 from collections.abc import Collection
+from typing import Final
 
 from cluster.extensions.publish import LABEL as PUBLISH
 from shoal.client.stacks.order import Circle, start_order
 from shoal.compose.project.translation import Translation
 from shoal.compose.sections import ports
 from shoal.compose.sections.networks import DEFAULT, PREDEFINED, used
-from shoal.compose.syntax.reading import Config
+from shoal.compose.syntax.long_form import LongNetwork, LongService
+from shoal.compose.syntax.merging import conditions
 
 _OF_ONE_NODE = ("host", "none", "bridge")
 _BRIDGE = "com.docker.network.bridge."
@@ -24,7 +26,7 @@ def translate(work: Translation, left_out: Collection[str]) -> None:
         for step in (_names, _links, _addresses, _ports):
             step(work, name, given)
     for key in used(work.services.values()):
-        if not (network := work.part("networks").get(key, {})).get("external"):
+        if not (network := work.config["networks"].get(key, {})).get("external"):
             _network(work, key, network)
     try:
         start_order({name: given.get("depends_on", ()) for name, given in work.services.items()})
@@ -32,7 +34,7 @@ def translate(work: Translation, left_out: Collection[str]) -> None:
         work.refuse(work.at(circle.names[0], "depends_on"), f"services depend on each other: {circle}")
 
 
-def _network_mode(work: Translation, name: str, given: Config) -> None:
+def _network_mode(work: Translation, name: str, given: LongService) -> None:
     mode, node = given.pop("network_mode", DEFAULT), work.at(name, "network_mode")
     if mode == DEFAULT:
         given.setdefault("networks", {DEFAULT: None})
@@ -43,26 +45,26 @@ def _network_mode(work: Translation, name: str, given: Config) -> None:
         words = "tasks can't share a network namespace: put both services on a network, and connect by name"
         work.refuse(node, words)
     given["networks"] = {f":{mode}": None}  # no key of the file's own networks has a colon
-    work.part("networks")[f":{mode}"] = {"external": True, "name": mode}
+    work.config["networks"][f":{mode}"] = {"external": True, "name": mode}
     work.note(
         name,
         node,
         f"tasks join the network {mode}" + " of the node that they run on" * (mode in _OF_ONE_NODE),
     )
-    if mode in ("host", "none") and given.pop("ports", None):
+    if mode in ("host", "none") and given.pop("ports", []):
         work.note(name, work.at(name, "ports"), f"no effect with network_mode {mode}, as with Compose")
 
 
-def _dependencies(work: Translation, name: str, given: Config, left_out: Collection[str]) -> None:
+def _dependencies(work: Translation, name: str, given: LongService, left_out: Collection[str]) -> None:
     """Check `depends_on`, and add the services that `links` and `volumes_from` name."""
-    written = given.get("depends_on", ())
-    waits = dict(written) if isinstance(written, dict) else {other: {} for other in written}
+    written = given.get("depends_on", [])
+    waits = dict(conditions(written))
     keys = dict.fromkeys(waits, "depends_on")
-    for key, how in (("links", {"restart": True}), ("volumes_from", {})):
+    for key in ("links", "volumes_from"):
         for other in (
             each.partition(":")[0] for each in given.get(key, ()) if not each.startswith("container:")
         ):
-            waits.setdefault(other, how)
+            waits.setdefault(other, {"restart": True} if key == "links" else {})
             keys.setdefault(other, key)
     for other in [each for each in waits if each not in work.services]:
         node = work.at(name, keys[other])
@@ -82,15 +84,16 @@ def _add_alias(work: Translation, service: str, alias: str, among: Collection[st
     """Give a service another name on those of its networks; return whether any of them has names."""
     attached, added = work.services[service]["networks"], False
     for key in among:
-        if key in attached and work.part("networks").get(key, {}).get("name") not in PREDEFINED:
-            aliases = (attached[key] or {}).get("aliases", [])
+        if key in attached and work.config["networks"].get(key, {}).get("name") not in PREDEFINED:
+            attachment = attached[key] or {}
+            aliases = attachment.get("aliases", [])
             if alias != service and alias not in aliases:
-                attached[key] = {**(attached[key] or {}), "aliases": [*aliases, alias]}
+                attached[key] = {**attachment, "aliases": [*aliases, alias]}
             added = True
     return added
 
 
-def _names(work: Translation, name: str, given: Config) -> None:
+def _names(work: Translation, name: str, given: LongService) -> None:
     if alias := given.pop("container_name", ""):
         reached = _add_alias(work, name, alias, given["networks"])
         words = (
@@ -104,7 +107,7 @@ def _names(work: Translation, name: str, given: Config) -> None:
         work.note(name, work.at(name, "domainname"), f"the host name becomes {given['hostname']}")
 
 
-def _links(work: Translation, name: str, given: Config) -> None:
+def _links(work: Translation, name: str, given: LongService) -> None:
     for link in given.pop("links", ()):
         other, _, alias = link.partition(":")
         if other not in work.services:
@@ -129,14 +132,14 @@ def _links(work: Translation, name: str, given: Config) -> None:
         )
 
 
-def _addresses(work: Translation, name: str, given: Config) -> None:
+def _addresses(work: Translation, name: str, given: LongService) -> None:
     """Drop fixed addresses, unless the project relies on them."""
-    for network, attachment in given["networks"].items():
-        if (attachment or {}).pop("priority", None):
+    for network, attachment in ((key, each) for key, each in given["networks"].items() if each):
+        if attachment.pop("priority", None):
             node = work.at(name, "networks", network, "priority")
             work.note(name, node, "no effect: tasks join their networks in the order of the names")
         for key in ("ipv4_address", "ipv6_address"):
-            if not (address := (attachment or {}).pop(key, "")):
+            if not (address := attachment.pop(key, "")):
                 continue
             node = work.at(name, "networks", network, key)
             pattern = re.compile(rf"(?<![\w.]){re.escape(address)}(?!\w|\.\d)")
@@ -148,12 +151,12 @@ def _addresses(work: Translation, name: str, given: Config) -> None:
             work.note(name, node, "tasks have no fixed addresses: reach the service by its name")
 
 
-def _names_it(given: Config, address: re.Pattern[str]) -> bool:
-    keys = ("command", "dns", "entrypoint", "environment", "extra_hosts", "healthcheck", "labels")
+def _names_it(given: LongService, address: re.Pattern[str]) -> bool:
+    keys: Final = ("command", "dns", "entrypoint", "environment", "extra_hosts", "healthcheck", "labels")
     return any(address.search(str(given.get(key, ""))) for key in keys)
 
 
-def _ports(work: Translation, name: str, given: Config) -> None:
+def _ports(work: Translation, name: str, given: LongService) -> None:
     places: dict[str, dict[str, None]] = {}
     for port in given.get("ports", ()):
         for label in ports.address_labels([{**port, "host_ip": "::"}]):
@@ -174,7 +177,7 @@ def _ports(work: Translation, name: str, given: Config) -> None:
             given.setdefault("deploy", {}).setdefault("labels", {}).setdefault(label, ",".join(addresses))
 
 
-def _network(work: Translation, key: str, network: Config) -> None:
+def _network(work: Translation, key: str, network: LongNetwork) -> None:
     if network.get("driver") == "bridge":
         del network["driver"]
         work.note(

@@ -3,17 +3,18 @@
 from contextlib import suppress
 
 from shoal.compose.project.service import ServiceReader
+from shoal.compose.syntax.long_form import LongService
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import X_SHOAL, Config
+from shoal.compose.syntax.reading import X_SHOAL
 
 STORAGE_KEYS = ("volumes_from", "tmpfs", "user", "scale", "deploy", X_SHOAL)
 """Besides `volumes`, these keys of a service decide about volumes and affinity groups."""
 
 
-def storage_of(service: Node) -> Config:
+def storage_of(service: Node) -> LongService:
     """Return a service's volumes and those keys. Its mistakes show when it is deployed."""
     read = ServiceReader(Remarks())
-    found: Config = {"volumes": []}
+    found: LongService = {"volumes": []}
     for key in service.items.keys() & STORAGE_KEYS:
         with suppress(ComposeError):
             found |= read("", service.of({key: service.items[key]}))

@@ -4,7 +4,7 @@
 From there on a project is checked and converted like any stack.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -13,7 +13,7 @@ from cluster.errors import InvalidArgument
 from cluster.values.booleans import yes_or_no
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.builds import Build
-from shoal.compose.compose_file import ComposeFiles, Source, read_trees, without_collector
+from shoal.compose.compose_file import ComposeFiles, PartReader, Source, read_trees, without_collector
 from shoal.compose.project import braces, confidential, connections, settings, storage
 from shoal.compose.project.building import UNBUILT, read_builds
 from shoal.compose.project.discovery import PROJECT_NAME, absolute, discover, listed, project_name
@@ -27,8 +27,8 @@ from shoal.compose.sections import payloads
 from shoal.compose.sections.service_section import IGNORED
 from shoal.compose.stack import Stack, check
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongPayload, PayloadPart
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import Config
 
 _MAX_NAME = 63
 
@@ -73,7 +73,7 @@ class Project:
     def stack(self, images: Mapping[str, str]) -> Stack:
         """Return the stack with these images, by the services' keys. Raises ComposeError."""
         services = {
-            key: {**given, "image": images[key]} if key in images else given
+            key: given | {"image": images[key]} if key in images else given
             for key, given in self._files.config["services"].items()
         }
         files = replace(self._files, config={**self._files.config, "services": services})
@@ -115,7 +115,7 @@ def load_project(
         work = Translation(name, found.folder, read, remarks, private, stored)
         builds = _translate(work, inactive)
         _check_names(work)
-    translated = ComposeFiles(work.files.config, [_without_translated(root)])
+    translated = ComposeFiles(work.config, [_without_translated(root)])
     notes = (*remarks.warnings, *work.notes())
     warnings = tuple(dict.fromkeys(work.warnings))
     sources = frozenset((*found.env_files, *trees.env_files, *confidential.sources(whole)))
@@ -137,7 +137,7 @@ def _read(root: Node, source: Source, remarks: Remarks) -> ComposeFiles:
     known = root.of(
         {key: item for key, item in root.items.items() if key not in ("version", "models", "name")}
     )
-    own: dict[str, Callable[[str, Node], Config]] = {
+    own: dict[str, PartReader] = {
         "services": ServiceReader(remarks),
         "secrets": partial(_payload, secret=True),
         "configs": _payload,
@@ -147,7 +147,7 @@ def _read(root: Node, source: Source, remarks: Remarks) -> ComposeFiles:
     return files
 
 
-def _payload(key: str, node: Node, *, secret: bool = False) -> Config:
+def _payload(key: str, node: Node, *, secret: bool = False) -> LongPayload:
     """Read a secret or config against the folder and variables of the file that has it."""
     found = payloads.read(key, node, origin(node.items.get("file", node)).folder, secret=secret)
     if "environment" in found and not {"file", "content"} & found.keys():
@@ -161,9 +161,9 @@ def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Bui
     """Translate the project, and return its builds."""
     builds = read_builds(work)
     for part in ("secrets", "configs"):
-        work.files.config[part] = used_payloads(work.files.config, part)
+        work.config[part] = used_payloads(work.config, part)
         _check_not_empty(work, part)
-    for key, secret in work.part("secrets").items():
+    for key, secret in work.config["secrets"].items():
         if words := payloads.ignored_command(secret):
             work.warn(work.files.at("secrets", key), words)
     for name, given in work.services.items():
@@ -175,9 +175,9 @@ def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Bui
     return builds
 
 
-def _check_not_empty(work: Translation, part: str) -> None:
+def _check_not_empty(work: Translation, part: PayloadPart) -> None:
     """Name the variable or file that would give a secret or config no content."""
-    for key, payload in work.part(part).items():
+    for key, payload in work.config[part].items():
         given = work.files.at(part, key).items
         if "environment" in given and payload.get("content") == "":
             source, words = "environment", f"the variable {given['environment'].value}"
@@ -188,7 +188,7 @@ def _check_not_empty(work: Translation, part: str) -> None:
         else:
             continue
         work.refuse(given[source], f"{words} is empty, but a cluster's {part} can't be: give it content")
-        work.part(part)[key] = {"external": True}  # so that it is reported once
+        work.config[part][key] = {"external": True}  # so that it is reported once
 
 
 def _check_names(work: Translation) -> None:

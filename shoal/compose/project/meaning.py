@@ -6,7 +6,7 @@ from shoal.compose.project.service import ServiceReader, variable_pairs
 from shoal.compose.sections import payloads
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import X_SHOAL, Config
+from shoal.compose.syntax.reading import X_SHOAL
 
 _RESOLVED = ("env_file", "environment", "label_file", "labels", "volumes")
 """These keys of a service depend on its file's folder or variables, as `build` does."""
@@ -33,31 +33,29 @@ def _meaning(part: str, node: Node) -> object:
     return reading.plain(node)
 
 
-def _payload(node: Node, *, secret: bool) -> Config:
-    found = payloads.read("", node, origin(node.items.get("file", node)).folder, secret=secret)
-    if name := found.get("environment"):
-        found["environment"] = name, origin(node.items["environment"]).variables.get(name)
-    if payloads.command_of(found):
-        found["folder"] = origin(node.items[X_SHOAL].items["command"]).folder
-    return found
+def _payload(node: Node, *, secret: bool) -> object:
+    payload = payloads.read("", node, origin(node.items.get("file", node)).folder, secret=secret)
+    name, command = payload.get("environment"), payloads.command_of(payload)
+    value = name and origin(node.items["environment"]).variables.get(name)
+    return payload, value, command and origin(node.items[X_SHOAL].items["command"]).folder
 
 
-def _service(node: Node) -> Config:
+def _service(node: Node) -> object:
     items = reading.mapping(node)
-    found = ServiceReader(Remarks())("", node.of({key: items[key] for key in _RESOLVED if key in items}))
-    for mount in found.get("volumes", ()):
+    resolved = ServiceReader(Remarks())("", node.of({key: items[key] for key in _RESOLVED if key in items}))
+    for mount in resolved.get("volumes", ()):
         del mount["place"]
         if "path" in mount:  # an absolute path may be the node's, and `~` gives its volume another name
-            mount["source"] = mount["source"].startswith("/"), mount["source"].startswith("~")
-    found |= {key: reading.plain(item) for key, item in items.items() if key not in _RESOLVED}
+            mount["source"] = mount["source"][0] if mount["source"].startswith(("/", "~")) else ""
+    others = {key: reading.plain(item) for key, item in items.items() if key not in _RESOLVED}
     if "build" in items and items["build"].value is not None:
-        found["build"] = _build(items["build"])
-    return found
+        others["build"] = _build(items["build"])
+    return resolved, others
 
 
-def _build(node: Node) -> Config:
+def _build(node: Node) -> object:
     items = {"context": node} if isinstance(node.value, str) else reading.mapping(node)
-    found: Config = {key: reading.plain(item) for key, item in items.items()}
+    found = {key: reading.plain(item) for key, item in items.items()}
     found["context"] = path(items.get("context", node.of(".")))
     if "args" in items:
         found["args"] = variable_pairs(items["args"])

@@ -77,7 +77,7 @@ def _long(node: Node, path: Path) -> Node:
 
 
 def _hosts(name: str, item: Node) -> Iterator[Node]:
-    for address in item.value if isinstance(item.value, list) else [item]:
+    for address in item.listed:
         yield address.of(f"{name}={address.value}")
 
 
@@ -141,7 +141,7 @@ def _field(item: Node, *keys: str) -> str:
 
 def _mount(item: Node) -> str:
     try:
-        return (_field(item, "target") if item.items else str(mounts.short(item)["target"])).rstrip("/")
+        return (_field(item, "target") if item.items else mounts.short(item)["target"]).rstrip("/")
     except ComposeError:
         return str(item.value)
 

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator
 
 from shoal.compose.profiles import ALL
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongFile, LongPayload, LongService, PayloadPart
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
 from shoal.compose.syntax.reading import X_SHOAL
 
@@ -27,17 +28,15 @@ def with_profiles(root: Node, active: Collection[str], remarks: Remarks) -> tupl
     return root.of({**root.items, "services": services.of(kept)}), left_out
 
 
-def used_payloads(config: reading.Config, part: str) -> reading.Config:
+def used_payloads(config: LongFile, part: PayloadPart) -> dict[str, LongPayload]:
     """Return the secrets or configs that services use. Compose reads no others, nor does a deployment."""
     names = {name for service in config["services"].values() for name in _names(service, part)}
     return {key: payload for key, payload in config.get(part, {}).items() if key in names}
 
 
-def _names(service: reading.Config, part: str) -> Iterator[str]:
+def _names(service: LongService, part: PayloadPart) -> Iterator[str]:
     yield from (reference.get("source", "") for reference in service.get(part, ()))
     if part == "secrets":
-        for text in (
-            *service.get(X_SHOAL, {}).values(),
-            *service.get("deploy", {}).get("labels", {}).values(),
-        ):
+        labels = service.get("deploy", {}).get("labels", {})
+        for text in (*service.get(X_SHOAL, {}).values(), *labels.values()):
             yield from re.split(r"[\s,=]+", text or "")

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping
-from pathlib import Path
 
 from cluster.errors import InvalidArgument
 from cluster.values import env_file, quantities
@@ -10,10 +9,17 @@ from cluster.values.ports import port_range, published
 from shoal.compose.project.origin import origin, path
 from shoal.compose.project.variables import read_env
 from shoal.compose.sections import mounts, networks, ports
-from shoal.compose.sections.service_section import BEFORE_START, KEPT, SERVICE
+from shoal.compose.sections.service_section import BEFORE_START, SERVICE, read_env_file
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import (
+    LongAttachment,
+    LongBind,
+    LongMount,
+    LongPort,
+    LongService,
+    LongVolumeOptions,
+)
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import Config
 
 
 def refused(why: str, *harmless: object) -> reading.Reader:
@@ -82,7 +88,7 @@ class ServiceReader:
             **SERVICE,
             **REFUSED,
             **dict.fromkeys(("attach", "build", "develop"), lambda node: True),
-            **dict.fromkeys(("env_file", "label_file"), lambda node: node),
+            **dict.fromkeys(("env_file", "label_file"), reading.ignored),
             **dict.fromkeys(("cpu_period", "cpu_quota", "pids_limit"), reading.integer),
             **dict.fromkeys(("mem_limit", "mem_reservation", "memswap_limit"), _amount),
             **dict.fromkeys(("platform", "pull_policy", "pull_refresh_after", "runtime"), reading.text),
@@ -98,37 +104,32 @@ class ServiceReader:
             "volumes_from": reading.strings,
         }
 
-    def __call__(self, key: str, node: Node) -> Config:
+    def __call__(self, key: str, node: Node) -> LongService:
         """The service in full. Raises ComposeError for all its mistakes."""
-        found = reading.section(node, self._fields, (*KEPT, "entrypoint", "mem_swappiness", "scale"))
-        for files, own in (("env_file", "environment"), ("label_file", "labels")):
-            if files in found:
-                given = found.get(own, {})
-                found[own] = {**self._files(found.pop(files), given), **given}
-        if "environment" in found:
-            found["environment"] = {k: v for k, v in found["environment"].items() if v is not None}
-        return found | reading.extensions(node)
+        service = reading.record(node, LongService, self._fields, ("entrypoint",))
+        if variables := self._with_files(node.items.get("env_file"), service.pop("environment", {})):
+            service["environment"] = {**variables}
+        if labels := self._with_files(node.items.get("label_file"), service.get("labels", {})):
+            service["labels"] = labels
+        return reading.with_extensions(service, node)
 
-    def _files(self, node: Node, own: Mapping[str, str | None]) -> dict[str, str]:
-        """Read `env_file` or `label_file`; later files win, and may use what earlier ones set."""
-        found: dict[str, str] = {}
-        for item in node.value if isinstance(node.value, list) else [node]:
-            fields = {"path": path, "required": reading.truth, "format": reading.choice("raw")}
-            given = reading.section(item, fields, ("required",)) if item.items else {"path": path(item)}
-            if "path" not in given:
-                raise ComposeError(item, "path is missing")
-            file: Path = given["path"]
+    def _with_files(self, node: Node | None, own: Mapping[str, str | None]) -> dict[str, str]:
+        """Add `env_file` or `label_file`; later files win, and may use what earlier ones set."""
+        values: dict[str, str] = {}
+        for item in node.listed if node is not None and node.value is not None else ():
+            given = read_env_file(item, {"format": reading.choice("raw")})
+            file = path(item.items.get("path", item))
             if not given.get("required", True) and not file.exists():
                 continue
             known = {**{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
             try:
                 if "format" in given:
-                    found |= env_file.read(file, found | known)
+                    values |= env_file.read(file, values | known)
                 else:
-                    found |= read_env(file, known, self._remarks, found)
+                    values |= read_env(file, known, self._remarks, values)
             except InvalidArgument as error:
                 raise ComposeError(item, str(error)) from error
-        return found
+        return {name: value for name, value in {**values, **own}.items() if value is not None}
 
     def _command(self, node: Node) -> list[str]:
         """Read a command. As in Compose, `#` begins no comment, and a shell's operator ends the text."""
@@ -151,7 +152,7 @@ class ServiceReader:
             self._remarks.warn(node, f"the command ends before {text[at]!r}, as with Compose: use sh -c '…'")
         return [word for word in words if word is not None]
 
-    def _ports(self, item: Node) -> list[Config]:
+    def _ports(self, item: Node) -> list[LongPort]:
         """Read one item of `ports`. Of several published ports for one target, Compose takes any one."""
         given = item.items.get("published")
         if given is not None and isinstance(given.value, str):
@@ -169,10 +170,10 @@ class ServiceReader:
             )
         return found
 
-    def _mount(self, item: Node) -> Config:
+    def _mount(self, item: Node) -> LongMount:
         """Read a mount. A bind has its `place`, its `source` as it is written, and its `path` here."""
         if isinstance(item.value, dict):
-            found = reading.section(item, _MOUNT, mounts.OPTIONS)
+            found = reading.record(item, LongMount, _MOUNT)
         else:
             found = mounts.short(item)
             if re.match("[A-Za-z]:/", text := reading.text(item)) and not found["target"].startswith("/"):
@@ -193,14 +194,13 @@ class ServiceReader:
             raise ComposeError(item, "target is missing: the path inside the container")
         return {**found, "target": found["target"].rstrip("/") or "/", "place": item}
 
-    def _attachments(self, node: Node) -> dict[str, Config | None]:
+    def _attachments(self, node: Node) -> dict[str, LongAttachment | None]:
         if isinstance(node.value, list):
             return networks.read_attachments(node)
-        return reading.entries(node, lambda item: reading.section(item, _ATTACHMENT) or None)
+        return reading.entries(node, lambda item: reading.record(item, LongAttachment, _ATTACHMENT) or None)
 
 
 _ATTACHMENT: dict[str, reading.Reader] = {
-    **networks.ATTACHMENT,
     "priority": reading.integer,
     "gw_priority": refused("tasks reach the outside through their node, not through one of their networks"),
     "interface_name": refused(_NO_SUCH),
@@ -208,18 +208,12 @@ _ATTACHMENT: dict[str, reading.Reader] = {
     "mac_address": refused(_BY_NAME),
 }
 _BIND: dict[str, reading.Reader] = {
-    "propagation": reading.text,
     "create_host_path": reading.truth,
     "selinux": reading.choice("z", "Z"),
     "recursive": reading.choice("enabled", "disabled", "writable", "readonly"),
 }
-_VOLUME: dict[str, reading.Reader] = {
-    "nocopy": reading.truth,
-    "subpath": reading.text,
-    "labels": refused("write the labels under volumes at the top"),
-}
+_VOLUME = {"labels": refused("write the labels under volumes at the top")}
 _MOUNT: dict[str, reading.Reader] = {
-    **mounts.MOUNT,
-    "bind": lambda node: reading.section(node, _BIND, ("create_host_path",)),
-    "volume": lambda node: reading.section(node, _VOLUME),
+    "bind": lambda node: reading.record(node, LongBind, _BIND),
+    "volume": lambda node: reading.record(node, LongVolumeOptions, _VOLUME),
 }

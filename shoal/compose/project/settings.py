@@ -3,23 +3,19 @@
 import base64
 import re
 
+from msgspec.structs import replace
+
 from cluster.errors import InvalidArgument
 from cluster.spec import AppArmorOptions, SeccompOptions, SELinuxContext
 from cluster.values import quantities, text_file
 from cluster.values.booleans import yes_or_no
 from shoal.compose.project.origin import path
 from shoal.compose.project.translation import Translation
+from shoal.compose.sections.container_options import reserved_devices
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongService
 from shoal.compose.syntax.node import Node
-from shoal.compose.syntax.reading import Config
 
-_MOVED = {
-    "cpus": "resources.limits.cpus",
-    "mem_limit": "resources.limits.memory",
-    "pids_limit": "resources.limits.pids",
-    "mem_reservation": "resources.reservations.memory",
-    "scale": "replicas",
-}
 _CPU_PERIOD = 100_000
 _WITHOUT_EFFECT = {
     "attach": "no effect: a deployment shows no logs; `shoal service logs` does",
@@ -30,11 +26,11 @@ _WITHOUT_EFFECT = {
 _PULL = re.compile(r"always|never|build|missing|if_not_present|refresh|daily|weekly|every_(?:[0-9]+[wdhms])+")
 
 
-def translate(work: Translation, name: str, given: Config) -> None:
+def translate(work: Translation, name: str, given: LongService) -> None:
     """Translate one service."""
-    for key, words in _WITHOUT_EFFECT.items():
+    for key in ("attach", "develop", "expose", "pull_refresh_after"):
         if given.pop(key, None):
-            work.note(name, work.at(name, key), words)
+            work.note(name, work.at(name, key), _WITHOUT_EFFECT[key])
     for step in (
         _resources,
         _restart,
@@ -48,18 +44,39 @@ def translate(work: Translation, name: str, given: Config) -> None:
         step(work, name, given)
 
 
-def _resources(work: Translation, name: str, given: Config) -> None:
+def _resources(work: Translation, name: str, given: LongService) -> None:
+    def moved(key: str, where: str, value: int | str, there: int | str, more: str = "") -> None:
+        number = quantities.nano_cpus if where.endswith("cpus") else int
+        if number(str(there)) != number(str(value)):
+            work.refuse(work.at(name, key), f"deploy.{where} has another value: leave one out")
+        work.note(name, work.at(name, key), f"becomes deploy.{where}{more}")
+
+    deploy = given.setdefault("deploy", {})
+    resources = deploy.setdefault("resources", {})
+    limits, reserved = resources.get("limits", {}), resources.get("reservations", {})
     quota, period = given.pop("cpu_quota", 0), given.pop("cpu_period", _CPU_PERIOD)
     if quota > 0 and ("cpus" in given or period < 0):
         work.refuse(work.at(name, "cpu_quota"), "write either cpus, or cpu_quota with a positive cpu_period")
     elif quota > 0:
-        _move(work, name, "cpu_quota", f"{quota / period:.6f}", _MOVED["cpus"])
-    for key, where in _MOVED.items():
-        if (value := given.pop(key, -1)) != -1:
-            _move(work, name, key, value, where)
+        cpus = f"{quota / period:.6f}"
+        moved("cpu_quota", "resources.limits.cpus", cpus, limits.setdefault("cpus", cpus))
+    if cpus := given.pop("cpus", ""):
+        moved("cpus", "resources.limits.cpus", cpus, limits.setdefault("cpus", cpus))
+    if (amount := given.pop("mem_limit", -1)) != -1:
+        moved("mem_limit", "resources.limits.memory", amount, limits.setdefault("memory", str(amount)))
+    if (amount := given.pop("pids_limit", -1)) != -1:
+        moved("pids_limit", "resources.limits.pids", amount, limits.setdefault("pids", amount))
+    if (amount := given.pop("mem_reservation", -1)) != -1:
+        there = reserved.setdefault("memory", str(amount))
+        more = ", so a task starts only on a node with that much unreserved"
+        moved("mem_reservation", "resources.reservations.memory", amount, there, more)
+        resources["reservations"] = reserved
+    if (amount := given.pop("scale", -1)) != -1:
+        moved("scale", "replicas", amount, deploy.setdefault("replicas", amount))
+    if limits:
+        resources["limits"] = limits
     if "memswap_limit" in given:
-        total, resources = given.pop("memswap_limit"), _inside(given, "deploy", "resources")
-        memory = int(resources.get("limits", {}).get("memory", 0))
+        total, memory = given.pop("memswap_limit"), int(limits.get("memory", 0))
         if not memory or 0 <= total < memory:
             words = "this counts memory and swap together, so it needs a mem_limit that is not larger"
             work.refuse(work.at(name, "memswap_limit"), words)
@@ -67,30 +84,14 @@ def _resources(work: Translation, name: str, given: Config) -> None:
             resources["swap_bytes"] = -1 if total < 0 else total - memory
             work.note(name, work.at(name, "memswap_limit"), "what exceeds the memory limit is the swap limit")
     if "mem_swappiness" in given:
-        _inside(given, "deploy", "resources")["memory_swappiness"] = given.pop("mem_swappiness")
+        resources["memory_swappiness"] = given.pop("mem_swappiness")
 
 
-def _inside(given: Config, *keys: str) -> Config:
-    for key in keys:
-        given = given.setdefault(key, {})
-    return given
-
-
-def _move(work: Translation, name: str, key: str, value: int | str, where: str) -> None:
-    *outer, last = where.split(".")
-    section = _inside(work.services[name], "deploy", *outer)
-    number = quantities.nano_cpus if last == "cpus" else int
-    if number(str(section.setdefault(last, value))) != number(str(value)):
-        work.refuse(work.at(name, key), f"deploy.{where} has another value: leave one out")
-    more = ", so a task starts only on a node with that much unreserved" if "reservations" in outer else ""
-    work.note(name, work.at(name, key), f"becomes deploy.{where}{more}")
-
-
-def _restart(work: Translation, name: str, given: Config) -> None:
+def _restart(work: Translation, name: str, given: LongService) -> None:
     if "restart_policy" in given.get("deploy", {}):
         return
     if given.get("restart", "no") == "no":
-        _inside(given, "deploy")["restart_policy"] = {"condition": "none"}
+        given["deploy"]["restart_policy"] = {"condition": "none"}
         given["starts_again"] = True
         if "restart" not in given and not _runs_once(work, name):
             work.note(
@@ -109,7 +110,7 @@ def _runs_once(work: Translation, name: str) -> bool:
     )
 
 
-def _process(work: Translation, name: str, given: Config) -> None:
+def _process(work: Translation, name: str, given: LongService) -> None:
     if given.get("entrypoint") in ([], [""]):
         if "command" in given:
             given["entrypoint"] = given.pop("command")
@@ -120,7 +121,7 @@ def _process(work: Translation, name: str, given: Config) -> None:
     if given.get("healthcheck", {}).get("disable"):
         given["healthcheck"] = {"disable": True}
     if (runtime := given.pop("runtime", "runc")) == "nvidia":
-        if "devices" not in given.get("deploy", {}).get("resources", {}).get("reservations", {}):
+        if not reserved_devices(given):
             given.setdefault("gpus", "all")
         work.note(
             name, work.at(name, "runtime"), "tasks get the GPUs that they ask for, or all of their node"
@@ -129,7 +130,7 @@ def _process(work: Translation, name: str, given: Config) -> None:
         work.refuse(work.at(name, "runtime"), "a service can't choose its runtime: leave it out")
 
 
-def _device_options(work: Translation, name: str, given: Config) -> None:
+def _device_options(work: Translation, name: str, given: LongService) -> None:
     for path_to in (("gpus",), ("deploy", "resources", "reservations", "devices")):
         requests = work.at(name, *path_to)
         for request in requests.value if isinstance(requests.value, list) else ():
@@ -137,7 +138,7 @@ def _device_options(work: Translation, name: str, given: Config) -> None:
                 work.refuse(options, "a service's devices take no options: leave them out")
 
 
-def _namespaces(work: Translation, name: str, given: Config) -> None:
+def _namespaces(work: Translation, name: str, given: LongService) -> None:
     if given.get("ipc") == "shareable":
         given["ipc"] = "private"
         work.note(name, work.at(name, "ipc"), "becomes private: no other task can join it")
@@ -149,25 +150,24 @@ def _namespaces(work: Translation, name: str, given: Config) -> None:
             del given[key]
 
 
-def _security(work: Translation, name: str, given: Config) -> None:
-    node, found, labels = work.at(name, "security_opt"), Config(), Config()
+def _security(work: Translation, name: str, given: LongService) -> None:
+    node = work.at(name, "security_opt")
     for option in given.pop("security_opt", ()):
         key, value = [*re.split("[=:]", option, maxsplit=1), ""][:2]
         part, _, label = value.partition(":")
+        privileges = given.setdefault("privileges", {})
         if key == "no-new-privileges" and (said := yes_or_no(value or "true")) is not None:
-            found["no_new_privileges"] = said
+            privileges["no_new_privileges"] = said
         elif key == "seccomp" and value:
-            found["seccomp"] = _seccomp(work, node, option, value)
+            privileges["seccomp"] = _seccomp(work, node, option, value)
         elif key == "apparmor" and value in ("unconfined", "docker-default"):
-            found["app_armor"] = AppArmorOptions(mode="disabled" if value == "unconfined" else "default")
+            privileges["app_armor"] = AppArmorOptions(mode="disabled" if value == "unconfined" else "default")
         elif key == "label" and part in ("disable", "user", "role", "type", "level"):
-            labels[part] = part == "disable" or label
-            found["selinux_context"] = SELinuxContext(**labels)
+            context = privileges.get("selinux_context", SELinuxContext())
+            privileges["selinux_context"] = replace(context, **{part: part == "disable" or label})
         else:
             words = "services have no-new-privileges, seccomp, label and apparmor=unconfined"
             work.refuse(node, f"{option!r} is not supported in a cluster: {words}")
-    if found:
-        given["privileges"] = found
 
 
 def _seccomp(work: Translation, node: Node, option: str, value: str) -> SeccompOptions | None:
@@ -184,7 +184,7 @@ def _seccomp(work: Translation, node: Node, option: str, value: str) -> SeccompO
     return SeccompOptions(mode="custom", profile=base64.b64encode(profile.encode()).decode())
 
 
-def _platform(work: Translation, name: str, given: Config) -> None:
+def _platform(work: Translation, name: str, given: LongService) -> None:
     if platform := given.pop("platform", ""):
         system, architecture = [*platform.split("/"), ""][:2]
         if not architecture and system != "linux":
@@ -193,11 +193,11 @@ def _platform(work: Translation, name: str, given: Config) -> None:
             work.refuse(work.at(name, "platform"), "nodes run Linux: write linux/amd64 or linux/arm64")
         elif architecture:
             constraint = f"node.platform.arch=={architecture}"
-            _inside(given, "deploy", "placement").setdefault("constraints", []).append(constraint)
+            given["deploy"].setdefault("placement", {}).setdefault("constraints", []).append(constraint)
             work.note(name, work.at(name, "platform"), f"becomes the constraint {constraint}")
 
 
-def _pull_policy(work: Translation, name: str, given: Config) -> None:
+def _pull_policy(work: Translation, name: str, given: LongService) -> None:
     policy, node = given.pop("pull_policy", ""), work.at(name, "pull_policy")
     if policy and not _PULL.fullmatch(policy):
         work.refuse(node, f"{policy!r} is not one of always, missing, never, build")

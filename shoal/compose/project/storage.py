@@ -20,21 +20,28 @@ from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.options import NAMESPACE
 from cluster.volumes import bound_folder
 from shoal.compose.project.bound_files import MAX_FILES, BoundFile, read_bound
-from shoal.compose.project.inactive import STORAGE_KEYS
 from shoal.compose.project.origin import home, origin, shown
 from shoal.compose.project.translation import Translation
-from shoal.compose.syntax.node import Node, Remarks
-from shoal.compose.syntax.reading import X_SHOAL, Config
+from shoal.compose.syntax.long_form import (
+    LongBind,
+    LongMount,
+    LongPayload,
+    LongReference,
+    LongService,
+    PayloadPart,
+)
+from shoal.compose.syntax.node import Remarks
+from shoal.compose.syntax.reading import X_SHOAL
 
 _FILE_ENDINGS = re.compile(
     r"\.(cfg|cnf|conf|crt|db|env|ini|js|json|key|pem|php|py|sh|sql|sqlite3?|toml|txt|xml|ya?ml)$"
 )
-_EMPTY = {"content": "{{/* empty */}}", "template_driver": "golang"}
+_EMPTY: LongPayload = {"content": "{{/* empty */}}", "template_driver": "golang"}
 """A config can't be empty, but what its template gives can."""
-_RECURSIVE = {
-    "disabled": "non_recursive",
-    "writable": "read_only_non_recursive",
-    "readonly": "read_only_force_recursive",
+_RECURSIVE: dict[str, LongBind] = {
+    "disabled": {"non_recursive": True},
+    "writable": {"read_only_non_recursive": True},
+    "readonly": {"read_only_force_recursive": True},
 }
 _SHARED_BY_NODES = ("nfs", "cifs", "smb", "ceph")
 _READABLE = (
@@ -57,12 +64,12 @@ def translate(work: Translation) -> None:
 
 def _with_inactive(work: Translation) -> Translation:
     """Return a copy of the storage of all services, active or not. Its notes and mistakes are not told."""
-    services = {
-        name: {key: given[key] for key in STORAGE_KEYS if key in given}
-        | {"volumes": [dict(mount) for mount in given.get("volumes", ())]}
+    services: dict[str, LongService] = {
+        name: given
+        | {"volumes": [each.copy() for each in given.get("volumes", ())], "secrets": [], "configs": []}
         for name, given in {**work.services, **work.inactive}.items()
     }
-    files = replace(work.files, config={"services": services, "volumes": dict(work.part("volumes"))})
+    files = replace(work.files, config={"services": services, "volumes": dict(work.config["volumes"])})
     return Translation(work.name, work.folder, files, Remarks(), work.confidential)
 
 
@@ -93,7 +100,7 @@ def _translate_mounts(work: Translation) -> None:
 def _check_devices(work: Translation) -> None:
     """Refuse a volume that binds a relative path, which only this machine could resolve."""
     used = {mount.get("source") for given in work.services.values() for mount in given.get("volumes", ())}
-    for key, volume in work.part("volumes").items():
+    for key, volume in work.config["volumes"].items():
         options = volume.get("driver_opts", {})
         binds = {"bind", "rbind"} & {each.strip() for each in options.get("o", "").split(",")}
         if (
@@ -128,10 +135,10 @@ def anonymous_name(service: str, target: str) -> str:
     return f"{service}.{_slug(target.lstrip('/'))}" + ".{{.Task.Slot}}"
 
 
-def _anonymous(work: Translation, name: str, mount: Config) -> None:
+def _anonymous(work: Translation, name: str, mount: LongMount) -> None:
     """Compose hands an anonymous volume on to the next container; a task would get a new one."""
     key = mount["source"] = f":{name}:{mount['target']}"
-    work.part("volumes")[key] = {"name": anonymous_name(f"{work.name}_{name}", mount["target"])}
+    work.config["volumes"][key] = {"name": anonymous_name(f"{work.name}_{name}", mount["target"])}
     work.note(
         name, mount["place"], "becomes a named volume for each replica, so that its data outlives updates"
     )
@@ -149,29 +156,29 @@ def _volumes_from(work: Translation, name: str) -> None:
             own = given.setdefault("volumes", [])
             for mount in list(work.services[other].get("volumes", ())):
                 if mount["type"] != "tmpfs" and all(mount["target"] != there["target"] for there in own):
-                    own.append({**mount, **({"read_only": True} if access == "ro" else {})})
+                    own.append(mount | {"read_only": True} if access == "ro" else mount.copy())
             work.note(
                 name, node, f"gets the volumes that the file gives {other}, not those that its image declares"
             )
 
 
-def _is_users(work: Translation, mount: Config) -> bool:
+def _is_users(work: Translation, mount: LongMount) -> bool:
     """Return whether a bind's source is on the user's machine, and not on the node."""
-    path: Path = mount["path"]
+    path = mount["path"]
     return not mount["source"].startswith("/") or (
         path.is_relative_to(work.folder) and work.folder.name != ""
     )
 
 
-def _label(work: Translation, mount: Config) -> str:
+def _label(work: Translation, mount: LongMount) -> str:
     """Return a bind's path in a form that is the same on every machine that has the project."""
-    path: Path = mount["path"]
+    path = mount["path"]
     if mount["source"].startswith("~"):
         return "~/" + shown(path, Path(home(origin(mount["place"]).variables)))
     return shown(path, work.folder)
 
 
-def _check_nesting(work: Translation, binds: list[tuple[str, Config]], written: set[Path]) -> None:
+def _check_nesting(work: Translation, binds: list[tuple[str, LongMount]], written: set[Path]) -> None:
     """Refuse folders within each other through which services may hand over files: volumes can't nest."""
     for name, inner in binds:
         for other, outer in binds:
@@ -190,9 +197,11 @@ def _check_nesting(work: Translation, binds: list[tuple[str, Config]], written: 
                 work.note(name, inner["place"], f"{words}, but gets a volume of its own")
 
 
-def _mounts(work: Translation, name: str, mount: Config, written: set[Path]) -> Iterator[Config]:
+def _mounts(work: Translation, name: str, mount: LongMount, written: set[Path]) -> Iterator[LongMount]:
     """Yield what stands for a mount among a service's volumes."""
-    plain = {key: value for key, value in mount.items() if key not in ("place", "path", "bind")}
+    plain = mount.copy()
+    for key in ("place", "path", "bind"):
+        plain.pop(key, None)
     if mount["type"] != "bind":
         yield plain
     elif not _is_users(work, mount):
@@ -204,13 +213,12 @@ def _mounts(work: Translation, name: str, mount: Config, written: set[Path]) -> 
             work.refuse(mount["place"], f"{_label(work, mount)} {error}")
 
 
-def _of_node(work: Translation, name: str, mount: Config) -> Config:
+def _of_node(work: Translation, name: str, mount: LongMount) -> LongMount:
     """Return the options for a path of the node. It is not created unasked: an empty folder on another node
     would take the place of the data."""
     given, node = mount.get("bind", {}), mount["place"]
-    options: Config = {"propagation": given["propagation"]} if "propagation" in given else {}
-    if given.get("recursive") in _RECURSIVE:
-        options[_RECURSIVE[given["recursive"]]] = True
+    options: LongBind = {"propagation": given["propagation"]} if "propagation" in given else {}
+    options |= _RECURSIVE.get(given.get("recursive", ""), {})
     if "selinux" in given:
         work.note(name, node, "the node's files get no new SELinux label")
     if given.get("create_host_path"):
@@ -224,10 +232,9 @@ def _of_node(work: Translation, name: str, mount: Config) -> Config:
     return {"bind": options} if options else {}
 
 
-def _of_user(work: Translation, name: str, mount: Config, *, writable: bool) -> Iterator[Config]:
+def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) -> Iterator[LongMount]:
     """Yield the mount for a path of the user's, and add its files. Raises InvalidArgument."""
-    path: Path = mount["path"]
-    node: Node = mount["place"]
+    path, node = mount["path"], mount["place"]
     target, label = PurePosixPath(mount["target"]), _label(work, mount)
     files: list[BoundFile] = []
     empty: list[Path] = []
@@ -261,7 +268,7 @@ def _of_user(work: Translation, name: str, mount: Config, *, writable: bool) -> 
             yield {"type": "tmpfs", "target": str(place), "tmpfs": {"size": 1 << 20, "mode": 0o755}}
     else:
         volume = f"{work.name}_bind.{_slug(label)}"
-        work.part("volumes")[f":{label}"] = {
+        work.config["volumes"][f":{label}"] = {
             "name": volume,
             "labels": {bound_folder.LABEL: str(_access(work, path) or "")},
         }
@@ -290,10 +297,10 @@ def _of_user(work: Translation, name: str, mount: Config, *, writable: bool) -> 
 
 
 def _differences(
-    work: Translation, name: str, mount: Config, empty: list[Path], *, has_files: bool
+    work: Translation, name: str, mount: LongMount, empty: list[Path], *, has_files: bool
 ) -> Iterator[str]:
     """Yield how the volume for a bound folder differs from the folder."""
-    path: Path = mount["path"]
+    path = mount["path"]
     label, user = _label(work, mount), work.services[name].get("user", "").partition(":")[0]
     if empty:
         yield f"the empty folders in {label} are not created in its volume: {_listed(empty, path)}"
@@ -338,7 +345,7 @@ def _listed(paths: list[Path], folder: Path) -> str:
     return ", ".join(shown(each, folder) for each in paths[:_NAMED]) + more
 
 
-def _targets(given: Config) -> Iterator[str]:
+def _targets(given: LongService) -> Iterator[str]:
     yield from (mount["target"] for mount in given["volumes"])
     yield from (entry.partition(":")[0] for entry in given.get("tmpfs", ()))
     for part in ("configs", "secrets"):
@@ -351,26 +358,25 @@ def _targets(given: Config) -> Iterator[str]:
 
 def _add_file(work: Translation, name: str, label: str, target: str, file: BoundFile) -> None:
     """Give a service a file as a config or secret, whose name has at most 64 characters."""
-    part = "secrets" if file.secret and file.data else "configs"
+    part: PayloadPart = "secrets" if file.secret and file.data else "configs"
     short = re.sub("[^a-zA-Z0-9]+", "-", file.path.name)[: max(0, 42 - len(work.name))].strip("-")
-    content = {"content": file.data.decode(errors="surrogateescape")} if file.data else _EMPTY
-    work.part(part)[f":{label}"] = {
-        "name": f"{work.name}_{short}{'.' * bool(short)}{_hash(label)}",
-        **content,
+    content: LongPayload = {"content": file.data.decode(errors="surrogateescape")} if file.data else _EMPTY
+    work.config[part][f":{label}"] = content | {
+        "name": f"{work.name}_{short}{'.' * bool(short)}{_hash(label)}"
     }
-    reference: Config = {"source": f":{label}", "target": target, "mode": file.mode}
+    reference: LongReference = {"source": f":{label}", "target": target, "mode": file.mode}
     if file.owner:
         reference |= {"uid": str(file.owner[0]), "gid": str(file.owner[1])}
     work.services[name].setdefault(part, []).append(reference)
 
 
-def _local_sources(work: Translation, given: Config) -> list[str]:
+def _local_sources(work: Translation, given: LongService) -> list[str]:
     mounts = given.get("volumes", ())
     return [each["source"] for each in mounts if each["type"] == "volume" and _is_local(work, each["source"])]
 
 
-def _is_global(given: Config) -> bool:
-    return bool(given.get("deploy", {}).get("mode", "").startswith("global"))
+def _is_global(given: LongService) -> bool:
+    return given.get("deploy", {}).get("mode", "").startswith("global")
 
 
 def _groups(work: Translation) -> list[set[str]]:
@@ -384,7 +390,7 @@ def _groups(work: Translation) -> list[set[str]]:
         one = work.services[min(names)]
         count = one.get("deploy", {}).get("replicas", one.get("scale", 1))
         replicas = count > 1 or "scale.max" in one.get(X_SHOAL, {})
-        if len(names) > 1 or (replicas and "{{" not in work.part("volumes")[key].get("name", "")):
+        if len(names) > 1 or (replicas and "{{" not in work.config["volumes"][key].get("name", "")):
             joined = names.union(*(group for group in groups if group & names))
             groups = [*(group for group in groups if not group & names), joined]
     return groups
@@ -408,7 +414,7 @@ def _keep_together(work: Translation, groups: list[set[str]]) -> None:
 
 
 def _is_local(work: Translation, key: str) -> bool:
-    volume = work.part("volumes").get(key)
+    volume = work.config["volumes"].get(key)
     return (
         volume is not None
         and volume.get("driver", "local") == "local"

@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from shoal.compose.compose_file import ComposeFiles
+from shoal.compose.syntax.long_form import LongService
+from shoal.compose.syntax.merging import PARTS
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import Config
 
 _NAMED = 4
 """A note names so many of the other services that it holds for."""
@@ -22,21 +23,17 @@ class Translation:
     remarks: Remarks
     confidential: Collection[Path]
     """These are the project's env files, and the sources of its secrets."""
-    inactive: Mapping[str, Config] = field(default_factory=dict)
+    inactive: Mapping[str, LongService] = field(default_factory=dict)
     """This is what the services of inactive profiles say about storage."""
     warnings: list[str] = field(default_factory=list)
     _notes: dict[str, dict[str, Node]] = field(default_factory=dict)
 
-    @property
-    def services(self) -> dict[str, Config]:
-        """The services are here by their keys."""
-        found: dict[str, Config] = self.files.config["services"]
-        return found
-
-    def part(self, name: str) -> dict[str, Config]:
-        """Return the networks, volumes, secrets or configs, to which more may be added."""
-        found: dict[str, Config] = self.files.config.setdefault(name, {})
-        return found
+    def __post_init__(self) -> None:
+        self.config = self.files.config
+        """It has all five parts, to which more may be added."""
+        for part in PARTS:
+            self.config.setdefault(part, {})
+        self.services = self.config["services"]
 
     def at(self, service: str, *path: str) -> Node:
         """Return where a service's key is written."""

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Annotated, TypedDict
 
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
@@ -13,9 +14,9 @@ from shoal.compose.project.origin import Origin, origin, path, shown
 from shoal.compose.project.variables import fill
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.document import parse_all
+from shoal.compose.syntax.merging import PARTS
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
 
-PARTS = ("services", "networks", "volumes", "secrets", "configs")
 MAX_DEPTH = 30
 """Files include each other, and services extend each other, at most so deep."""
 MAX_FILES = 1000
@@ -73,10 +74,7 @@ class Trees:
             return own
         if len(chain) > MAX_DEPTH or any(each is service for each in chain):
             raise ComposeError(node, f"services extend each other in a circle, or more than {MAX_DEPTH} deep")
-        if isinstance(node.value, str):
-            given: reading.Config = {"service": node.value}
-        else:
-            given = reading.section(node, {"service": reading.text, "file": path})
+        given = _Base(service=node.value) if isinstance(node.value, str) else reading.record(node, _Base)
         if "service" not in given:
             raise ComposeError(node, "service is missing: the name of the service to extend")
         if "file" in given:
@@ -111,10 +109,7 @@ class Trees:
         return root.of(found)
 
     def _included(self, item: Node, within: Sequence[Path]) -> Node:
-        if isinstance(item.value, str):
-            given: reading.Config = {"path": _paths(item)}
-        else:
-            given = reading.section(item, {"path": _paths, "project_directory": path, "env_file": _paths})
+        given = _Include(path=_paths(item)) if isinstance(item.value, str) else reading.record(item, _Include)
         if "path" not in given:
             raise ComposeError(item, "path is missing: the file to include")
         if len(within) > MAX_DEPTH or any(file in within for file in given["path"]):
@@ -134,13 +129,24 @@ def _at(node: Node, error: InvalidArgument) -> ComposeError:
 
 
 def _paths(node: Node) -> list[Path]:
-    return reading.each(node.value if isinstance(node.value, list) else [node], _local_path)
+    return reading.each(node.listed, _local_path)
 
 
 def _local_path(node: Node) -> Path:
     if "://" in (text := reading.text(node)) or text.startswith("git@"):
         raise ComposeError(node, "only files on this machine are included: put a copy into the project")
     return path(node)
+
+
+class _Base(TypedDict, total=False):
+    service: str
+    file: Annotated[Path, path]
+
+
+class _Include(TypedDict, total=False):
+    path: Annotated[list[Path], _paths]
+    project_directory: Annotated[Path, path]
+    env_file: Annotated[list[Path], _paths]
 
 
 def _joined(part: str, own: Node | None, included: Node) -> Node:

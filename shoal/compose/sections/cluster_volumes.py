@@ -1,7 +1,7 @@
 """A Compose file describes cluster volumes under `x-cluster-spec`; a deployment creates the missing ones."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Final
 
 import msgspec
 
@@ -11,15 +11,17 @@ from cluster.spec.naming import engine_name
 from cluster.validation.volume import checked
 from cluster.values import quantities
 from shoal.client.stacks.namespace import Namespace
-from shoal.compose.syntax.reading import Config
+from shoal.compose.syntax.long_form import LongPayload, LongVolume
 
-KEY = "x-cluster-spec"
+KEY: Final = "x-cluster-spec"
 _SIZES = {"required_bytes", "limit_bytes"}
 _USERS_OWN = "segments"
 """Below it, keys are a driver's words."""
 
 
-def spec(key: str, volume: Config, secrets: Mapping[str, Config], namespace: Namespace) -> VolumeSpec:
+def spec(
+    key: str, volume: LongVolume, secrets: Mapping[str, LongPayload], namespace: Namespace
+) -> VolumeSpec:
     """Return a cluster volume's spec for the API. Raises InvalidArgument."""
     plain = volume.get(KEY) or {}
     try:
@@ -41,15 +43,15 @@ def spec(key: str, volume: Config, secrets: Mapping[str, Config], namespace: Nam
     )
 
 
-def _secret(name: str, secrets: Mapping[str, Config], namespace: Namespace) -> str:
+def _secret(name: str, secrets: Mapping[str, LongPayload], namespace: Namespace) -> str:
     """The full name of a secret of the file; others are named as they are."""
     if name not in secrets:
         return name
-    found = secrets[name]
-    return str(found.get("name") or (name if found.get("external") else namespace.scope(name)))
+    secret = secrets[name]
+    return secret.get("name") or (name if secret.get("external") else namespace.scope(name))
 
 
-def _renamed(value: Any) -> Any:
+def _renamed(value: object) -> object:
     """With the API's names for the file's."""
     if isinstance(value, list):
         return [_renamed(each) for each in value]

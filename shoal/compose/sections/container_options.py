@@ -1,36 +1,29 @@
 """Turn the keys of a Compose service that `docker stack` ignores into `shoal.container.*` labels."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from cluster.extensions.container import ALL, label
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import GPU_VENDORS, LongRequest, LongService
 from shoal.compose.syntax.node import ComposeError, Node
-from shoal.compose.syntax.reading import Config
 
-_KEYS = {
-    "cgroup": "cgroupns",
-    "cgroupns_mode": "cgroupns",
-    "ipc": "ipc",
-    "pid": "pid",
-    "privileged": "privileged",
-    "shm_size": "shm-size",
-}
-"""And the label's name."""
+_KEYS: Final = ("cgroup", "cgroupns_mode", "ipc", "pid", "privileged", "shm_size")
+_LABELS = {"cgroup": "cgroupns", "cgroupns_mode": "cgroupns", "shm_size": "shm-size"}
+"""The other keys' labels have their names."""
 _OF_ONE_HOST = ("container:", "service:", "shareable", "none")
 """Namespaces that only containers beside each other can share: ignored, as by docker."""
-_CAPABILITIES = ("gpu", "nvidia", "amd", "compute", "compat32", "graphics", "utility", "video", "display")
-_VENDORS = {"nvidia": "nvidia.com", "amd": "amd.com"}
-"""Drivers whose GPUs have names of their own."""
 
 
-def labels(given: Config) -> dict[str, str]:
+def labels(given: LongService) -> dict[str, str]:
     """Return the labels for a service's container options."""
     found = {
-        label(name): "true" if given[key] is True else given[key]
-        for key, name in _KEYS.items()
+        label(_LABELS.get(key, key)): "true" if given[key] is True else str(given[key])
+        for key in _KEYS
         if key in given and key not in ignored(given)
     }
-    requests = [*_of_gpus(given), *_reserved(given)]
+    asked = given.get("gpus", [])
+    requests = [*([LongRequest()] if isinstance(asked, str) else asked), *reserved_devices(given)]
     devices = [*given.get("devices", ()), *(name for each in requests for name in _named(each))]
     gpus = [id for each in requests if not each.get("driver") for id in _ids(each)]
     if devices:
@@ -40,9 +33,9 @@ def labels(given: Config) -> dict[str, str]:
     return found
 
 
-def ignored(given: Config) -> list[str]:
+def ignored(given: LongService) -> list[str]:
     """Return those of a service's namespace keys that have no effect in a cluster."""
-    return [key for key in ("ipc", "pid") if str(given.get(key, "")).startswith(_OF_ONE_HOST)]
+    return [key for key in ("ipc", "pid") if given.get(key, "").startswith(_OF_ONE_HOST)]
 
 
 def read_devices(node: Node) -> list[str]:
@@ -57,7 +50,7 @@ def _device(item: Node) -> str:
     return ":".join(parts[key] for key in ("source", "target", "permissions") if key in parts)
 
 
-def read_gpus(node: Node) -> str | list[Config]:
+def read_gpus(node: Node) -> str | list[LongRequest]:
     """Read `gpus`: `all`, or a list of requests."""
     if isinstance(node.value, list):
         return read_requests(node)
@@ -66,44 +59,26 @@ def read_gpus(node: Node) -> str | list[Config]:
     return ALL
 
 
-def read_requests(node: Node) -> list[Config]:
+def read_requests(node: Node) -> list[LongRequest]:
     """Read requests for GPUs, or for a driver's devices by name."""
-    return reading.items(node, lambda item: reading.section(item, _REQUEST, ("count",)))
+    return reading.items(node, lambda item: reading.record(item, LongRequest))
 
 
-def _count(node: Node) -> int | str:
-    return ALL if node.value == ALL else reading.count(node)
+def reserved_devices(given: LongService) -> list[LongRequest]:
+    """Return the requests among a service's reservations."""
+    return given.get("deploy", {}).get("resources", {}).get("reservations", {}).get("devices", [])
 
 
-_REQUEST: dict[str, reading.Reader] = {
-    "capabilities": lambda node: reading.items(node, reading.choice(*_CAPABILITIES)),
-    "count": _count,
-    "device_ids": reading.strings,
-    "driver": reading.choice("cdi", *_VENDORS),
-    "options": reading.ignored,
-}
-
-
-def _of_gpus(given: Config) -> list[Config]:
-    gpus = given.get("gpus", [])
-    return [{}] if gpus == ALL else gpus
-
-
-def _reserved(given: Config) -> list[Config]:
-    found: list[Config] = (
-        given.get("deploy", {}).get("resources", {}).get("reservations", {}).get("devices", [])
-    )
-    return found
-
-
-def _ids(request: Config) -> list[str]:
+def _ids(request: LongRequest) -> list[str]:
     """Without a number or names, all are meant."""
     count = request.get("count", ALL)
-    return request.get("device_ids") or ([ALL] if count == ALL else [str(number) for number in range(count)])
+    return request.get("device_ids") or (
+        [ALL] if isinstance(count, str) else [str(number) for number in range(count)]
+    )
 
 
-def _named(request: Config) -> Iterator[str]:
+def _named(request: LongRequest) -> Iterator[str]:
     """The whole names of devices, if the driver is known."""
     if driver := request.get("driver"):
-        vendor = _VENDORS.get(driver)
+        vendor = GPU_VENDORS.get(driver)
         yield from (f"{vendor}/gpu={id}" if vendor else id for id in _ids(request))

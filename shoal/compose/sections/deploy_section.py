@@ -19,78 +19,22 @@ from cluster.spec import (
     SpreadOver,
     UpdateConfig,
 )
-from cluster.values import quantities
-from cluster.values.quantities import duration, whole
-from shoal.compose.sections.container_options import read_requests
+from cluster.values.quantities import duration, nano_cpus, whole
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongDeploy, LongPlacement, LongResources, LongRestart, LongUpdate
 from shoal.compose.syntax.node import Node
-from shoal.compose.syntax.reading import Config
 
-_UPDATE: dict[str, reading.Reader] = {
-    "parallelism": reading.count,
-    "delay": lambda node: _unless_none(reading.duration(node)),
-    "failure_action": reading.text,
-    "monitor": lambda node: _unless_none(reading.duration(node)),
-    "max_failure_ratio": reading.ratio,
-    "order": reading.choice("stop-first", "start-first"),
-}
-_RESTART: dict[str, reading.Reader] = {
-    "condition": reading.text,
-    "delay": reading.duration,
-    "max_attempts": reading.count,
-    "window": reading.duration,
-}
-_PLACEMENT: dict[str, reading.Reader] = {
-    "constraints": reading.strings,
-    "preferences": lambda node: reading.items(
-        node, lambda item: reading.section(item, {"spread": reading.text})
-    ),
-    "max_replicas_per_node": reading.count,
-}
-_DISCRETE: dict[str, reading.Reader] = {"kind": reading.text, "value": reading.count}
-_GENERIC: dict[str, reading.Reader] = {
-    "discrete_resource_spec": lambda node: reading.section(node, _DISCRETE, ("value",))
-}
-_AMOUNTS: dict[str, reading.Reader] = {"cpus": reading.cpus, "memory": reading.size}
-_RESOURCES: dict[str, reading.Reader] = {
-    "limits": lambda node: reading.section(node, {**_AMOUNTS, "pids": reading.integer}),
-    "reservations": lambda node: reading.section(
-        node,
-        {
-            **_AMOUNTS,
-            "generic_resources": lambda inner: reading.items(
-                inner, lambda item: reading.section(item, _GENERIC)
-            ),
-            "devices": read_requests,
-        },
-    ),
-}
-_DEPLOY: dict[str, reading.Reader] = {
-    "mode": reading.choice("replicated", "global", "replicated-job", "global-job"),
-    "replicas": reading.count,
-    "labels": reading.labels,
-    "update_config": lambda node: reading.section(node, _UPDATE, ("parallelism",)),
-    "rollback_config": lambda node: reading.section(node, _UPDATE, ("parallelism",)),
-    "restart_policy": lambda node: reading.section(node, _RESTART, ("max_attempts",)),
-    "placement": lambda node: reading.section(node, _PLACEMENT),
-    "resources": lambda node: reading.section(node, _RESOURCES, ("limits", "reservations")),
-    "endpoint_mode": reading.text,
-}
-FIELDS = tuple(_DEPLOY)
+FIELDS = tuple(reading.readers(LongDeploy))
 _CONDITIONS = {"": "", "no": "", "always": "any", "unless-stopped": "any", "on-failure": "on-failure"}
 """Of a service's own `restart`."""
 
 
-def read(node: Node) -> Config:
+def read(node: Node) -> LongDeploy:
     """Read the `deploy` section into its long form."""
-    return reading.section(node, _DEPLOY, ("replicas", "update_config", "rollback_config", "restart_policy"))
+    return reading.record(node, LongDeploy)
 
 
-def _unless_none(length: str) -> str:
-    return "" if length == "0s" else length
-
-
-def mode(deploy: Config) -> ServiceMode:
+def mode(deploy: LongDeploy) -> ServiceMode:
     """Return the service's mode. Raises InvalidArgument."""
     word, replicas = deploy.get("mode", "replicated"), deploy.get("replicas")
     if word.startswith("global") and replicas is not None:
@@ -108,7 +52,7 @@ def mode(deploy: Config) -> ServiceMode:
             return ServiceMode(replicated=ReplicatedMode(replicas=replicas))
 
 
-def update(config: Config | None) -> UpdateConfig | None:
+def update(config: LongUpdate | None) -> UpdateConfig | None:
     """Return the settings of an update or a rollback."""
     if config is None:
         return None
@@ -122,7 +66,7 @@ def update(config: Config | None) -> UpdateConfig | None:
     )
 
 
-def restart(policy: Config | None, word: str) -> RestartPolicy | None:
+def restart(policy: LongRestart | None, word: str) -> RestartPolicy | None:
     """Return the restart policy: the section's, or what the service's own `restart` says. Raises
     InvalidArgument."""
     if policy is not None:
@@ -143,7 +87,7 @@ def restart(policy: Config | None, word: str) -> RestartPolicy | None:
     return RestartPolicy(condition=_CONDITIONS[name], max_attempts=times or None)
 
 
-def placement(given: Config) -> Placement:
+def placement(given: LongPlacement) -> Placement:
     """Return the placement, which says where tasks may run."""
     preferences = [
         PlacementPreference(spread=SpreadOver(spread_descriptor=item.get("spread", "")))
@@ -156,30 +100,26 @@ def placement(given: Config) -> Placement:
     )
 
 
-def resources(given: Config) -> ResourceRequirements:
+def resources(given: LongResources) -> ResourceRequirements:
     """Return a service's limits and reservations."""
-    limits, reserved = given.get("limits"), given.get("reservations")
+    limits, reserved = given.get("limits", {}), given.get("reservations", {})
     generic = [
         GenericResource(discrete_resource_spec=DiscreteResource(**item.get("discrete_resource_spec", {})))
-        for item in (reserved or {}).get("generic_resources", ())
+        for item in reserved.get("generic_resources", ())
     ]
+    most = Limits(
+        nano_cpus=nano_cpus(limits.get("cpus", "0")),
+        memory_bytes=int(limits.get("memory", 0)),
+        pids=limits.get("pids", 0),
+    )
+    least = Resources(
+        nano_cpus=nano_cpus(reserved.get("cpus", "0")),
+        memory_bytes=int(reserved.get("memory", 0)),
+        generic_resources=generic or None,
+    )
     return ResourceRequirements(
-        limits=None
-        if limits is None
-        else Limits(
-            nano_cpus=_cpus(limits), memory_bytes=int(limits.get("memory", 0)), pids=limits.get("pids", 0)
-        ),
-        reservations=None
-        if reserved is None
-        else Resources(
-            nano_cpus=_cpus(reserved),
-            memory_bytes=int(reserved.get("memory", 0)),
-            generic_resources=generic or None,
-        ),
+        limits=most if "limits" in given else None,
+        reservations=least if "reservations" in given else None,
         swap_bytes=given.get("swap_bytes"),
         memory_swappiness=given.get("memory_swappiness"),
     )
-
-
-def _cpus(amounts: Config) -> int:
-    return quantities.nano_cpus(amounts["cpus"]) if "cpus" in amounts else 0

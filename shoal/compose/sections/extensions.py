@@ -4,7 +4,7 @@ mappings stand for its dots."""
 import difflib
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Final
 
 from cluster.errors import InvalidArgument
 from cluster.extensions import secret_env
@@ -13,10 +13,11 @@ from cluster.extensions.options import NAMESPACE, PORT_SUFFIX, Form, Option
 from cluster.extensions.registry import OPTIONS, closest_label, option_of
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongFile, LongPayload, LongService
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import X_SHOAL, Config
+from shoal.compose.syntax.reading import X_SHOAL
 
-READINESS = "x-shoal-ready"
+READINESS: Final = "x-shoal-ready"
 _LABELS = {option.compose_key: option.label for option in OPTIONS.values()}
 _SECRET_ENV = f"{X_SHOAL}.{secret_env.LABEL.removeprefix(NAMESPACE)}"
 _GROUPS = {key.rpartition(".")[0] for key in _LABELS}
@@ -71,7 +72,7 @@ def _key(item: Node) -> str:
     raise ComposeError(item, f"Additional property {key} is not allowed; {hint}")
 
 
-def _text(option: Option[Any], item: Node) -> str:
+def _text(option: Option[reading.T], item: Node) -> str:
     if isinstance(item.value, list) and option.form is Form.LIST:
         item = item.of(",".join(reading.strings(item)))
     elif isinstance(item.value, list | dict):
@@ -82,7 +83,9 @@ def _text(option: Option[Any], item: Node) -> str:
     return text
 
 
-def with_secret_names(given: Config, secrets: Mapping[str, Config], namespace: Namespace) -> Config:
+def with_secret_names(
+    given: LongService, secrets: Mapping[str, LongPayload], namespace: Namespace
+) -> LongService:
     """Return a service whose routes have the cluster's name for each secret that they name by its key in the
     file. Plain labels stay as they are written, as with docker."""
 
@@ -98,7 +101,7 @@ def with_secret_names(given: Config, secrets: Mapping[str, Config], namespace: N
     return {**given, X_SHOAL: {key: resolved(key, text) for key, text in given[X_SHOAL].items()}}
 
 
-def merged(given: Config, labels: Mapping[str, str]) -> dict[str, str]:
+def merged(given: LongService, labels: Mapping[str, str]) -> dict[str, str]:
     """Return a service's other labels with those of its `x-shoal`. Raises InvalidArgument for a conflict."""
     own = {NAMESPACE + key: text for key, text in given.get(X_SHOAL, {}).items() if text is not None}
     for label, text in own.items():
@@ -115,7 +118,7 @@ def merged(given: Config, labels: Mapping[str, str]) -> dict[str, str]:
     return {**labels, **own}
 
 
-def apply_nulls(earlier: Config | None, merged: Config, remarks: Remarks) -> None:
+def apply_nulls(earlier: LongFile | None, merged: LongFile, remarks: Remarks) -> None:
     """Take the keys that are null out of the merged services, and warn of one that no earlier file has."""
     for name, service in merged.get("services", {}).items():
         had = (earlier or {}).get("services", {}).get(name, {}).get(X_SHOAL, {})

@@ -1,7 +1,7 @@
 """Read the volumes and mounts of a Compose file, and convert them for the API."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -21,27 +21,15 @@ from cluster.values import quantities
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.sections.outside import external, named
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongMount, LongVolume, LongVolumeOptions
 from shoal.compose.syntax.node import ComposeError, Node
-from shoal.compose.syntax.reading import Config
 
-TYPES = ("volume", "bind", "tmpfs", "image", "cluster", "npipe")
-
-
-# --- the file's own volumes -------------------------------------------------------------------------------
-
-_VOLUME: dict[str, reading.Reader] = {
-    "name": reading.text,
-    "driver": reading.text,
-    "driver_opts": reading.labels,
-    "external": external,
-    "labels": reading.labels,
-    "x-cluster-spec": reading.plain,
-}
+OPTIONS = ("bind", "volume", "tmpfs", "image", "cluster")
 
 
-def read_volume(key: str, node: Node) -> Config:
+def read_volume(key: str, node: Node) -> LongVolume:
     """Read a volume of the file. An external one takes no settings."""
-    found = reading.section(node, _VOLUME)
+    found = reading.record(node, LongVolume, {"external": external})
     if "external" not in found:
         return found
     if extra := sorted(set(found) & {"driver", "driver_opts", "labels"}):
@@ -49,14 +37,11 @@ def read_volume(key: str, node: Node) -> Config:
     return named(key, node, found)
 
 
-# --- mounts -----------------------------------------------------------------------------------------------
-
-
-def reader(folder: Path, home: str | None) -> reading.Reader:
+def reader(folder: Path, home: str | None) -> Callable[[Node], list[LongMount]]:
     """Return a reader of a service's volumes. Relative paths start from `folder`, `~` stands for `home`."""
 
-    def read(item: Node) -> Config:
-        found = reading.section(item, MOUNT, OPTIONS) if isinstance(item.value, dict) else short(item)
+    def read(item: Node) -> LongMount:
+        found = reading.record(item, LongMount) if isinstance(item.value, dict) else short(item)
         if found.setdefault("type", "volume") == "bind":
             if "source" not in found:
                 raise ComposeError(item, "invalid bind source: source cannot be empty")
@@ -75,29 +60,7 @@ def _path(source: str, folder: Path, home: str | None) -> str:
     return os.path.normpath(os.path.join(folder, source))
 
 
-OPTIONS = ("bind", "volume", "tmpfs", "image", "cluster")
-MOUNT: dict[str, reading.Reader] = {
-    "type": reading.choice(*TYPES),
-    "source": reading.text,
-    "target": reading.text,
-    "read_only": reading.truth,
-    "consistency": reading.text,
-    "bind": lambda node: reading.section(
-        node,
-        {"propagation": reading.text, "create_host_path": reading.ignored, "selinux": reading.ignored},
-    ),
-    "volume": lambda node: reading.section(node, {"nocopy": reading.truth, "subpath": reading.text}),
-    "tmpfs": lambda node: reading.section(node, {"size": _bytes, "mode": reading.file_mode}),
-    "image": lambda node: reading.section(node, {"subpath": reading.text}),
-    "cluster": lambda node: reading.section(node, {}),
-}
-
-
-def _bytes(node: Node) -> int:
-    return int(reading.size(node))
-
-
-def short(item: Node) -> Config:
+def short(item: Node) -> LongMount:
     """Read `/path`, `name:/path` or `./folder:/path:ro`; a drive's letter and its colon belong together."""
     text = reading.text(item)
     parts: list[str] = []
@@ -112,7 +75,7 @@ def short(item: Node) -> Config:
         return {"type": "volume", "target": text}
     source, target = parts[:2]
     on_host = source[0] in "./~" or source.startswith("\\\\") or (source[1:2] == ":" and source[0].isalpha())
-    found: Config = {"type": "bind" if on_host else "volume", "source": source, "target": target}
+    found: LongMount = {"type": "bind" if on_host else "volume", "source": source, "target": target}
     for option in parts[2].split(",") if len(parts) > 2 else ():
         if option == "ro":
             found["read_only"] = True
@@ -125,31 +88,35 @@ def short(item: Node) -> Config:
     return found
 
 
-def spec(mount: Config, volumes: Mapping[str, Config], namespace: Namespace) -> Mount:
+def spec(mount: LongMount, volumes: Mapping[str, LongVolume], namespace: Namespace) -> Mount:
     """Return the mount as the API takes it. Raises InvalidArgument."""
     kind = mount.get("type", "volume")
     for other in OPTIONS:
         if other in mount and other != kind:
             raise InvalidArgument(f"{other} options are incompatible with type {kind}")
-    given = mount.get(kind)
+    memory = mount.get("tmpfs", {})
     made = Mount(
         type=kind,
         source=mount.get("source", ""),
         target=mount.get("target", ""),
         read_only=mount.get("read_only", False),
         consistency=mount.get("consistency", ""),
-        bind_options=BindOptions(**given) if kind == "bind" and given is not None else None,
-        image_options=ImageOptions(**given) if kind == "image" and given is not None else None,
-        tmpfs_options=TmpfsOptions(size_bytes=given.get("size", 0), mode=given.get("mode", 0))
-        if kind == "tmpfs" and given is not None
+        bind_options=replace(BindOptions(), **mount["bind"]) if "bind" in mount else None,
+        image_options=ImageOptions(**mount["image"]) if "image" in mount else None,
+        tmpfs_options=TmpfsOptions(size_bytes=memory.get("size", 0), mode=memory.get("mode", 0))
+        if "tmpfs" in mount
         else None,
     )
     if kind == "cluster":
         return _of_cluster(made, volumes, namespace)
-    return _of_volume(made, given or {}, volumes, namespace) if kind == "volume" and made.source else made
+    return (
+        _of_volume(made, mount.get("volume", {}), volumes, namespace)
+        if kind == "volume" and made.source
+        else made
+    )
 
 
-def _of_cluster(made: Mount, volumes: Mapping[str, Config], namespace: Namespace) -> Mount:
+def _of_cluster(made: Mount, volumes: Mapping[str, LongVolume], namespace: Namespace) -> Mount:
     """The mount of a volume of the cluster, which the file names, or of any of a group, which it does not."""
     if not made.source:
         raise InvalidArgument("invalid cluster source: source cannot be empty")
@@ -159,14 +126,16 @@ def _of_cluster(made: Mount, volumes: Mapping[str, Config], namespace: Namespace
     return replace(made, source=source, cluster_options=ClusterOptions())
 
 
-def _named(source: str, volumes: Mapping[str, Config]) -> Config:
+def _named(source: str, volumes: Mapping[str, LongVolume]) -> LongVolume:
     """A volume that the file defines."""
     if source not in volumes:
         raise InvalidArgument(f"undefined volume {source!r}: define it under volumes at the top")
     return volumes[source]
 
 
-def _of_volume(made: Mount, given: Config, volumes: Mapping[str, Config], namespace: Namespace) -> Mount:
+def _of_volume(
+    made: Mount, given: LongVolumeOptions, volumes: Mapping[str, LongVolume], namespace: Namespace
+) -> Mount:
     """The mount of a volume that the file names: one of this stack, or one that exists already."""
     volume = _named(made.source, volumes)
     options = VolumeOptions(no_copy=given.get("nocopy", False), subpath=given.get("subpath", ""))
@@ -174,20 +143,8 @@ def _of_volume(made: Mount, given: Config, volumes: Mapping[str, Config], namesp
         driver = None
         if "driver" in volume or "driver_opts" in volume:
             driver = DriverConfig(name=volume.get("driver", ""), options=volume.get("driver_opts"))
-        options = VolumeOptions(
-            no_copy=options.no_copy,
-            subpath=options.subpath,
-            labels=namespace.labels(volume.get("labels")),
-            driver_config=driver,
-        )
-    return Mount(
-        type=made.type,
-        source=volume.get("name") or namespace.scope(made.source),
-        target=made.target,
-        read_only=made.read_only,
-        consistency=made.consistency,
-        volume_options=options,
-    )
+        options = replace(options, labels=namespace.labels(volume.get("labels")), driver_config=driver)
+    return replace(made, source=volume.get("name") or namespace.scope(made.source), volume_options=options)
 
 
 def tmpfs(entry: str) -> Mount:

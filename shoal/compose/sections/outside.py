@@ -1,18 +1,22 @@
 """Read `external`, which marks an object that a Compose file names and does not create."""
 
+from typing import TypeVar
+
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongNetwork, LongPayload, LongVolume
 from shoal.compose.syntax.node import ComposeError, Node
-from shoal.compose.syntax.reading import Config
+
+_Resource = TypeVar("_Resource", LongNetwork, LongVolume, LongPayload)
 
 
-def external(node: Node) -> bool | Config:
+def external(node: Node) -> bool | dict[str, str]:
     """Read `external`: true or false, or in the old form a mapping with the name."""
     if isinstance(node.value, dict):
         return {"name": "", **reading.section(node, {"name": reading.text})}
     return reading.truth(node)
 
 
-def named(key: str, node: Node, found: Config) -> Config:
+def named(key: str, node: Node, found: _Resource) -> _Resource:
     """Return what was read of a network, volume, secret or config, with its real name if it is external."""
     outside = found.get("external")
     if not outside:
@@ -21,4 +25,4 @@ def named(key: str, node: Node, found: Config) -> Config:
     if old_name and "name" in found:
         raise ComposeError(node, "external.name and name conflict: write name alone")
     name = old_name or found.get("name") or key
-    return {**found, "external": True, "name": name, **reading.extensions(node)}
+    return reading.with_extensions(found | {"external": True, "name": name}, node)

@@ -5,26 +5,21 @@ import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from cluster.errors import InvalidArgument
 from cluster.spec import ConfigSpec, DriverConfig, FileTarget, SecretSpec
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.sections.outside import external, named
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongCommand, LongPayload, LongReference
 from shoal.compose.syntax.node import ComposeError, Node
-from shoal.compose.syntax.reading import X_SHOAL, Config
+from shoal.compose.syntax.reading import X_SHOAL
 
 SecretCommand = str | tuple[str, ...]
 """A text is run by the shell, a list as it is."""
 _MODE = 0o444
-_SOURCES = ("file", "content", "environment")
-_REFERENCE: dict[str, reading.Reader] = {
-    "source": reading.text,
-    "target": reading.text,
-    "uid": reading.word,
-    "gid": reading.word,
-    "mode": reading.file_mode,
-}
+_SOURCES: Final = ("file", "content", "environment")
 
 
 @dataclass(frozen=True)
@@ -40,23 +35,15 @@ class Payload:
     """The command is written here, which may be another file than that of `node`."""
 
 
-def read(key: str, node: Node, folder: Path, *, secret: bool = False) -> Config:
+def read(key: str, node: Node, folder: Path, *, secret: bool = False) -> LongPayload:
     """Read a secret or config of the file; its file's path starts from `folder`."""
     fields: dict[str, reading.Reader] = {
-        "name": reading.text,
         "file": lambda item: _path(reading.text(item), folder),
-        "content": reading.text,
-        "environment": reading.text,
         "external": external,
-        "labels": reading.labels,
-        "driver": reading.text,
-        "driver_opts": reading.labels,
-        "template_driver": reading.text,
     }
     if secret:
-        fields[X_SHOAL] = lambda item: reading.section(item, {"command": _command})
-    found = reading.section(node, fields, ("content",))
-    return named(key, node, found) | reading.extensions(node)
+        fields[X_SHOAL] = lambda item: reading.record(item, LongCommand, {"command": _command})
+    return reading.with_extensions(named(key, node, reading.record(node, LongPayload, fields)), node)
 
 
 def _command(node: Node) -> str | list[str]:
@@ -66,18 +53,18 @@ def _command(node: Node) -> str | list[str]:
     return command
 
 
-def other_source(payload: Config) -> str:
+def other_source(payload: LongPayload) -> str:
     """Return the key that gives a secret its content in place of a command; "" if there is none."""
     return next((key for key in (*_SOURCES, "external", "driver") if key in payload), "")
 
 
-def ignored_command(payload: Config) -> str:
+def ignored_command(payload: LongPayload) -> str:
     """Say why a secret's command is not run; "" if it is, or if there is none."""
     source = other_source(payload) if X_SHOAL in payload else ""
     return source and f"the command is not run, as {source} gives the secret its content"
 
 
-def command_of(payload: Config) -> SecretCommand:
+def command_of(payload: LongPayload) -> SecretCommand:
     """Return the command that gives a secret its value, or "". Beside another source it has no effect:
     earlier releases took such files, and ran nothing."""
     command = "" if other_source(payload) else payload.get(X_SHOAL, {}).get("command", "")
@@ -89,21 +76,21 @@ def _path(text: str, folder: Path) -> str:
     return path if os.path.isabs(path) else os.path.normpath(os.path.join(folder, path))
 
 
-def read_references(node: Node) -> list[Config]:
+def read_references(node: Node) -> list[LongReference]:
     """Read a service's references to secrets or configs."""
     return reading.items(node, _reference)
 
 
-def _reference(item: Node) -> Config:
+def _reference(item: Node) -> LongReference:
     if isinstance(item.value, dict):
-        return reading.section(item, _REFERENCE, ("mode",))
+        return reading.record(item, LongReference)
     return {"source": reading.text(item)}
 
 
 def spec(
     kind: type[SecretSpec] | type[ConfigSpec],
     key: str,
-    payload: Config,
+    payload: LongPayload,
     namespace: Namespace,
     variables: Mapping[str, str],
 ) -> SecretSpec | ConfigSpec:
@@ -121,26 +108,24 @@ def spec(
     return kind(name=name, labels=labels, templating=templating, data=encoded)
 
 
-def data(payload: Config, variables: Mapping[str, str]) -> bytes:
+def data(payload: LongPayload, variables: Mapping[str, str]) -> bytes:
     """Return the content of a secret or config. Raises InvalidArgument."""
-    sources = [source for source in _SOURCES if source in payload]
-    if len(sources) != 1:
+    if sum(source in payload for source in _SOURCES) != 1:
         raise InvalidArgument("write one of file, content, environment or external")
-    text: str = payload[sources[0]]
-    if sources[0] == "content":
-        return text.encode(errors="surrogateescape")
-    if sources[0] == "environment":
-        if text not in variables:
-            raise InvalidArgument(f"the variable {text} is not set")
-        return variables[text].encode(errors="surrogateescape")
+    if "content" in payload:
+        return payload["content"].encode(errors="surrogateescape")
+    if "environment" in payload:
+        if payload["environment"] not in variables:
+            raise InvalidArgument(f"the variable {payload['environment']} is not set")
+        return variables[payload["environment"]].encode(errors="surrogateescape")
     try:
-        return Path(text).read_bytes()
+        return Path(payload["file"]).read_bytes()
     except OSError as error:
-        raise InvalidArgument(f"can't read {text}: {error.strerror}") from error
+        raise InvalidArgument(f"can't read {payload['file']}: {error.strerror}") from error
 
 
 def references(
-    wanted: list[Config], payloads: Mapping[str, Config], namespace: Namespace, kind: str
+    wanted: list[LongReference], payloads: Mapping[str, LongPayload], namespace: Namespace, kind: str
 ) -> list[tuple[str, FileTarget]]:
     """Return the real name and the file of each secret or config that a service uses. Raises
     InvalidArgument."""

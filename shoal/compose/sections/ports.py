@@ -5,27 +5,25 @@ from cluster.spec import PortConfig
 from cluster.values.addresses import address
 from cluster.values.ports import published
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import LongPort
 from shoal.compose.syntax.node import ComposeError, Node
-from shoal.compose.syntax.reading import Config
-
-_MAX_PORTS = 65535
 
 
-def read(node: Node) -> list[Config]:
+def read(node: Node) -> list[LongPort]:
     """Read a service's ports, those of ranges one by one."""
     return [port for given in reading.items(node, _read) for port in given]
 
 
-def _read(item: Node) -> list[Config]:
+def _read(item: Node) -> list[LongPort]:
     if isinstance(item.value, dict):
-        found = reading.section(item, _FIELDS)
+        found = reading.record(item, LongPort)
         if "target" not in found:
             raise ComposeError(item, "target is missing: the port inside the container")
         return [found]
     if isinstance(item.value, bool):
         raise ComposeError(item, "this is no port: write '8080:80'")
     short = reading.located(item, published)
-    made: list[Config] = []
+    made: list[LongPort] = []
     for outside, inside in short:
         made.append({"mode": "ingress", "target": inside, "protocol": short.protocol.value})
         made[-1] |= {"published": outside} if outside else {}
@@ -33,24 +31,7 @@ def _read(item: Node) -> list[Config]:
     return made
 
 
-def _number(node: Node) -> int:
-    if (number := reading.count(node)) > _MAX_PORTS:
-        raise ComposeError(node, f"{number} is no port: the last is {_MAX_PORTS}")
-    return number
-
-
-_FIELDS: dict[str, reading.Reader] = {
-    "target": _number,
-    "published": _number,
-    "protocol": reading.text,
-    "mode": reading.text,
-    "name": reading.text,
-    "app_protocol": reading.text,
-    "host_ip": lambda node: str(reading.located(node, address)),
-}
-
-
-def specs(ports: list[Config]) -> list[PortConfig]:
+def specs(ports: list[LongPort]) -> list[PortConfig]:
     """Return the ports for the API, in docker's order; one that is written twice counts once."""
     made = {
         PortConfig(
@@ -68,7 +49,7 @@ def _order(port: PortConfig) -> tuple[int, int, str, str]:
     return port.published_port, port.target_port, port.protocol, port.publish_mode
 
 
-def address_labels(ports: list[Config]) -> dict[str, str]:
+def address_labels(ports: list[LongPort]) -> dict[str, str]:
     """Return the labels for ports that are open at one address only."""
     return {
         f"{LABEL}.{port['published']}/{port.get('protocol', 'tcp').lower()}": where

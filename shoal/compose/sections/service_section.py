@@ -5,13 +5,12 @@ import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import Annotated, TypedDict
 
 from cluster.errors import InvalidArgument
-from cluster.extensions.depends_on import CONDITIONS
 from cluster.values import env_file
 from shoal.compose.sections import (
     container_options,
-    deploy_section,
     extensions,
     hooks,
     mounts,
@@ -20,24 +19,10 @@ from shoal.compose.sections import (
     ports,
 )
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.long_form import IgnoredKeys, Kept, LongDependency, LongService
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
-from shoal.compose.syntax.reading import Config
 
-IGNORED: dict[str, reading.Reader] = {
-    "build": lambda node: _build(node),
-    "cgroup_parent": reading.text,
-    "container_name": reading.text,
-    "domainname": reading.text,
-    "expose": reading.strings,
-    "external_links": reading.strings,
-    "links": reading.strings,
-    "mac_address": reading.text,
-    "network_mode": reading.text,
-    "platform": reading.ignored,
-    "pull_policy": reading.ignored,
-    "security_opt": reading.strings,
-    "userns_mode": reading.text,
-}
+IGNORED: dict[str, reading.Reader] = {"build": lambda node: _build(node), **reading.readers(IgnoredKeys)}
 """What a cluster's services have not, as in docker's stacks: told with a warning."""
 
 
@@ -70,7 +55,7 @@ _REFUSED = {
 }
 
 
-def _build(node: Node) -> Config:
+def _build(node: Node) -> Mapping[str, object]:
     if isinstance(node.value, str):
         return {"context": reading.text(node)}
     known: dict[str, reading.Reader] = {
@@ -85,25 +70,6 @@ def _build(node: Node) -> Config:
     }
     others = dict.fromkeys(reading.mapping(node).keys() - known.keys(), reading.ignored)
     return reading.section(node, {**known, **others})
-
-
-def _test(node: Node) -> list[str]:
-    return reading.strings(node) if isinstance(node.value, list) else ["CMD-SHELL", reading.text(node)]
-
-
-def _health(node: Node) -> Config:
-    return reading.section(node, _HEALTH, ("retries",))
-
-
-_HEALTH: dict[str, reading.Reader] = {
-    "test": _test,
-    "interval": reading.duration,
-    "timeout": reading.duration,
-    "start_period": reading.duration,
-    "start_interval": reading.duration,
-    "retries": reading.count,
-    "disable": reading.truth,
-}
 
 
 def _hosts(node: Node) -> list[str]:
@@ -122,7 +88,7 @@ def _host(item: Node) -> str:
     return f"{name}:{address.removeprefix('[').removesuffix(']')}"
 
 
-def _ulimit(node: Node) -> int | Config:
+def _ulimit(node: Node) -> int | dict[str, int]:
     if not isinstance(node.value, dict):
         return reading.integer(node)
     found = reading.section(node, {"soft": reading.integer, "hard": reading.integer}, ("soft", "hard"))
@@ -131,80 +97,52 @@ def _ulimit(node: Node) -> int | Config:
     return found
 
 
-def _depends_on(node: Node) -> list[str] | Config:
+def _depends_on(node: Node) -> list[str] | dict[str, LongDependency]:
     """Names, or what is waited for of each."""
     if isinstance(node.value, list):
         return reading.strings(node)
-    known: dict[str, reading.Reader] = {
-        "condition": reading.choice(*CONDITIONS),
-        "restart": reading.truth,
-        "required": reading.truth,
-    }
-    return reading.entries(node, lambda item: reading.section(item, known, ("required",)))
+    return reading.entries(node, lambda item: reading.record(item, LongDependency))
 
 
 SERVICE: dict[str, reading.Reader] = {
     **IGNORED,
+    **reading.readers(LongService),
     **_REFUSED,
-    "cap_add": reading.strings,
-    "cap_drop": reading.strings,
-    "cgroup": reading.text,
-    "cgroupns_mode": reading.text,
-    "command": reading.command,
-    "configs": payloads.read_references,
-    "credential_spec": lambda node: reading.section(
-        node, dict.fromkeys(("config", "file", "registry"), reading.text)
-    ),
+    **dict.fromkeys(("configs", "secrets"), payloads.read_references),
+    **dict.fromkeys(hooks.KEYS, hooks.read_hooks),
     "depends_on": _depends_on,
-    "deploy": deploy_section.read,
     "devices": container_options.read_devices,
-    "dns": reading.one_or_more,
-    "dns_opt": reading.one_or_more,
-    "dns_search": reading.one_or_more,
-    "entrypoint": reading.command,
-    "environment": reading.pairs,
     "extra_hosts": _hosts,
     "gpus": container_options.read_gpus,
-    "group_add": reading.strings,
-    "healthcheck": _health,
-    "hostname": reading.text,
-    "image": reading.text,
-    "init": reading.truth,
-    "ipc": reading.text,
-    "isolation": reading.text,
-    "labels": reading.labels,
-    "logging": lambda node: reading.section(node, {"driver": reading.text, "options": reading.labels}),
     "networks": networks.read_attachments,
-    "oom_score_adj": reading.integer,
-    "pid": reading.text,
     "ports": ports.read,
-    **dict.fromkeys(hooks.KEYS, hooks.read_hooks),
-    "privileged": reading.truth,
-    "profiles": reading.one_or_more,
-    "read_only": reading.truth,
-    "restart": reading.text,
-    "secrets": payloads.read_references,
-    "shm_size": reading.word,
-    "stdin_open": reading.truth,
-    "stop_grace_period": reading.duration,
-    "stop_signal": reading.text,
-    "sysctls": reading.labels,
-    "tmpfs": reading.one_or_more,
-    "tty": reading.truth,
     "ulimits": lambda node: reading.entries(node, _ulimit),
-    "user": reading.text,
-    "working_dir": reading.text,
     reading.X_SHOAL: extensions.read,
 }
-FIELDS = (*SERVICE, "env_file", "volumes")
-KEPT = ("healthcheck", "init", "logging", "stop_grace_period")
-"""Keys that mean something also when their value is empty."""
-
-
 _ODD = re.compile(r"""\A(["']).*\1\Z|[ \t]#|[ \t]\Z""", re.DOTALL)
 """Values of an `env_file` that other programs read otherwise."""
 Fallback = Callable[[Path, Mapping[str, str]], tuple[dict[str, str], str]]
 """Reads an `env_file` that docker refuses, and gives a warning with it. Raises InvalidArgument."""
+
+
+class EnvFile(TypedDict, total=False):
+    """An item of `env_file` that is a mapping."""
+
+    path: str
+    required: Kept[bool]
+    format: Annotated[str, reading.ignored]
+
+
+def read_env_file(item: Node, own: Mapping[str, reading.Reader] | None = None) -> EnvFile:
+    """Read an item of `env_file` into its long form."""
+    given = (
+        reading.record(item, EnvFile, own)
+        if isinstance(item.value, dict)
+        else EnvFile(path=reading.text(item))
+    )
+    if "path" not in given:
+        raise ComposeError(item, "path is missing")
+    return given
 
 
 class ServiceReader:
@@ -218,50 +156,34 @@ class ServiceReader:
         self._remarks = remarks
         self._folder = folder
         self._variables = variables
-        self._fields: dict[str, reading.Reader] = {
-            **SERVICE,
-            "env_file": self._env_files,
-            "volumes": mounts.reader(folder, variables.get("HOME")),
-        }
+        self._fields = {**SERVICE, "volumes": mounts.reader(folder, variables.get("HOME"))}
 
-    def __call__(self, node: Node) -> Config:
+    def __call__(self, node: Node) -> LongService:
         """The service in full. Raises ComposeError for all its mistakes."""
-        found = reading.section(node, self._fields, KEPT)
         environment: dict[str, str | None] = {}
-        for _, variables in found.get("env_file", ()):
-            environment |= self._known(variables)
-        environment |= self._known(found.get("environment", {}))
+
+        def env_files(files: Node) -> list[str]:
+            read = list(filter(None, reading.each(files.listed, self._env_file)))
+            for _, variables in read:
+                environment.update(self._known(variables))
+            return [name for name, _ in read]
+
+        service = reading.record(node, LongService, {**self._fields, "env_file": env_files})
+        environment |= self._known(service.get("environment", {}))
         if environment:
-            found["environment"] = environment
-        if "env_file" in found:
-            found["env_file"] = [name for name, _ in found["env_file"]]
-        return found | reading.extensions(node)
+            service["environment"] = environment
+        return reading.with_extensions(service, node)
 
     def _known(self, given: Mapping[str, str | None]) -> dict[str, str | None]:
         """Variables; one that is empty or has no value takes that of the caller's environment."""
         return {name: value or self._variables.get(name, value) for name, value in given.items()}
 
-    def _env_files(self, node: Node) -> list[tuple[str, dict[str, str]]]:
-        """The files' names and what is in them."""
-        given = node.value if isinstance(node.value, list) else [node]
-        return [found for found in reading.each(given, self._env_file) if found is not None]
-
     def _env_file(self, item: Node) -> tuple[str, dict[str, str]] | None:
         """None for a file that need not exist and doesn't."""
-        required = True
-        if isinstance(item.value, dict):
-            given = reading.section(
-                item,
-                {"path": reading.text, "required": reading.truth, "format": reading.ignored},
-                ("required",),
-            )
-            if "path" not in given:
-                raise ComposeError(item, "path is missing")
-            name, required = given["path"], given.get("required", True)
-        else:
-            name = reading.text(item)
+        given = read_env_file(item)
+        name = given["path"]
         path = self._folder / os.path.expanduser(name)
-        if not required and not path.exists():
+        if not given.get("required", True) and not path.exists():
             return None
         try:
             found = env_file.read(path, self._variables)

@@ -38,8 +38,9 @@ from shoal.compose.sections import (
     ports,
 )
 from shoal.compose.sections.extensions import READINESS
+from shoal.compose.syntax.long_form import LongFile, LongService
+from shoal.compose.syntax.merging import conditions
 from shoal.compose.syntax.node import Node
-from shoal.compose.syntax.reading import Config
 
 
 @dataclass(frozen=True)
@@ -74,12 +75,12 @@ class Service:
         return replace(self, spec=msgspec.structs.replace(self.spec, labels=labels))
 
 
-def spec(name: str, given: Config, stack: Config, namespace: Namespace) -> ServiceSpec:
+def spec(name: str, given: LongService, stack: LongFile, namespace: Namespace) -> ServiceSpec:
     """Return the spec of a service; `stack` is the whole file, which it refers to. Raises InvalidArgument."""
     given = extensions.with_secret_names(given, stack.get("secrets", {}), namespace)
-    deploy: Config = given.get("deploy", {})
-    image: str = given.get("image", "")
-    published: list[Config] = given.get("ports", [])
+    deploy = given.get("deploy", {})
+    image = given.get("image", "")
+    published = given.get("ports", [])
     labels = {
         **ports.address_labels(published),
         **container_options.labels(given),
@@ -112,14 +113,13 @@ def spec(name: str, given: Config, stack: Config, namespace: Namespace) -> Servi
     )
 
 
-def depends_on(given: Config) -> dict[str, Dependency]:
+def depends_on(given: LongService) -> dict[str, Dependency]:
     """Return a service's dependencies by name, with their conditions."""
-    waits = given.get("depends_on", ())
-    conditions = waits if isinstance(waits, dict) else {key: {} for key in waits}
-    return {name: Dependency(name, **conditions[name]) for name in sorted(conditions)}
+    waits = conditions(given.get("depends_on", []))
+    return {name: Dependency(name, **waits[name]) for name in sorted(waits)}
 
 
-def _container(given: Config, stack: Config, namespace: Namespace) -> ContainerSpec:
+def _container(given: LongService, stack: LongFile, namespace: Namespace) -> ContainerSpec:
     added, dropped = _capabilities(given)
     return ContainerSpec(
         image=whole_name(given.get("image", "")),
@@ -137,8 +137,8 @@ def _container(given: Config, stack: Config, namespace: Namespace) -> ContainerS
         read_only=given.get("read_only", False),
         mounts=_mounts(given, stack, namespace),
         stop_signal=given.get("stop_signal", ""),
-        stop_grace_period=_length(given, "stop_grace_period"),
-        healthcheck=_health(given.get("healthcheck")),
+        stop_grace_period=duration(given["stop_grace_period"]) if "stop_grace_period" in given else None,
+        healthcheck=_health(given),
         hosts=[" ".join(reversed(host.split(":", 1))) for host in given.get("extra_hosts", ())] or None,
         dns_config=_dns(given),
         secrets=_secrets(given, stack, namespace),
@@ -153,7 +153,7 @@ def _container(given: Config, stack: Config, namespace: Namespace) -> ContainerS
     )
 
 
-def _readiness(given: Config) -> dict[str, str]:
+def _readiness(given: LongService) -> dict[str, str]:
     """The check that decides about connections; Compose leaves keys with `x-` alone."""
     check = given.get(READINESS, {})
     if not isinstance(check, dict):
@@ -161,21 +161,17 @@ def _readiness(given: Config) -> dict[str, str]:
     return {READY + name: str(value) for name, value in check.items()}
 
 
-def _length(given: Config, key: str) -> int | None:
-    return duration(given[key]) if key in given else None
-
-
 def _environment(variables: Mapping[str, str | None]) -> list[str] | None:
     return sorted(name if value is None else f"{name}={value}" for name, value in variables.items()) or None
 
 
-def _mounts(given: Config, stack: Config, namespace: Namespace) -> list[Mount] | None:
+def _mounts(given: LongService, stack: LongFile, namespace: Namespace) -> list[Mount] | None:
     volumes = stack.get("volumes", {})
     found = [mounts.spec(mount, volumes, namespace) for mount in given.get("volumes", ())]
     return [*found, *map(mounts.tmpfs, given.get("tmpfs", ()))] or None
 
 
-def _dns(given: Config) -> DNSConfig | None:
+def _dns(given: LongService) -> DNSConfig | None:
     """What is no address is left out, as docker leaves it out."""
     if not any(key in given for key in ("dns", "dns_search", "dns_opt")):
         return None
@@ -185,8 +181,8 @@ def _dns(given: Config) -> DNSConfig | None:
     )
 
 
-def _health(given: Config | None) -> HealthConfig | None:
-    if given is None:
+def _health(service: LongService) -> HealthConfig | None:
+    if (given := service.get("healthcheck")) is None:
         return None
     if given.get("disable"):
         if "test" in given:
@@ -194,25 +190,25 @@ def _health(given: Config | None) -> HealthConfig | None:
         return HealthConfig(test=["NONE"])
     return HealthConfig(
         test=given.get("test"),
-        interval=_length(given, "interval") or 0,
-        timeout=_length(given, "timeout") or 0,
-        start_period=_length(given, "start_period") or 0,
-        start_interval=_length(given, "start_interval") or 0,
+        interval=duration(given.get("interval", "0")),
+        timeout=duration(given.get("timeout", "0")),
+        start_period=duration(given.get("start_period", "0")),
+        start_interval=duration(given.get("start_interval", "0")),
         retries=given.get("retries", 0),
     )
 
 
-def _secrets(given: Config, stack: Config, namespace: Namespace) -> list[SecretReference] | None:
+def _secrets(given: LongService, stack: LongFile, namespace: Namespace) -> list[SecretReference] | None:
     found = payloads.references(given.get("secrets", []), stack.get("secrets", {}), namespace, "secret")
     return [SecretReference(file=file, secret_name=name) for name, file in found] or None
 
 
-def _configs(given: Config, stack: Config, namespace: Namespace) -> list[ConfigReference] | None:
+def _configs(given: LongService, stack: LongFile, namespace: Namespace) -> list[ConfigReference] | None:
     found = payloads.references(given.get("configs", []), stack.get("configs", {}), namespace, "config")
     return [ConfigReference(file=file, config_name=name) for name, file in found] or None
 
 
-def _privileges(given: Config) -> Privileges:
+def _privileges(given: LongService) -> Privileges:
     """Return the security options. As by docker, they are sent even if empty, and so `inspect` shows them."""
     credentials = given.get("credential_spec")
     return Privileges(
@@ -220,14 +216,16 @@ def _privileges(given: Config) -> Privileges:
     )
 
 
-def _ulimits(given: Mapping[str, int | Config]) -> list[Ulimit] | None:
+def _ulimits(given: Mapping[str, int | dict[str, int]]) -> list[Ulimit] | None:
+    both = {
+        name: each if isinstance(each, dict) else {"soft": each, "hard": each} for name, each in given.items()
+    }
     return [
-        Ulimit(name=name, **(limit if isinstance(limit, dict) else {"soft": limit, "hard": limit}))
-        for name, limit in sorted(given.items())
+        Ulimit(name=name, soft=both[name]["soft"], hard=both[name]["hard"]) for name in sorted(both)
     ] or None
 
 
-def _capabilities(given: Config) -> tuple[list[str] | None, list[str] | None]:
+def _capabilities(given: LongService) -> tuple[list[str] | None, list[str] | None]:
     """What is added and dropped, under full names; what is added is not dropped."""
     added, dropped = (
         {_capability(name) for name in given.get(key, ()) if name.strip()} for key in ("cap_add", "cap_drop")

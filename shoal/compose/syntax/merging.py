@@ -3,58 +3,58 @@
 Services merge key by key; a later file's network, volume, secret or config replaces an earlier one's.
 """
 
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeVar, cast
 
-from shoal.compose.syntax.reading import X_SHOAL, Config
+from shoal.compose.syntax.long_form import LongAttachment, LongDependency, LongFile, LongService
+from shoal.compose.syntax.reading import X_SHOAL
 
+PARTS: Final = ("services", "networks", "volumes", "secrets", "configs")
 _TEXTS = frozenset({"labels", "sysctls", "options", "ulimits", X_SHOAL})
 """Mappings in which an empty value counts, too."""
 _COMMANDS = frozenset({"command", "entrypoint"})
-_IDENTITY: dict[str, Callable[[Config], Any]] = {
-    "ports": lambda port: port.get("published", 0),
-    "volumes": lambda mount: mount.get("target", ""),
-    "secrets": lambda reference: reference.get("source", ""),
-    "configs": lambda reference: reference.get("source", ""),
-}
-"""Lists in which a later item takes the place of an earlier one, and what tells them apart."""
+_Part = TypeVar("_Part", bound=Mapping[str, object])
 
 
-def merge(base: Config, over: Config, warn: Callable[[str], None]) -> Config:
+def merge(base: LongFile, over: LongFile, warn: Callable[[str], None]) -> LongFile:
     """Merge two files in their long form; top-level extension fields are those of the first.
 
     `warn` is told what docker's way of merging leaves out of a service's own list.
     """
-    merged = dict(base)
-    for part, given in over.items():
-        if part == "services":
-            services = dict(base.get(part, {}))
-            for name, service in given.items():
-                services[name] = (
-                    _service(name, services[name], service, warn) if name in services else service
-                )
-            merged[part] = services
-        elif isinstance(given, dict) and not part.startswith("x-"):
-            merged[part] = {**base.get(part, {}), **given}
+    parts = {part: {**base.get(part, {}), **over[part]} for part in PARTS if part in over}
+    merged = cast("LongFile", {**base, **parts})
+    for name, service in over.get("services", {}).items():
+        if name in base.get("services", {}):
+            merged["services"][name] = _service(name, base["services"][name], service, warn)
     return merged
 
 
-def _service(name: str, base: Config, over: Config, warn: Callable[[str], None]) -> Config:
-    merged = _merged(base, over)
-    for key, identity in _IDENTITY.items():
+def _service(name: str, base: LongService, over: LongService, warn: Callable[[str], None]) -> LongService:
+    def unique(key: str, old: list[_Part], new: list[_Part], identity: Callable[[_Part], Any]) -> list[_Part]:
+        """In these lists a later item takes the place of an earlier one with the same identity."""
+        for items in (old, new):
+            if len(set(map(identity, items))) < len(items):
+                warn(f"service {name}: of {key} that are alike only the last counts, as with docker")
+        return sorted({identity(item): item for item in (*old, *new)}.values(), key=identity)
+
+    merged = cast("LongService", _merged(base, over))
+    if "ports" in base:
+        merged["ports"] = unique(
+            "ports", base["ports"], over.get("ports", []), lambda p: p.get("published", 0)
+        )
+    if "volumes" in base:
+        merged["volumes"] = unique(
+            "volumes", base["volumes"], over.get("volumes", []), lambda m: m.get("target", "")
+        )
+    for key in ("secrets", "configs"):
         if key in base:
-            listed = [*base[key], *over.get(key, ())]
-            found = {identity(item): item for item in listed}
-            merged[key] = [found[which] for which in sorted(found)]
-            for items in (base[key], over.get(key, ())):
-                if len({identity(item) for item in items}) < len(items):
-                    warn(f"service {name}: of {key} that are alike only the last counts, as with docker")
+            merged[key] = unique(key, base[key], over.get(key, []), lambda each: each.get("source", ""))
     if "test" in base.get("healthcheck", {}) and "test" in over.get("healthcheck", {}):
         warn(f"service {name}: healthcheck.test of both files is one command, as with docker")
     return merged
 
 
-def _merged(base: Config, over: Config) -> Config:
+def _merged(base: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, object]:
     """A mapping over another. What is empty, false or no time takes no earlier value's place."""
     merged = dict(base)
     for key, new in over.items():
@@ -72,7 +72,7 @@ def _merged(base: Config, over: Config) -> Config:
         ):
             merged[key] = new
         elif key == "depends_on" and type(old) is not type(new):
-            merged[key] = {**_conditions(old), **_conditions(new)}
+            merged[key] = {**conditions(old), **conditions(new)}
         elif isinstance(old, dict) and isinstance(new, dict):
             merged[key] = _merged(old, new)
         elif isinstance(old, list) and isinstance(new, list):
@@ -82,17 +82,19 @@ def _merged(base: Config, over: Config) -> Config:
     return merged
 
 
-def _says_something(value: Any) -> bool:
+def _says_something(value: object) -> bool:
     return value is not None and value is not False and value not in ("", "0s")
 
 
-def _attachment(old: Config | None, new: Config | None) -> Config | None:
+def _attachment(old: LongAttachment | None, new: LongAttachment | None) -> LongAttachment | None:
     """How a service attaches to a network: later aliases replace earlier ones, also when there are none."""
     if old is None or new is None:
         return old if new is None else new
-    kept = {key: value for key, value in old.items() if key != "aliases"}
-    return kept | {key: value for key, value in new.items() if key != "driver_opts" or key not in old}
+    kept = old.copy()
+    kept.pop("aliases", None)
+    return {**kept, **new, "driver_opts": old["driver_opts"]} if "driver_opts" in old else kept | new
 
 
-def _conditions(depends_on: list[str] | Config) -> Config:
+def conditions(depends_on: list[str] | dict[str, LongDependency]) -> dict[str, LongDependency]:
+    """Return `depends_on` as a mapping."""
     return depends_on if isinstance(depends_on, dict) else {name: {} for name in depends_on}

@@ -38,6 +38,11 @@ class Node(msgspec.Struct, frozen=True, gc=False):
         return self.value if isinstance(self.value, dict) else {}
 
     @property
+    def listed(self) -> list["Node"]:
+        """A list has these items; any other value is the only one."""
+        return self.value if isinstance(self.value, list) else [self]
+
+    @property
     def place(self) -> str:
         """Messages about the value begin with this text: `compose.yml:7: services.web.ports[0]: `."""
         return f"{self.file}:{self.line}: " + (f"{self.path}: " if self.path else "")

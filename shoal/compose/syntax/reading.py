@@ -7,7 +7,8 @@ them. Read again, it gives the same.
 import difflib
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Any, TypeVar
+from functools import cache, partial
+from typing import Any, Final, TypeVar, cast, get_args, get_origin, get_type_hints, is_typeddict
 
 from cluster.errors import InvalidArgument
 from cluster.values import quantities
@@ -18,11 +19,12 @@ from shoal.compose.syntax.node import ComposeError, Node
 from shoal.compose.syntax.plain_words import written
 
 T = TypeVar("T")
-Config = dict[str, Any]
-"""A part of a Compose file in full, without what is empty."""
-Reader = Callable[[Node], Any]
+_Record = TypeVar("_Record", bound=Mapping[str, object])
+Reader = Callable[[Node], object]
 
-X_SHOAL = "x-shoal"
+KEPT = "kept"
+"""In a key's annotation: the key means something also when its value is empty."""
+X_SHOAL: Final = "x-shoal"
 _OF_COMPOSE = frozenset({
     "annotations", "attach", "blkio_config", "cpu_count", "cpu_percent", "cpu_period", "cpu_rt_period",
     "cpu_rt_runtime", "develop", "device_cgroup_rules", "gw_priority", "include", "interface_name",
@@ -37,12 +39,14 @@ _NO_CHARACTER = re.compile("[\0\ud800-\udfff]")
 # --- mappings and lists -----------------------------------------------------------------------------------
 
 
-def section(node: Node, readers: Mapping[str, Reader], kept: Collection[str] = ()) -> Config:
+def section(
+    node: Node, readers: Mapping[str, Callable[[Node], T]], kept: Collection[str] = ()
+) -> dict[str, T]:
     """Read a mapping with known keys, each by its reader; extension fields (`x-…`) are left out.
 
     What is empty counts as not written, but for the keys in `kept`. All mistakes are told at once.
     """
-    found: Config = {}
+    found: dict[str, T] = {}
     wrong: list[ComposeError] = []
     for key, item in mapping(node).items():
         reader = readers.get(key)
@@ -62,6 +66,36 @@ def section(node: Node, readers: Mapping[str, Reader], kept: Collection[str] = (
     if wrong:
         raise ComposeError.of(wrong)
     return found
+
+
+def record(
+    node: Node, form: type[_Record], own: Mapping[str, Reader] | None = None, kept: Collection[str] = ()
+) -> _Record:
+    """Read a section whose keys are those of a TypedDict; `own` has other readers, and more."""
+    return cast("_Record", section(node, {**readers(form), **(own or {})}, (*_kept(form), *kept)))
+
+
+@cache
+def readers(form: type) -> Mapping[str, Reader]:
+    """Return the readers that the annotations of a TypedDict give its keys."""
+    hints = get_type_hints(form, include_extras=True)
+    return {key: reader for key, hint in hints.items() if (reader := _reader(hint))}
+
+
+@cache
+def _kept(form: type) -> list[str]:
+    return [key for key, hint in get_type_hints(form, include_extras=True).items() if KEPT in get_args(hint)]
+
+
+def _reader(hint: type) -> Reader | None:
+    if hasattr(hint, "__metadata__"):
+        kind, *marks = (each for each in get_args(hint) if each != KEPT)
+        return marks[0] if marks else _reader(kind)
+    if is_typeddict(hint):
+        return partial(record, form=hint)
+    if get_origin(hint) is list and is_typeddict(item := get_args(hint)[0]):
+        return partial(items, reader=partial(record, form=item))
+    return _BY_TYPE[hint]
 
 
 def _unknown(key: str, item: Node, known: Collection[str]) -> ComposeError:
@@ -110,12 +144,17 @@ def each(nodes: Iterable[Node], reader: Callable[[Node], T]) -> list[T]:
     return found
 
 
-def extensions(node: Node) -> Config:
+def extensions(node: Node) -> dict[str, object]:
     """Return the extension fields of a mapping as they stand, but `x-shoal`, which has a reader."""
     return {key: plain(item) for key, item in node.items.items() if key.startswith("x-") and key != X_SHOAL}
 
 
-def plain(node: Node) -> Any:
+def with_extensions(given: _Record, node: Node) -> _Record:
+    """Return what was read of a mapping with its extension fields, which no type can list."""
+    return cast("_Record", {**given, **extensions(node)})
+
+
+def plain(node: Node) -> Any:  # type: ignore[explicit-any]
     """Return the tree as plain values."""
     if isinstance(node.value, list):
         return [plain(item) for item in node.value]
@@ -143,7 +182,7 @@ def word(node: Node) -> str:
     return written(value) if isinstance(value, int | float) else text(node)
 
 
-def choice(*allowed: str) -> Reader:
+def choice(*allowed: str) -> Callable[[Node], str]:
     """Return a reader of one of these words."""
 
     def read(node: Node) -> str:
@@ -276,3 +315,14 @@ def cpus(node: Node) -> str:
 
 def ignored(node: Node) -> None:
     """Skip a value that plays no part in a stack."""
+
+
+_BY_TYPE: dict[object, Reader] = {
+    str: text,
+    int: integer,
+    bool: truth,
+    list[str]: strings,
+    dict[str, str]: labels,
+    dict[str, str | None]: pairs,
+    type(None): ignored,
+}

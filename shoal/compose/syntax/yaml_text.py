@@ -3,8 +3,7 @@ services. Other programs' parsers, also those of YAML 1.1, read the same texts i
 
 import json
 import re
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterator, Mapping
 
 import yaml
 
@@ -12,13 +11,13 @@ _PLAIN = re.compile(r"[a-z_/](?:[\w/.@+=~()-]|:(?=[\w/])| (?=[\w/]))*", re.ASCII
 _NO_TEXTS = frozenset(["y", "n", "yes", "no", "on", "off", "true", "false", "null"])
 
 
-def yaml_text(value: dict[str, Any]) -> str:
+def yaml_text(value: Mapping[str, object]) -> str:
     """Return a YAML document with the mapping, its keys in order."""
     return "".join(_lines(value, ""))
 
 
-def _lines(value: dict[str, Any] | list[Any], indent: str) -> Iterator[str]:
-    if isinstance(value, dict):
+def _lines(value: Mapping[str, object] | list[object], indent: str) -> Iterator[str]:
+    if not isinstance(value, list):
         for key in sorted(value):
             yield from _item(f"{indent}{_scalar(key)}:", value[key], f"{indent}  ")
     else:
@@ -31,7 +30,7 @@ def _lines(value: dict[str, Any] | list[Any], indent: str) -> Iterator[str]:
             yield from lines
 
 
-def _item(head: str, value: Any, indent: str) -> Iterator[str]:
+def _item(head: str, value: object, indent: str) -> Iterator[str]:
     if isinstance(value, dict | list) and value:
         yield f"{head}\n"
         yield from _lines(value, indent)
@@ -39,7 +38,7 @@ def _item(head: str, value: Any, indent: str) -> Iterator[str]:
         yield f"{head} {_scalar(value)}\n"
 
 
-def _scalar(value: Any) -> str:
+def _scalar(value: object) -> str:
     if not isinstance(value, str) or (value.isascii() and value.isprintable()):
         plain = isinstance(value, str) and _PLAIN.fullmatch(value) and value.lower() not in _NO_TEXTS
         return str(value) if plain else json.dumps(value)

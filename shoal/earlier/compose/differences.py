@@ -9,9 +9,10 @@ from shoal.compose.compose_file import ComposeFiles, Source
 from shoal.compose.sections import container_options, networks, services
 from shoal.compose.sections.service_section import IGNORED
 from shoal.compose.syntax.interpolation import Filled
+from shoal.compose.syntax.long_form import LongService
+from shoal.compose.syntax.merging import PARTS
 from shoal.compose.syntax.node import Node, Remarks
-from shoal.compose.syntax.reading import Config
-from shoal.earlier.compose.refused import PARTS, Key
+from shoal.earlier.compose.refused import Key
 from shoal.earlier.compose.tree import earlier_variables
 
 EARLIER = "an earlier release"
@@ -53,12 +54,12 @@ def warn_of_contents(files: ComposeFiles, source: Source, remarks: Remarks) -> N
                 remarks.warn(files.at(part, name, "environment"), f"{_HIDDEN}: it took `.env` as typed")
 
 
-def applied(service: Config) -> list[str]:
+def applied(service: LongService) -> list[str]:
     """Return the keys of a service that the first release ignored, and that have an effect now."""
     return [key for key in ONCE_IGNORED if key in service and key not in container_options.ignored(service)]
 
 
-def _less_shared_memory(service: Config) -> bool:
+def _less_shared_memory(service: LongService) -> bool:
     """Return whether a service asks for a smaller /dev/shm than the first release gave it."""
     labels = container_options.labels({"shm_size": service["shm_size"]})
     return 0 < container.container_options(labels).shm_size < _FIRST_SHM_SIZE
@@ -77,7 +78,7 @@ def _used(files: ComposeFiles, part: str, name: str) -> bool:
     return part != "networks" or name in networks.used(everyone)
 
 
-def _comparable(part: str, entry: Config) -> Config:
+def _comparable(part: str, entry: Any) -> dict[str, object]:
     """Return what has an effect of a service, network, volume, secret or config, in one spelling."""
     found = {key: value for key, value in entry.items() if not key.startswith("x-")}
     if part != "services":

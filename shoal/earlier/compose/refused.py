@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator, Sequence, Set
 
+from shoal.compose.syntax.merging import PARTS
 from shoal.compose.syntax.node import Node
 
 Key = tuple[str, ...]
 """A key is a service's key, such as `services.web.image`, or a whole network, volume, secret or config."""
-PARTS = ("services", "networks", "volumes", "secrets", "configs")
 
 
 def refused_keys(roots: Sequence[Node], paths: Set[str]) -> dict[Key, set[str]]:

@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import cast
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
@@ -12,7 +13,7 @@ from shoal.client.engine.requests import Json
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.compose_file import ComposeFiles
 from shoal.compose.sections import container_options, mounts, networks
-from shoal.compose.syntax.reading import Config
+from shoal.compose.syntax.long_form import LongFile, LongService
 from shoal.earlier.compose.differences import IGNORED_BY_FIRST, applied
 
 FLAG = "--allow-new-reading"
@@ -30,7 +31,7 @@ class Readings:
     """Readings are a stack's files as this release reads them, and as the first one did."""
 
     now: ComposeFiles
-    earlier: Config
+    earlier: LongFile
     namespace: Namespace
 
     def risks(self, services: Sequence[Json], all_networks: Sequence[Json]) -> list[str]:
@@ -48,7 +49,9 @@ class Readings:
     def _privileges(self, name: str, spec: Json) -> Iterator[str]:
         service = self.now.config["services"][name]
         for key in applied(service):
-            ((option, value),) = container_options.labels({key: service[key]}).items()
+            ((option, value),) = container_options.labels(
+                cast("LongService", {key: service.get(key)})
+            ).items()
             harmless = key not in _PRIVILEGES or (value not in ("true", "host") and option != label("device"))
             there = (spec.get("Labels") or {}).get(option)
             if not harmless and (there is None or (key != "devices" and there != value)):
@@ -62,14 +65,14 @@ class Readings:
             new = now.get(target, "nothing")
             if target in earlier and new not in (earlier[target], there):
                 given = self.now.config["services"][name].get("volumes", ())
-                source = next((each.get("source") for each in given if each.get("target") == target), "")
+                source = next((each.get("source", "") for each in given if each.get("target") == target), "")
                 named = source in self.now.config.get("volumes", {})
                 node = self.now.at("volumes", source) if named else self.now.at("services", name, "volumes")
                 told, was = new.partition("\n")[0], there.partition("\n")[0]
                 other = " with other options" if told == was else f" in place of {was}"
                 yield f"{node.place}service {spec['Name']} would mount {told} at {target}{other}"
 
-    def _mounts(self, config: Config, name: str) -> Mapping[str, str]:
+    def _mounts(self, config: LongFile, name: str) -> Mapping[str, str]:
         try:
             given = config["services"].get(name, {}).get("volumes", ())
             made = [mounts.spec(each, config.get("volumes", {}), self.namespace) for each in given]

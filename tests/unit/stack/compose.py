@@ -6,8 +6,8 @@ from pathlib import Path
 from cluster.api.spec_json import Json, spec_json
 from shoal.compose.compose_file import Source
 from shoal.compose.stack import Stack
+from shoal.compose.syntax.long_form import LongFile
 from shoal.compose.syntax.node import Remarks
-from shoal.compose.syntax.reading import Config
 from shoal.earlier.compose.comparison import read
 from shoal.stack.stack import load
 
@@ -22,7 +22,7 @@ def stack(*texts: str, folder: Path = Path("/srv"), variables: Mapping[str, str]
     return load(source(*texts, folder=folder, variables=variables), "s")
 
 
-def in_full(*texts: str, variables: Mapping[str, str] | None = None) -> Config:
+def in_full(*texts: str, variables: Mapping[str, str] | None = None) -> LongFile:
     """What `shoal stack config` shows of some files that have no mistakes."""
     remarks = Remarks()
     files = read(source(*texts, variables=variables), remarks)

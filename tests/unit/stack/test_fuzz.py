@@ -18,7 +18,9 @@ _INNER = (
     "a file external name source target type bind volume tmpfs size mode limits cpus memory condition delay "
     "subnet config driver aliases test interval soft hard spread constraints << x-y content"
 )
-_WORDS = st.sampled_from([*service_section.FIELDS, *deploy_section.FIELDS, *_INNER.split()])
+_WORDS = st.sampled_from(
+    [*service_section.SERVICE, "env_file", "volumes", *deploy_section.FIELDS, *_INNER.split()]
+)
 _TEXTS = st.one_of(
     _WORDS,
     st.text(max_size=12),
