@@ -21,7 +21,7 @@ def with_group_needs(services: Sequence[Service]) -> list[Service]:
     for each in services:
         if _group(each.spec):
             groups.setdefault(_group(each.spec), []).append(each)
-    found = []
+    labelled = []
     for service in services:
         members = groups.get(_group(service.spec), [])
         labels = {}
@@ -30,8 +30,8 @@ def with_group_needs(services: Sequence[Service]) -> list[Service]:
             if others and any(each.depends_on for each in members):
                 labels[label] = ",".join(sorted(others))
         spec = msgspec.structs.replace(service.spec, labels=labels | (service.spec.labels or {}))
-        found.append(replace(service, spec=spec) if labels else service)
-    return found
+        labelled.append(replace(service, spec=spec) if labels else service)
+    return labelled
 
 
 def _group(spec: ServiceSpec) -> str:

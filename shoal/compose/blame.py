@@ -24,22 +24,22 @@ def refusal(make: Make, value: object) -> str:
 def blame(make: Make, value: object) -> Iterator[tuple[Place, str]]:
     """Yield the place and the message of each mistake within a value.
 
-    Each part of a refused mapping or list is tried alone. If that brings the same words, the parts are to
+    Each part of a refused mapping or list is tried alone. If that brings the same refusal, the parts are to
     blame, and within them their parts; if not, it is the way in which they go together.
     """
-    words = refusal(make, value)
-    if not words:
+    message = refusal(make, value)
+    if not message:
         return
     parts: list[tuple[str | int, object, Make]] = []
     if isinstance(value, dict):
         parts = [(key, part, partial(_inside, make, key)) for key, part in value.items()]
     elif isinstance(value, list):
         parts = [(number, part, lambda inner: make([inner])) for number, part in enumerate(value)]
-    found = [((key, *place), inner) for key, part, alone in parts for place, inner in blame(alone, part)]
-    if any(inner == words for _, inner in found):
-        yield from found
+    mistakes = [((key, *place), inner) for key, part, alone in parts for place, inner in blame(alone, part)]
+    if any(inner == message for _, inner in mistakes):
+        yield from mistakes
     else:
-        yield (), words
+        yield (), message
 
 
 def _inside(make: Make, key: str, value: object) -> object:

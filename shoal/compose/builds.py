@@ -27,4 +27,4 @@ class Build:
     pull: bool = False
     platforms: tuple[str, ...] = ()
     place: Node = field(default=Node(None, "compose.yaml", 1, ""), compare=False)
-    """Where it is written: `ComposeError(build.place, words)` names file and line."""
+    """Where it is written: `ComposeError(build.place, message)` names file and line."""

@@ -60,12 +60,12 @@ class ComposeFiles:
     def at(self, *path: str | int) -> Node:
         """Return where a part is written: the last file that has it, or as much of the way there as any
         has."""
-        found, deepest = self.roots[-1], 0
+        place, deepest = self.roots[-1], 0
         for root in reversed(self.roots):
             node, depth = self._down(root, path)
             if depth > deepest:
-                found, deepest = node, depth
-        return found
+                place, deepest = node, depth
+        return place
 
     def _down(self, node: Node, path: Sequence[str | int]) -> tuple[Node, int]:
         part: object = self.config
@@ -135,11 +135,11 @@ def read_trees(
     for root in roots:
         try:
             extensions.warn_of_ignored(root, remarks)
-            found = reading.with_extensions(reading.record(root, LongFile, readers), root)
+            file = reading.with_extensions(reading.record(root, LongFile, readers), root)
         except ComposeError as error:
             remarks.mistakes.append(error)
             continue
-        earlier, merged = merged, found if merged is None else merge(merged, found, remarks.tell)
+        earlier, merged = merged, file if merged is None else merge(merged, file, remarks.tell)
         extensions.apply_nulls(earlier, merged, remarks)
     config = LongFile(version=LATEST, services={}) | (merged or {})
     return ComposeFiles(config, roots or [Node(None, source.texts[0][0], 1, "")])
@@ -149,12 +149,12 @@ def _entries(
     part: str, read_one: PartReader, remarks: Remarks, node: Node
 ) -> dict[str, Mapping[str, object]]:
     """The services, networks … by their names in the file."""
-    found: dict[str, Mapping[str, object]] = {}
+    entries: dict[str, Mapping[str, object]] = {}
     for key, item in reading.mapping(node).items():
         try:
-            found[key] = read_one(key, item)
+            entries[key] = read_one(key, item)
         except ComposeError as error:
             remarks.mistakes.append(error)
             if part != "services":
-                found[key] = {"external": True}  # so that what uses it has no mistake for that
-    return found
+                entries[key] = {"external": True}  # so that what uses it has no mistake for that
+    return entries

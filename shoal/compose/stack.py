@@ -112,8 +112,8 @@ class _Checker:
             warnings=tuple(self._remarks.warnings),
         )
 
-    def _wrong(self, words: str, *path: str | int) -> None:
-        self._remarks.mistakes.append(ComposeError(self._files.at(*path), words))
+    def _wrong(self, message: str, *path: str | int) -> None:
+        self._remarks.mistakes.append(ComposeError(self._files.at(*path), message))
 
     def _warn(self, warning: str, service: str, *path: str) -> None:
         self._remarks.warn(self._files.at("services", service, *path), warning)
@@ -121,7 +121,7 @@ class _Checker:
     # --- services -----------------------------------------------------------------------------------------
 
     def _services(self) -> dict[str, Service]:
-        found: dict[str, Service] = {}
+        made: dict[str, Service] = {}
         for name, given in self._config["services"].items():
             if "image" not in given:
                 message = "image is missing: a cluster runs images from a registry, it builds none"
@@ -132,14 +132,14 @@ class _Checker:
                 spec = services.spec(name, given, self._config, self._namespace)
                 check_service_content(spec)
             except ShoalError:
-                for path, words in self._refusals(name, given):
-                    self._wrong(words, "services", name, *path)
+                for path, message in self._refusals(name, given):
+                    self._wrong(message, "services", name, *path)
                 continue
             for warning, of_container in placed_warnings(spec).items():
                 inner = ("labels",) if of_container else ("deploy", "labels")
                 self._warn(warning, name, *inner)
             node, profiles = self._files.at("services", name), tuple(given.get("profiles", ()))
-            found[name] = Service(
+            made[name] = Service(
                 name,
                 spec,
                 services.depends_on(given),
@@ -148,7 +148,7 @@ class _Checker:
                 resolve=given.get("resolve", ""),
                 starts_again=given.get("starts_again", False),
             )
-        return found
+        return made
 
     def _refusals(self, name: str, given: LongService) -> Iterator[tuple[Place, str]]:
         """What the managers would say of a service, and of which of its keys."""
@@ -156,13 +156,16 @@ class _Checker:
         def make(name: str, part: LongService) -> None:
             check_service_content(services.spec(name, {"image": "a", **part}, self._config, self._namespace))
 
-        if words := refusal(partial(make, name), {}):
-            yield (), words
+        if message := refusal(partial(make, name), {}):
+            yield (), message
             name = "a"
         whole = partial(make, name)
         rest = {key: value for key, value in given.items() if key != X_SHOAL}
-        if X_SHOAL in given and (words := refusal(whole, given)) != refusal(whole, rest):
-            yield (X_SHOAL,), words  # its keys depend on each other and on the service's: none is tried alone
+        if X_SHOAL in given and (message := refusal(whole, given)) != refusal(whole, rest):
+            yield (
+                (X_SHOAL,),
+                message,
+            )  # its keys depend on each other and on the service's: none is tried alone
         else:
             yield from blame(whole, rest)
 
@@ -192,9 +195,9 @@ class _Checker:
 
     def _with_steps(self, ordered: list[Service]) -> list[Service]:
         """Return the services with the steps as jobs, and warn of others that seem to run once."""
-        found = with_steps(with_group_needs(ordered))
-        awaited = awaited_names(found)
-        for service in found:
+        staged = with_steps(with_group_needs(ordered))
+        awaited = awaited_names(staged)
+        for service in staged:
             given = self._config["services"][service.name]
             if service.name in awaited and not service.is_step:
                 self._warn(
@@ -209,27 +212,27 @@ class _Checker:
                     service.name,
                     "restart",
                 )
-        return found
+        return staged
 
-    def _in_order(self, found: dict[str, Service]) -> list[Service]:
+    def _in_order(self, by_name: dict[str, Service]) -> list[Service]:
         """The services in the order in which they start. What can't be waited for is not."""
-        for name, service in found.items():
+        for name, service in by_name.items():
             if unknown := [other for other in service.depends_on if other not in self._config["services"]]:
-                words = f"no service of the file, and not waited for: {', '.join(unknown)}"
-                self._warn(words, name, "depends_on")
-            known = {other: how for other, how in service.depends_on.items() if other in found}
-            found[name] = replace(service, depends_on=known)
+                warning = f"no service of the file, and not waited for: {', '.join(unknown)}"
+                self._warn(warning, name, "depends_on")
+            known = {other: how for other, how in service.depends_on.items() if other in by_name}
+            by_name[name] = replace(service, depends_on=known)
         while True:
             try:
-                order = start_order({name: service.depends_on for name, service in found.items()})
-                return [found[name].ordered() for name in order]
+                order = start_order({name: service.depends_on for name, service in by_name.items()})
+                return [by_name[name].ordered() for name in order]
             except Circle as circle:
                 first = circle.names[0]
-                words = f"this goes in a circle, and is not waited for: {circle}"
-                self._warn(words, first, "depends_on")
+                warning = f"this goes in a circle, and is not waited for: {circle}"
+                self._warn(warning, first, "depends_on")
                 for name in circle.names:
-                    others = {k: v for k, v in found[name].depends_on.items() if k not in circle.names}
-                    found[name] = replace(found[name], depends_on=others)
+                    others = {k: v for k, v in by_name[name].depends_on.items() if k not in circle.names}
+                    by_name[name] = replace(by_name[name], depends_on=others)
 
     # --- networks, secrets, configs -----------------------------------------------------------------------
 
@@ -255,8 +258,8 @@ class _Checker:
         try:
             return make(given)
         except ShoalError:
-            for inner, words in blame(make, given):
-                self._wrong(words, *path, *inner)
+            for inner, message in blame(make, given):
+                self._wrong(message, *path, *inner)
             return None
 
     def _network(self, key: str, network: LongNetwork) -> NetworkSpec:
@@ -287,8 +290,8 @@ class _Checker:
 
         for key, payload in self._config.get(part, {}).items():
             node = self._files.at(part, key)
-            if words := payloads.ignored_command(payload):
-                self._remarks.warn(node, words)
+            if warning := payloads.ignored_command(payload):
+                self._remarks.warn(node, warning)
             if payload.get("external"):
                 yield Payload(payload.get("name", key), node, None)
             elif spec := self._checked(partial(make, key), payload, part, key):

@@ -19,25 +19,25 @@ def warn(sentence: str) -> None:
 
 def labels(items: Iterable[str], flag: str) -> dict[str, str]:
     """Parse labels; a name with blanks gets a warning. Raises InvalidArgument for one without a name."""
-    found = pairs.pairs(items, flag)
-    for name in found:
+    parsed = pairs.pairs(items, flag)
+    for name in parsed:
         try:
             pairs.labels([name], flag)
         except InvalidArgument:
             warn(f"{flag}: the name {name!r} holds blanks, which docker refuses")
-    return found
+    return parsed
 
 
 def words(text: str) -> list[str]:
     """Split `--entrypoint` or `--args` as a shell would; at blanks if a quote has no end."""
     try:
-        found = command_words.split(text)
+        arguments = command_words.split(text)
     except ValueError as error:
         warn(f"{error}, which docker refuses: the text is split at blanks")
         return text.split()
-    if found != text.split():
+    if arguments != text.split():
         warn("the command is split as a shell would; an earlier release split it at every blank")
-    return found
+    return arguments
 
 
 def warn_of_variables(items: Iterable[str], flag: str) -> None:

@@ -31,10 +31,10 @@ def risks(engine: Engine, stack: Stack) -> list[str]:
 
 def confirm(engine: Engine, stack: Stack, allowed: bool) -> None:
     """Name the risks, and ask unless they are `allowed`. Raises Conflict where nobody can be asked."""
-    found = risks(engine, stack)
-    if found and not allowed and not sys.stdin.isatty():
-        raise Conflict("\n".join([*found, f"nothing was changed: {CAUSE}. Correct them, or add {FLAG}"]))
-    for sentence in found:
+    dangers = risks(engine, stack)
+    if dangers and not allowed and not sys.stdin.isatty():
+        raise Conflict("\n".join([*dangers, f"nothing was changed: {CAUSE}. Correct them, or add {FLAG}"]))
+    for sentence in dangers:
         say(f"warning: {sentence}")
-    if found and not allowed:
+    if dangers and not allowed:
         click.confirm(f"{CAUSE.capitalize()}. Deploy them as they are read now?", abort=True, err=True)

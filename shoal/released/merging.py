@@ -47,15 +47,15 @@ def as_mapping(node: Node) -> Node:
     """A list of `NAME=VALUE` or of names as the mapping that it stands for; other nodes as they are."""
     if not isinstance(node.value, list):
         return node
-    found: dict[str, Node] = {}
+    pairs: dict[str, Node] = {}
     for item in node.value:
         if not isinstance(item.value, str):
             raise ComposeError(item, f"this is {item.kind}; write NAME or NAME=VALUE")
         name, equals, value = item.value.partition("=")
         if not equals and node.path.endswith("extra_hosts"):
             name, equals, value = item.value.partition(":")
-        found[name] = item.of(value if equals else None)
-    return node.of(found)
+        pairs[name] = item.of(value if equals else None)
+    return node.of(pairs)
 
 
 def _as_list(node: Node) -> Node:

@@ -1,13 +1,11 @@
 """Adapters for the first release's reader of Compose files, which went from nodes straight to Engine JSON."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, cast
 
 from cluster.api.spec_json import spec_json
-from cluster.errors import InvalidArgument
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec
 from cluster.values import quantities, text_file
 from shoal.client.engine.requests import Json
@@ -21,30 +19,27 @@ from shoal.compose.sections.service_section import SERVICE, Fallback, ServiceRea
 from shoal.compose.stack import Stack
 from shoal.compose.syntax import document, environment, reading
 from shoal.compose.syntax.interpolation import Variables
-from shoal.compose.syntax.long_form import LongAttachment, LongFile, LongMount, LongVolume
-from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.long_form import (
+    LongAttachment,
+    LongDeploy,
+    LongFile,
+    LongMount,
+    LongRequest,
+    LongVolume,
+)
+from shoal.compose.syntax.node import ComposeError, Node, Remarks, placed
 from shoal.earlier.compose.comparison import refused_env_file
 from shoal.released.merging import merge
 
 Config = dict[str, Any]
 MOUNT = reading.readers(LongMount)
 ATTACHMENT = reading.readers(LongAttachment)
+DEPLOY_FIELDS = tuple(reading.readers(LongDeploy))
 FIELDS = (*SERVICE, "env_file", "volumes")
 
 
 def part(self: Translation, name: str) -> Any:
     return self.config.get(name)
-
-
-@contextmanager
-def _at(node: Node) -> Iterator[None]:
-    """Give a mistake its place in the file."""
-    try:
-        yield
-    except ComposeError:
-        raise
-    except InvalidArgument as error:
-        raise ComposeError(node, str(error)) from error
 
 
 def _json(spec: object) -> Json:
@@ -132,8 +127,16 @@ def external(node: Node, given: Mapping[str, Node], key: str) -> tuple[bool, str
 # --- the key `deploy` ---------------------------------------------------------------------------------------
 
 
+def read_deploy(node: Node) -> LongDeploy:
+    return reading.record(node, LongDeploy)
+
+
+def read_requests(node: Node) -> list[LongRequest]:
+    return reading.items(node, lambda item: reading.record(item, LongRequest))
+
+
 def _deploy(key: str, node: Node) -> Any:
-    return deploy_section.read(node.of({key: node})).get(key, {})
+    return read_deploy(node.of({key: node})).get(key, {})
 
 
 def _has_nodes(given: Mapping[str, object]) -> bool:
@@ -142,8 +145,8 @@ def _has_nodes(given: Mapping[str, object]) -> bool:
 
 def mode(given: Annotated[Mapping[str, Node], _has_nodes]) -> Json:
     node = next(iter(given.values()), Node(None, "", 1, ""))
-    with _at(given.get("replicas", node)):
-        return _json(deploy_section.mode(deploy_section.read(node.of(dict(given)))))
+    with placed(given.get("replicas", node)):
+        return _json(deploy_section.mode(read_deploy(node.of(dict(given)))))
 
 
 def placement(node: Node | None) -> Json:
@@ -181,11 +184,11 @@ class Mounts:
         self._config = {key: mounts.read_volume(key, node) for key, node in volumes.items()}
 
     def mounts(self, node: Node) -> list[Json]:
-        with _at(node):
+        with placed(node):
             return [_json(mounts.spec(each, self._config, self._namespace)) for each in self._read(node)]
 
     def tmpfs(self, node: Node) -> list[Json]:
-        with _at(node):
+        with placed(node):
             return [_json(mounts.tmpfs(entry)) for entry in reading.one_or_more(node)]
 
 
@@ -197,7 +200,7 @@ class Networks:
 
     def attachments(self, node: Node | None, service: str) -> list[Json]:
         wanted = {} if node is None else networks.read_attachments(node)
-        with _at(node or self._node):
+        with placed(node or self._node):
             made = networks.attachments(wanted, self._config, self._namespace, service)
         self._used |= dict.fromkeys(wanted or [networks.DEFAULT])
         return [_json(each) for each in made]
@@ -210,7 +213,7 @@ class Networks:
             if config.get("external"):
                 others[config["name"]] = node
                 continue
-            with _at(node):
+            with placed(node):
                 spec = networks.spec(key, config, self._namespace)
             made[spec.name] = _json(spec)
         return made, others
@@ -228,7 +231,7 @@ class Payloads:
         config = self._config[key]
         if config.get("external"):
             return Payload(config["name"], node, None)
-        with _at(node):
+        with placed(node):
             kind = SecretSpec if self._kind == "secret" else ConfigSpec
             spec = payloads.spec(kind, key, config, self._namespace, variables)
         return Payload(spec.name, node, spec)
@@ -236,7 +239,7 @@ class Payloads:
     def references(self, node: Node | None) -> list[Json]:
         if node is None:
             return []
-        with _at(node):
+        with placed(node):
             named = payloads.references(
                 payloads.read_references(node), self._config, self._namespace, self._kind
             )
@@ -264,7 +267,7 @@ def service(name: str, node: Node, around: Surroundings) -> services.Service:
     around.networks.attachments(node.items.get("networks"), name)  # so they count as used
     top: LongFile = {"networks": around.networks._config, "volumes": around.mounts._config}
     top |= {"secrets": around.secrets._config, "configs": around.configs._config}
-    with _at(node):
+    with placed(node):
         spec = services.spec(name, given, top, around.namespace)
         return services.Service(name, spec, services.depends_on(given), node)
 

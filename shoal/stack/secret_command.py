@@ -17,9 +17,11 @@ def output_of(command: str | Sequence[str], folder: Path) -> bytes:
     """Run a command, a text by the shell, and return the value that it prints. It keeps standard input and
     standard error for its prompts. Raises InvalidArgument, which never has the output."""
     by_shell = isinstance(command, str)
-    words = _strict(command) if isinstance(command, str) and sys.platform != "win32" else command
+    arguments = _strict(command) if isinstance(command, str) and sys.platform != "win32" else command
     try:
-        process = subprocess.Popen(words, shell=isinstance(words, str), cwd=folder, stdout=subprocess.PIPE)
+        process = subprocess.Popen(
+            arguments, shell=isinstance(arguments, str), cwd=folder, stdout=subprocess.PIPE
+        )
     except OSError as error:
         raise InvalidArgument(f"the secret's command can't be started: {error.strerror}") from error
     with process:

@@ -74,7 +74,7 @@ def _check_values(command: Node) -> None:
     """Refuse a line into which a variable has brought the shell's syntax: it would run, or be misread."""
     if not isinstance(line := command.value, Filled):
         return
-    own = _VARIABLE.sub(lambda found: "$" * (found[0] == "$$"), line.written)
+    own = _VARIABLE.sub(lambda match: "$" * (match[0] == "$$"), line.written)
     if Counter(_SYNTAX.findall(line)) - Counter(_SYNTAX.findall(own)):
         raise ComposeError(
             command,
@@ -86,8 +86,8 @@ def _check_values(command: Node) -> None:
 def _shown(command: Node) -> str:
     """Return a command as it is written: its variables' values may be passwords."""
     values = [each.value for each in command.within() if not isinstance(each.value, list)]
-    words = [each.written if isinstance(each, Filled) else str(each) for each in values]
-    text = shlex.join(words) if isinstance(command.value, list) else "".join(words).strip()
+    parts = [each.written if isinstance(each, Filled) else str(each) for each in values]
+    text = shlex.join(parts) if isinstance(command.value, list) else "".join(parts).strip()
     filled = any(isinstance(each, Filled) and each != each.written.replace("$$", "$") for each in values)
     return text + " (with its variables filled in)" * filled
 

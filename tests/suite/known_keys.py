@@ -29,7 +29,10 @@ class KnownKeys(Plugin):
 def _call(usual: Hook | None, unchecked: bool, call: MethodContext) -> Type:
     if isinstance(call.type, TypedDictType) and call.args and call.args[0]:
         kinds = flatten_nested_unions(call.arg_types[0])
-        key, kind = call.args[0][0], UnionType.make_union([getattr(k, "last_known_value", None) or k for k in kinds])
+        key, kind = (
+            call.args[0][0],
+            UnionType.make_union([getattr(k, "last_known_value", None) or k for k in kinds]),
+        )
         call = call._replace(arg_types=[[kind], *call.arg_types[1:]])
         for name in (try_getting_str_literals(key, kind) or ()) if unchecked else ():
             if name not in call.type.items:

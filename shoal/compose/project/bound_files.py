@@ -56,21 +56,21 @@ def read_bound(
 
     Raises InvalidArgument for what can't travel; its message goes on a sentence that begins with the path.
     """
-    found: list[BoundFile] = []
+    files: list[BoundFile] = []
     empty: list[Path] = []
     try:
         for each in _within(path, path.resolve(), hidden) if path.is_dir() else [path]:
             if each.is_dir():
                 empty.append(each)
                 continue
-            found.append(_file(each, project, confidential, writable=writable))
-            if len(found) > MAX_FILES or sum(len(file.data) for file in found) > MAX_BYTES:
+            files.append(_file(each, project, confidential, writable=writable))
+            if len(files) > MAX_FILES or sum(len(file.data) for file in files) > MAX_BYTES:
                 raise InvalidArgument(
                     f"has more than {MAX_FILES} files or {MAX_BYTES >> 20} MiB: {_ELSEWHERE}"
                 )
     except OSError as error:
         raise InvalidArgument(f"can't be read: {error.strerror}: {error.filename}") from error
-    return found, empty
+    return files, empty
 
 
 def _within(folder: Path, top: Path, hidden: Collection[Path]) -> Iterator[Path]:

@@ -19,7 +19,7 @@ def note_templates(work: Translation) -> None:
     """Note the names that remain templates. This comes before the translation adds names of its own."""
     for name, given in work.services.items():
         if "{{" in given.get("hostname", ""):
-            work.note(name, work.at(name, "hostname"), _TEMPLATE)
+            work.note(name, "hostname", _TEMPLATE)
     for key, volume in work.config["volumes"].items():
         if "{{" in volume.get("name", ""):
             work.note(key, work.files.at("volumes", key, "name"), _TEMPLATE)

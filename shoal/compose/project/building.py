@@ -69,7 +69,7 @@ def read_builds(work: Translation) -> dict[str, Build]:
         if not given.pop("build", None):
             continue
         if "image" in given and given.get("pull_policy", "build") not in ("build", "never"):
-            work.note(name, work.at(name, "build"), "no effect: pull_policy says to pull the image")
+            work.note(name, "build", "no effect: pull_policy says to pull the image")
             continue
         try:
             builds[name] = _build(work, name)
@@ -79,12 +79,12 @@ def read_builds(work: Translation) -> dict[str, Build]:
             continue
         if image := given.pop("image", ""):
             builders.setdefault(image.removesuffix(":latest"), name)
-            work.note(name, work.at(name, "image"), "the image is built, and neither pulled nor pushed")
+            work.note(name, "image", "the image is built, and neither pulled nor pushed")
     for name, given in work.services.items():
         if builder := builders.get(given.get("image", "").removesuffix(":latest")):
             del given["image"]
             builds[name] = builds[builder]
-            work.note(name, work.at(name, "image"), f"this is the image that {builder} builds")
+            work.note(name, "image", f"this is the image that {builder} builds")
         elif "image" not in given and name not in builds:
             work.refuse(work.at(name), "write image or build")
             given["image"] = UNBUILT
@@ -92,9 +92,9 @@ def read_builds(work: Translation) -> dict[str, Build]:
         for image in _images_read(build):
             builder = builders.get(image.removesuffix(":latest"))
             if builder and builds[builder] != build and image not in build.additional_contexts:
-                cure = f'to use that, add additional_contexts: {{"{image}": "service:{builder}"}}'
+                advice = f'to use that, add additional_contexts: {{"{image}": "service:{builder}"}}'
                 work.note(
-                    name, build.place, f"{image} in the Dockerfile is not what {builder} builds: {cure}"
+                    name, build.place, f"{image} in the Dockerfile is not what {builder} builds: {advice}"
                 )
     return builds
 

@@ -57,18 +57,18 @@ def _named_by(command: Node) -> Iterator[Path]:
         for word in _words(node.value) if isinstance(node.value, str) else ():
             if os.path.isfile(file := origin(node).folder / os.path.expanduser(word)):
                 yield file
-            elif found := glob.glob(os.path.expanduser(word), root_dir=origin(node).folder):
-                yield from (origin(node).folder / each for each in found)
+            elif matches := glob.glob(os.path.expanduser(word), root_dir=origin(node).folder):
+                yield from (origin(node).folder / each for each in matches)
             elif name := Path(word).name:
                 yield Path(name)
 
 
 def _words(text: str) -> set[str]:
     """Return what may be a path in a text: all of it, and its words, also those within quotes."""
-    found = {text}
+    candidates = {text}
     for double, single, plain in _WORD.findall(text.replace("\0", " ")):
-        found |= {plain, plain.replace("\\", "")} if plain else _words(double or single)
-    return found
+        candidates |= {plain, plain.replace("\\", "")} if plain else _words(double or single)
+    return candidates
 
 
 def is_confidential(file: Path, data: bytes, known: Collection[Path]) -> bool:

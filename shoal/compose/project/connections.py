@@ -42,8 +42,8 @@ def _network_mode(work: Translation, name: str, given: LongService) -> None:
     if "networks" in given:
         work.refuse(node, "network_mode and networks exclude each other: leave one out")
     if mode.startswith(("service:", "container:")):
-        words = "tasks can't share a network namespace: put both services on a network, and connect by name"
-        work.refuse(node, words)
+        message = "tasks can't share a network namespace: put both services on a network, and connect by name"
+        work.refuse(node, message)
     given["networks"] = {f":{mode}": None}  # no key of the file's own networks has a colon
     work.config["networks"][f":{mode}"] = {"external": True, "name": mode}
     work.note(
@@ -52,7 +52,7 @@ def _network_mode(work: Translation, name: str, given: LongService) -> None:
         f"tasks join the network {mode}" + " of the node that they run on" * (mode in _OF_ONE_NODE),
     )
     if mode in ("host", "none") and given.pop("ports", []):
-        work.note(name, work.at(name, "ports"), f"no effect with network_mode {mode}, as with Compose")
+        work.note(name, "ports", f"no effect with network_mode {mode}, as with Compose")
 
 
 def _dependencies(work: Translation, name: str, given: LongService, left_out: Collection[str]) -> None:
@@ -96,15 +96,13 @@ def _add_alias(work: Translation, service: str, alias: str, among: Collection[st
 def _names(work: Translation, name: str, given: LongService) -> None:
     if alias := given.pop("container_name", ""):
         reached = _add_alias(work, name, alias, given["networks"])
-        words = (
-            "the cluster names containers itself" + ", and others reach the service by this name" * reached
-        )
-        work.note(name, work.at(name, "container_name"), words)
+        note = "the cluster names containers itself" + ", and others reach the service by this name" * reached
+        work.note(name, "container_name", note)
     if (host := given.get("hostname", "")) and "{{" not in host:
         _add_alias(work, name, host, given["networks"])
     if domain := given.pop("domainname", ""):
         given["hostname"] = f"{host or name}.{domain}"
-        work.note(name, work.at(name, "domainname"), f"the host name becomes {given['hostname']}")
+        work.note(name, "domainname", f"the host name becomes {given['hostname']}")
 
 
 def _links(work: Translation, name: str, given: LongService) -> None:
@@ -112,14 +110,14 @@ def _links(work: Translation, name: str, given: LongService) -> None:
         other, _, alias = link.partition(":")
         if other not in work.services:
             continue
-        words = "the service starts after those that it links to"
+        note = "the service starts after those that it links to"
         if alias and alias != other:
-            words = f"{alias} is a name of {other} for all services on the networks that the two share"
+            note = f"{alias} is a name of {other} for all services on the networks that the two share"
             if alias in work.services:
-                work.refuse(work.at(name, "links"), f"{words}, and a service has that name: choose another")
+                work.refuse(work.at(name, "links"), f"{note}, and a service has that name: choose another")
             if not _add_alias(work, other, alias, given["networks"]):
                 work.refuse(work.at(name, "links"), f"{name} and {other} share no network: give them one")
-        work.note(name, work.at(name, "links"), words)
+        work.note(name, "links", note)
     for link in given.pop("external_links", ()):
         other, _, alias = link.partition(":")
         node = work.at(name, "external_links")
@@ -144,10 +142,10 @@ def _addresses(work: Translation, name: str, given: LongService) -> None:
             node = work.at(name, "networks", network, key)
             pattern = re.compile(rf"(?<![\w.]){re.escape(address)}(?!\w|\.\d)")
             if user := next((other for other, each in work.services.items() if _names_it(each, pattern)), ""):
-                words = (
+                message = (
                     f"tasks have no fixed addresses, and service {user} uses this one: use the name {name}"
                 )
-                work.refuse(node, words)
+                work.refuse(node, message)
             work.note(name, node, "tasks have no fixed addresses: reach the service by its name")
 
 
@@ -162,16 +160,14 @@ def _ports(work: Translation, name: str, given: LongService) -> None:
         for label in ports.address_labels([{**port, "host_ip": "::"}]):
             places.setdefault(label, {})[ports.address_labels([port]).get(label, "")] = None
         if port.get("mode", "ingress") == "ingress":
-            words = "ports are published on every node, through the routing mesh"
+            note = "ports are published on every node, through the routing mesh"
             if "published" not in port:
-                words = "the cluster chooses the published port: `shoal service ls` shows it"
-            work.note(name, work.at(name, "ports"), words)
+                note = "the cluster chooses the published port: `shoal service ls` shows it"
+            work.note(name, "ports", note)
         if "name" in port or "app_protocol" in port:
-            work.note(name, work.at(name, "ports"), "name and app_protocol of a port have no effect")
+            work.note(name, "ports", "name and app_protocol of a port have no effect")
         if port.pop("host_ip", "") not in ("", "0.0.0.0", "::"):
-            work.note(
-                name, work.at(name, "ports"), "a port with an address is open on the nodes that have it"
-            )
+            work.note(name, "ports", "a port with an address is open on the nodes that have it")
     for label, addresses in places.items():
         if "" not in addresses and label.startswith(PUBLISH):
             given.setdefault("deploy", {}).setdefault("labels", {}).setdefault(label, ",".join(addresses))

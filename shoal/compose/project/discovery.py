@@ -12,7 +12,7 @@ from cluster.values import text_file
 from cluster.values.booleans import yes_or_no
 from shoal.compose.project.variables import read_env, substitute
 from shoal.compose.syntax.document import parse_all
-from shoal.compose.syntax.node import ComposeError, Remarks
+from shoal.compose.syntax.node import Remarks, placed
 
 NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDES = (
@@ -25,8 +25,8 @@ PROJECT_NAME = "COMPOSE_PROJECT_NAME"
 
 
 @dataclass(frozen=True)
-class Found:
-    """This was found of a project: its files, later ones over earlier ones, and its variables."""
+class Discovered:
+    """A project has these files, later ones over earlier ones, and these variables."""
 
     files: Sequence[Path]
     variables: Mapping[str, str]
@@ -46,7 +46,7 @@ def absolute(folder: Path, path: str) -> Path:
 
 def discover(
     folder: Path, files: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str], remarks: Remarks
-) -> Found:
+) -> Discovered:
     """Find the project for a command that is run in a folder. Raises InvalidArgument."""
     paths = [absolute(folder, each) for each in files]
     named = [absolute(folder, each) for each in env_files or listed(environ.get("COMPOSE_ENV_FILES", ""))]
@@ -61,7 +61,7 @@ def discover(
     paths = paths or _usual_files(first, remarks)
     if usual and paths[0].parent != first:
         variables = with_env_files(variables, dot_env(paths[0].parent), remarks)
-    return Found(paths, variables, named)
+    return Discovered(paths, variables, named)
 
 
 def listed(text: str) -> list[str]:
@@ -76,10 +76,10 @@ def dot_env(folder: Path) -> list[Path]:
 
 def with_env_files(variables: Mapping[str, str], paths: Sequence[Path], remarks: Remarks) -> dict[str, str]:
     """Return the variables with those that the files add; a later file wins. Raises InvalidArgument."""
-    found: dict[str, str] = {}
+    added: dict[str, str] = {}
     for path in paths:
-        found |= read_env(path, variables, remarks, found)
-    return {**found, **variables}
+        added |= read_env(path, variables, remarks, added)
+    return {**added, **variables}
 
 
 def _usual_files(start: Path, remarks: Remarks) -> list[Path]:
@@ -94,22 +94,20 @@ def _usual_files(start: Path, remarks: Remarks) -> list[Path]:
     raise InvalidArgument(f"{start} has no Compose file: write compose.yaml, or name one with -f")
 
 
-def project_name(given: str | None, found: Found) -> str:
+def project_name(given: str | None, discovered: Discovered) -> str:
     """Return the name that is given, else that of the variable, of the last file with one, or of the folder.
     Raises InvalidArgument."""
-    if name := given or found.variables.get(PROJECT_NAME):
+    if name := given or discovered.variables.get(PROJECT_NAME):
         return name
     name = ""
-    for path in found.files:
+    for path in discovered.files:
         for root in parse_all(text_file.read(path), path.name, Remarks(), None):
             if (node := root.items.get("name")) is not None and isinstance(node.value, str):
-                try:
-                    name = substitute(node.value, found.variables, lambda name: None) or name
-                except InvalidArgument as error:
-                    raise ComposeError(node, str(error)) from error
-    composed = unicodedata.normalize("NFC", name or found.folder.name)  # macOS may store accents apart
+                with placed(node):
+                    name = substitute(node.value, discovered.variables, lambda name: None) or name
+    composed = unicodedata.normalize("NFC", name or discovered.folder.name)  # macOS may store accents apart
     if plain := re.sub("[^a-z0-9_-]", "", composed.lower()).strip("_-"):
         return plain
     raise InvalidArgument(
-        f"{name or found.folder.name!r} gives no name for a stack: write `name:` in the file"
+        f"{name or discovered.folder.name!r} gives no name for a stack: write `name:` in the file"
     )

@@ -14,12 +14,12 @@ STORAGE_KEYS = ("volumes_from", "tmpfs", "user", "scale", "deploy", X_SHOAL)
 def storage_of(service: Node) -> LongService:
     """Return a service's volumes and those keys. Its mistakes show when it is deployed."""
     read = ServiceReader(Remarks())
-    found: LongService = {"volumes": []}
+    storage: LongService = {"volumes": []}
     for key in service.items.keys() & STORAGE_KEYS:
         with suppress(ComposeError):
-            found |= read("", service.of({key: service.items[key]}))
+            storage |= read("", service.of({key: service.items[key]}))
     node = service.items.get("volumes")
     for item in node.value if node is not None and isinstance(node.value, list) else ():
         with suppress(ComposeError):
-            found["volumes"] += read("", service.of({"volumes": item.of([item])}))["volumes"]
-    return found
+            storage["volumes"] += read("", service.of({"volumes": item.of([item])}))["volumes"]
+    return storage

@@ -97,30 +97,30 @@ def load_project(
     Raises ComposeError for the mistakes in its files and for what has no translation, and InvalidArgument.
     """
     remarks = Remarks()
-    found = discover(folder, files, env_files, environ, remarks)
-    name = Namespace(project_name(name, found)).name
-    variables = {**found.variables, PROJECT_NAME: name}
+    discovered = discover(folder, files, env_files, environ, remarks)
+    name = Namespace(project_name(name, discovered)).name
+    variables = {**discovered.variables, PROJECT_NAME: name}
     with without_collector():
         start = absolute(folder, ".")
         trees = Trees(start, remarks)
-        whole = trees.project(found.files, found.folder, variables)
+        whole = trees.project(discovered.files, discovered.folder, variables)
         remarks.check()
         root, left_out = with_profiles(
             whole, profiles or listed(variables.get("COMPOSE_PROFILES", "")), remarks
         )
-        private = {*found.env_files, *trees.env_files, *confidential.declared(whole, start)}
-        read = _read(root, Source((), found.folder, variables), remarks)
+        private = {*discovered.env_files, *trees.env_files, *confidential.declared(whole, start)}
+        read = _read(root, Source((), discovered.folder, variables), remarks)
         inactive = {key: whole.items["services"].items[key] for key in left_out}
         stored = {key: storage_of(service) for key, service in inactive.items()}
-        work = Translation(name, found.folder, read, remarks, private, stored)
+        work = Translation(name, discovered.folder, read, remarks, private, stored)
         builds = _translate(work, inactive)
         _check_names(work)
     translated = ComposeFiles(work.config, [_without_translated(root)])
     notes = (*remarks.warnings, *work.notes())
     warnings = tuple(dict.fromkeys(work.warnings))
-    sources = frozenset((*found.env_files, *trees.env_files, *confidential.sources(whole)))
+    sources = frozenset((*discovered.env_files, *trees.env_files, *confidential.sources(whole)))
     project = Project(
-        name, found.folder, builds, notes, translated, variables, tuple(left_out), warnings, sources
+        name, discovered.folder, builds, notes, translated, variables, tuple(left_out), warnings, sources
     )
     try:
         project.stack(dict.fromkeys(builds, UNBUILT))
@@ -149,12 +149,12 @@ def _read(root: Node, source: Source, remarks: Remarks) -> ComposeFiles:
 
 def _payload(key: str, node: Node, *, secret: bool = False) -> LongPayload:
     """Read a secret or config against the folder and variables of the file that has it."""
-    found = payloads.read(key, node, origin(node.items.get("file", node)).folder, secret=secret)
-    if "environment" in found and not {"file", "content"} & found.keys():
+    payload = payloads.read(key, node, origin(node.items.get("file", node)).folder, secret=secret)
+    if "environment" in payload and not {"file", "content"} & payload.keys():
         variables = origin(node.items["environment"]).variables
-        if found["environment"] in variables:
-            found["content"] = variables[found.pop("environment")]
-    return found
+        if payload["environment"] in variables:
+            payload["content"] = variables[payload.pop("environment")]
+    return payload
 
 
 def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Build]:
@@ -164,8 +164,8 @@ def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Bui
         work.config[part] = used_payloads(work.config, part)
         _check_not_empty(work, part)
     for key, secret in work.config["secrets"].items():
-        if words := payloads.ignored_command(secret):
-            work.warn(work.files.at("secrets", key), words)
+        if warning := payloads.ignored_command(secret):
+            work.warn(work.files.at("secrets", key), warning)
     for name, given in work.services.items():
         settings.translate(work, name, given)
     connections.translate(work, left_out)
@@ -180,14 +180,14 @@ def _check_not_empty(work: Translation, part: PayloadPart) -> None:
     for key, payload in work.config[part].items():
         given = work.files.at(part, key).items
         if "environment" in given and payload.get("content") == "":
-            source, words = "environment", f"the variable {given['environment'].value}"
+            source, subject = "environment", f"the variable {given['environment'].value}"
         elif (
             "file" in given and (file := Path(payload.get("file", ""))).is_file() and not file.stat().st_size
         ):
-            source, words = "file", f"the file {given['file'].value}"
+            source, subject = "file", f"the file {given['file'].value}"
         else:
             continue
-        work.refuse(given[source], f"{words} is empty, but a cluster's {part} can't be: give it content")
+        work.refuse(given[source], f"{subject} is empty, but a cluster's {part} can't be: give it content")
         work.config[part][key] = {"external": True}  # so that it is reported once
 
 
@@ -195,9 +195,9 @@ def _check_names(work: Translation) -> None:
     """Raise ComposeError if the project's name leaves no room for a service's."""
     longest = max(work.services, key=len, default="")
     if 0 < (room := _MAX_NAME - len(longest) - 1) < len(work.name):
-        words = f"with the project's name this has over {_MAX_NAME} characters"
+        message = f"with the project's name this has over {_MAX_NAME} characters"
         work.refuse(
-            work.at(longest), f"{words}: give the project a name of at most {room}, with -p or `name:`"
+            work.at(longest), f"{message}: give the project a name of at most {room}, with -p or `name:`"
         )
         work.remarks.check()
 

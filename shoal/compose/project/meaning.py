@@ -55,13 +55,13 @@ def _service(node: Node) -> object:
 
 def _build(node: Node) -> object:
     items = {"context": node} if isinstance(node.value, str) else reading.mapping(node)
-    found = {key: reading.plain(item) for key, item in items.items()}
-    found["context"] = path(items.get("context", node.of(".")))
+    build = {key: reading.plain(item) for key, item in items.items()}
+    build["context"] = path(items.get("context", node.of(".")))
     if "args" in items:
-        found["args"] = variable_pairs(items["args"])
+        build["args"] = variable_pairs(items["args"])
     if more := items.get("additional_contexts"):
-        found["additional_contexts"] = {
+        build["additional_contexts"] = {
             name: text if ":" in (text or "") else path(more.items.get(name, more).of(text))
             for name, text in reading.pairs(more).items()
         }
-    return found
+    return build

@@ -174,8 +174,8 @@ _IDENTITY: dict[str, Callable[[Node], Hashable]] = {
 
 def unique(service: Node) -> Node:
     """Return a service in whose lists a later item has taken the place of an earlier one like it."""
-    found = dict(service.items)
+    items = dict(service.items)
     for key, identity in _IDENTITY.items():
-        if key in found and isinstance(listed := found[key].value, list):
-            found[key] = found[key].of(list({identity(item): item for item in listed}.values()))
-    return service.of(found) if found else service
+        if key in items and isinstance(listed := items[key].value, list):
+            items[key] = items[key].of(list({identity(item): item for item in listed}.values()))
+    return service.of(items) if items else service

@@ -3,14 +3,13 @@
 import re
 from collections.abc import Mapping
 
-from cluster.errors import InvalidArgument
 from cluster.values import env_file, quantities
 from cluster.values.ports import port_range, published
 from shoal.compose.project.origin import origin, path
 from shoal.compose.project.variables import read_env
 from shoal.compose.sections import mounts, networks, ports
 from shoal.compose.sections.service_section import BEFORE_START, SERVICE, read_env_file
-from shoal.compose.syntax import reading
+from shoal.compose.syntax import command_words, reading
 from shoal.compose.syntax.long_form import (
     LongAttachment,
     LongBind,
@@ -19,7 +18,7 @@ from shoal.compose.syntax.long_form import (
     LongService,
     LongVolumeOptions,
 )
-from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.node import ComposeError, Node, Remarks, placed
 
 
 def refused(why: str, *harmless: object) -> reading.Reader:
@@ -122,77 +121,67 @@ class ServiceReader:
             if not given.get("required", True) and not file.exists():
                 continue
             known = {**{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
-            try:
+            with placed(item):
                 if "format" in given:
                     values |= env_file.read(file, values | known)
                 else:
                     values |= read_env(file, known, self._remarks, values)
-            except InvalidArgument as error:
-                raise ComposeError(item, str(error)) from error
         return {name: value for name, value in {**values, **own}.items() if value is not None}
 
     def _command(self, node: Node) -> list[str]:
         """Read a command. As in Compose, `#` begins no comment, and a shell's operator ends the text."""
         if isinstance(node.value, list):
             return reading.strings(node)
-        text, at = reading.text(node), 0
-        words: list[str | None] = [None]
-        while found := _WORD.match(text, at):
-            at = found.end()
-            if found[1]:
-                words.append(None)
-            else:
-                piece = re.sub(r"\\(.)", r"\1", found[2], flags=re.DOTALL) if found[2] else ""
-                words[-1] = (words[-1] or "") + (piece or found[3] or found[4] or found[5] or "")
+        arguments, at = command_words.scan(_WORD, text := reading.text(node))
         if at < len(text):
             if text[at] in "\"'\\":
                 raise ComposeError(node, f"the quote or backslash in {text[at : at + 20]!r} has no end")
-            if text[at] == ">" and (words[-1] or "")[:1].isdigit():
-                words.pop()
+            if text[at] == ">" and (arguments[-1] or "")[:1].isdigit():
+                arguments.pop()
             self._remarks.warn(node, f"the command ends before {text[at]!r}, as with Compose: use sh -c '…'")
-        return [word for word in words if word is not None]
+        return [each for each in arguments if each is not None]
 
     def _ports(self, item: Node) -> list[LongPort]:
         """Read one item of `ports`. Of several published ports for one target, Compose takes any one."""
         given = item.items.get("published")
         if given is not None and isinstance(given.value, str):
             choice = reading.located(given, port_range) if given.value else range(1)
-            found = ports.read(item.of([item.of({**item.items, "published": given.of(choice[0])})]))
+            read = ports.read(item.of([item.of({**item.items, "published": given.of(choice[0])})]))
         else:
-            found, choice = ports.read(item.of([item])), range(1)
+            read, choice = ports.read(item.of([item])), range(1)
             if not item.items and len((short := reading.located(item, published)).target) == 1:
-                found, choice = found[:1], short.published
+                read, choice = read[:1], short.published
         if len(choice) > 1:
             self._remarks.warn(item, f"port {choice[0]} of this range is published")
-        if any(port.get("host_ip", "0.0.0.0") != "0.0.0.0" and "published" not in port for port in found):
+        if any(port.get("host_ip", "0.0.0.0") != "0.0.0.0" and "published" not in port for port in read):
             raise ComposeError(
                 item, "a port that is open at one address only needs a published port: write it"
             )
-        return found
+        return read
 
     def _mount(self, item: Node) -> LongMount:
         """Read a mount. A bind has its `place`, its `source` as it is written, and its `path` here."""
         if isinstance(item.value, dict):
-            found = reading.record(item, LongMount, _MOUNT)
+            mount = reading.record(item, LongMount, _MOUNT)
         else:
-            found = mounts.short(item)
-            if re.match("[A-Za-z]:/", text := reading.text(item)) and not found["target"].startswith("/"):
-                words = (
+            mount = mounts.short(item)
+            if re.match("[A-Za-z]:/", text := reading.text(item)) and not mount["target"].startswith("/"):
+                message = (
                     f"{text[:2]} is read as a Windows drive: give the volume a name of two letters or more"
                 )
-                raise ComposeError(item, words)
+                raise ComposeError(item, message)
             if {"z", "Z"} & set(reading.text(item).rpartition(":")[2].split(",")):
-                found.setdefault("bind", {})["selinux"] = "z"
-        if found.setdefault("type", "volume") != "bind":
-            found.pop("bind", None)
-        elif "source" not in found:
+                mount.setdefault("bind", {})["selinux"] = "z"
+        if mount.setdefault("type", "volume") != "bind":
+            mount.pop("bind", None)
+        elif "source" not in mount:
             raise ComposeError(item, "invalid bind source: source cannot be empty")
         else:
-            found.pop("volume", None)
-            found["path"] = path(item.items.get("source", item).of(found["source"]))
-        if "target" not in found:
+            mount.pop("volume", None)
+            mount["path"] = path(item.items.get("source", item).of(mount["source"]))
+        if "target" not in mount:
             raise ComposeError(item, "target is missing: the path inside the container")
-        return {**found, "target": found["target"].rstrip("/") or "/", "place": item}
+        return {**mount, "target": mount["target"].rstrip("/") or "/", "place": item}
 
     def _attachments(self, node: Node) -> dict[str, LongAttachment | None]:
         if isinstance(node.value, list):

@@ -30,7 +30,7 @@ def translate(work: Translation, name: str, given: LongService) -> None:
     """Translate one service."""
     for key in ("attach", "develop", "expose", "pull_refresh_after"):
         if given.pop(key, None):
-            work.note(name, work.at(name, key), _WITHOUT_EFFECT[key])
+            work.note(name, key, _WITHOUT_EFFECT[key])
     for step in (
         _resources,
         _restart,
@@ -49,7 +49,7 @@ def _resources(work: Translation, name: str, given: LongService) -> None:
         number = quantities.nano_cpus if where.endswith("cpus") else int
         if number(str(there)) != number(str(value)):
             work.refuse(work.at(name, key), f"deploy.{where} has another value: leave one out")
-        work.note(name, work.at(name, key), f"becomes deploy.{where}{more}")
+        work.note(name, key, f"becomes deploy.{where}{more}")
 
     deploy = given.setdefault("deploy", {})
     resources = deploy.setdefault("resources", {})
@@ -78,11 +78,11 @@ def _resources(work: Translation, name: str, given: LongService) -> None:
     if "memswap_limit" in given:
         total, memory = given.pop("memswap_limit"), int(limits.get("memory", 0))
         if not memory or 0 <= total < memory:
-            words = "this counts memory and swap together, so it needs a mem_limit that is not larger"
-            work.refuse(work.at(name, "memswap_limit"), words)
+            message = "this counts memory and swap together, so it needs a mem_limit that is not larger"
+            work.refuse(work.at(name, "memswap_limit"), message)
         else:
             resources["swap_bytes"] = -1 if total < 0 else total - memory
-            work.note(name, work.at(name, "memswap_limit"), "what exceeds the memory limit is the swap limit")
+            work.note(name, "memswap_limit", "what exceeds the memory limit is the swap limit")
     if "mem_swappiness" in given:
         resources["memory_swappiness"] = given.pop("mem_swappiness")
 
@@ -123,9 +123,7 @@ def _process(work: Translation, name: str, given: LongService) -> None:
     if (runtime := given.pop("runtime", "runc")) == "nvidia":
         if not reserved_devices(given):
             given.setdefault("gpus", "all")
-        work.note(
-            name, work.at(name, "runtime"), "tasks get the GPUs that they ask for, or all of their node"
-        )
+        work.note(name, "runtime", "tasks get the GPUs that they ask for, or all of their node")
     elif runtime != "runc":
         work.refuse(work.at(name, "runtime"), "a service can't choose its runtime: leave it out")
 
@@ -141,7 +139,7 @@ def _device_options(work: Translation, name: str, given: LongService) -> None:
 def _namespaces(work: Translation, name: str, given: LongService) -> None:
     if given.get("ipc") == "shareable":
         given["ipc"] = "private"
-        work.note(name, work.at(name, "ipc"), "becomes private: no other task can join it")
+        work.note(name, "ipc", "becomes private: no other task can join it")
     for key in ("ipc", "pid"):
         if given.get(key, "").startswith(("service:", "container:", "none")):
             work.refuse(
@@ -156,8 +154,8 @@ def _security(work: Translation, name: str, given: LongService) -> None:
         key, value = [*re.split("[=:]", option, maxsplit=1), ""][:2]
         part, _, label = value.partition(":")
         privileges = given.setdefault("privileges", {})
-        if key == "no-new-privileges" and (said := yes_or_no(value or "true")) is not None:
-            privileges["no_new_privileges"] = said
+        if key == "no-new-privileges" and (enabled := yes_or_no(value or "true")) is not None:
+            privileges["no_new_privileges"] = enabled
         elif key == "seccomp" and value:
             privileges["seccomp"] = _seccomp(work, node, option, value)
         elif key == "apparmor" and value in ("unconfined", "docker-default"):
@@ -166,8 +164,8 @@ def _security(work: Translation, name: str, given: LongService) -> None:
             context = privileges.get("selinux_context", SELinuxContext())
             privileges["selinux_context"] = replace(context, **{part: part == "disable" or label})
         else:
-            words = "services have no-new-privileges, seccomp, label and apparmor=unconfined"
-            work.refuse(node, f"{option!r} is not supported in a cluster: {words}")
+            supported = "services have no-new-privileges, seccomp, label and apparmor=unconfined"
+            work.refuse(node, f"{option!r} is not supported in a cluster: {supported}")
 
 
 def _seccomp(work: Translation, node: Node, option: str, value: str) -> SeccompOptions | None:
@@ -194,7 +192,7 @@ def _platform(work: Translation, name: str, given: LongService) -> None:
         elif architecture:
             constraint = f"node.platform.arch=={architecture}"
             given["deploy"].setdefault("placement", {}).setdefault("constraints", []).append(constraint)
-            work.note(name, work.at(name, "platform"), f"becomes the constraint {constraint}")
+            work.note(name, "platform", f"becomes the constraint {constraint}")
 
 
 def _pull_policy(work: Translation, name: str, given: LongService) -> None:

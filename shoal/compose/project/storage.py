@@ -111,12 +111,12 @@ def _check_devices(work: Translation) -> None:
         ):
             continue
         device, node = options["device"], work.files.at("volumes", key, "driver_opts", "device")
-        cure = "bind it under the service's `volumes`"
+        advice = "bind it under the service's `volumes`"
         if not device.startswith("/"):
-            words = f"{device} is a path on this machine, which no node has: {cure}"
-            work.refuse(node, f"{words}, or write a node's absolute path")
+            message = f"{device} is a path on this machine, which no node has: {advice}"
+            work.refuse(node, f"{message}, or write a node's absolute path")
         elif Path(device).is_relative_to(work.folder):
-            work.note(key, node, f"this is a path on the task's node: for its files to travel, {cure}")
+            work.note(key, node, f"this is a path on the task's node: for its files to travel, {advice}")
 
 
 def _hash(text: str) -> str:
@@ -184,17 +184,17 @@ def _check_nesting(work: Translation, binds: list[tuple[str, LongMount]], writte
         for other, outer in binds:
             if outer["path"] not in inner["path"].parents or inner["path"].is_file():
                 continue
-            words = f"{_label(work, inner)} lies in {_label(work, outer)}"
+            message = f"{_label(work, inner)} lies in {_label(work, outer)}"
             if other != name and written & {inner["path"], outer["path"]}:
                 if not any(each == name and mount["path"] == outer["path"] for each, mount in binds):
-                    words += (
+                    message += (
                         f", which {other} binds, but volumes can't nest: if only {name} needs this data, use "
                         "a named volume or a folder elsewhere; to share it, bind the same folder in both"
                     )
-                    work.refuse(inner["place"], words)
+                    work.refuse(inner["place"], message)
                     break
             elif other == name and inner["path"] in written:
-                work.note(name, inner["place"], f"{words}, but gets a volume of its own")
+                work.note(name, inner["place"], f"{message}, but gets a volume of its own")
 
 
 def _mounts(work: Translation, name: str, mount: LongMount, written: set[Path]) -> Iterator[LongMount]:
@@ -223,12 +223,12 @@ def _of_node(work: Translation, name: str, mount: LongMount) -> LongMount:
         work.note(name, node, "the node's files get no new SELinux label")
     if given.get("create_host_path"):
         options["create_mountpoint"] = True
-        words = "this path is created empty on each node that lacks it: constrain the service to one node"
+        note = "this path is created empty on each node that lacks it: constrain the service to one node"
     elif mount["source"].endswith("/docker.sock"):
-        words = "this is the socket of the task's node, which lists only that node's containers"
+        note = "this is the socket of the task's node, which lists only that node's containers"
     else:
-        words = "this is a path on the task's node, and is not created: tasks start only where it exists"
-    work.note(name, node, words)
+        note = "this is a path on the task's node, and is not created: tasks start only where it exists"
+    work.note(name, node, note)
     return {"bind": options} if options else {}
 
 
@@ -272,21 +272,21 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
             "name": volume,
             "labels": {bound_folder.LABEL: str(_access(work, path) or "")},
         }
-        words = f"{label} becomes the volume {volume} on a node; nothing is written to this machine"
+        note = f"{label} becomes the volume {volume} on a node; nothing is written to this machine"
         if files:
-            words = (
+            note = (
                 f"the files in {label} become read-only configs{secret}; new files go to the volume "
                 f"{volume}, where anything in a file's way is renamed to NAME{bound_folder.ASIDE}"
             )
-        work.note(name, node, words)
+        work.note(name, node, note)
         if files and mount.get("read_only"):
             work.warn(
                 node,
                 f"{label} is not read-only here: {name} can change and delete what other services write to "
                 "it. To prevent that, keep the files that travel in another folder than those written",
             )
-        for words in _differences(work, name, mount, empty, has_files=bool(files)):
-            work.note(name, node, words)
+        for note in _differences(work, name, mount, empty, has_files=bool(files)):
+            work.note(name, node, note)
         yield {
             "type": "volume",
             "source": f":{label}",
@@ -400,17 +400,17 @@ def _keep_together(work: Translation, groups: list[set[str]]) -> None:
     """Put the tasks that share a volume of a node on one node: elsewhere each would have its own."""
     for name, given in work.services.items():
         if _is_global(given) and _local_sources(work, given):
-            work.note(name, work.at(name, "volumes"), "each node has its own copy of a local volume")
+            work.note(name, "volumes", "each node has its own copy of a local volume")
     for group in groups:
         for name in sorted(group & work.services.keys()):
             given = work.services[name]
             if AFFINITY.removeprefix(NAMESPACE) not in given.get(X_SHOAL, {}):
                 given.setdefault("deploy", {}).setdefault("labels", {}).setdefault(AFFINITY, min(group))
-                words = (
+                note = (
                     f"tasks that share local volumes share a node, in the affinity group {min(group)}; "
                     "data that is on other nodes does not follow"
                 )
-                work.note(name, work.at(name, "volumes"), words)
+                work.note(name, "volumes", note)
 
 
 def _is_local(work: Translation, key: str) -> bool:

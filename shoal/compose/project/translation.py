@@ -39,22 +39,24 @@ class Translation:
         """Return where a service's key is written."""
         return self.files.at("services", service, *path)
 
-    def note(self, owner: str, node: Node, words: str) -> None:
-        """Remember how something of a service or network was translated. The same words are told once."""
-        self._notes.setdefault(words, {}).setdefault(owner, node)
+    def note(self, owner: str, node: Node | str, text: str) -> None:
+        """Remember how something of a service or network was translated; a text in place of a node is a key
+        of the service. The same text is told once."""
+        place = self.at(owner, node) if isinstance(node, str) else node
+        self._notes.setdefault(text, {}).setdefault(owner, place)
 
-    def warn(self, node: Node, words: str) -> None:
+    def warn(self, node: Node, text: str) -> None:
         """Remember that a service gets other data, or more access, than the file seems to give it."""
-        self.warnings.append(node.place + words)
+        self.warnings.append(node.place + text)
 
-    def refuse(self, node: Node, words: str) -> None:
+    def refuse(self, node: Node, text: str) -> None:
         """Remember that something has no translation."""
-        self.remarks.mistakes.append(ComposeError(node, words))
+        self.remarks.mistakes.append(ComposeError(node, text))
 
     def notes(self) -> Iterator[str]:
         """Yield the notes from the top of each file to its bottom, each with its first place."""
-        first = {words: next(iter(owners.values())) for words, owners in self._notes.items()}
-        for words, node in sorted(first.items(), key=lambda each: (each[1].file, each[1].line)):
-            others = list(self._notes[words])[1:]
+        first = {text: next(iter(owners.values())) for text, owners in self._notes.items()}
+        for text, node in sorted(first.items(), key=lambda each: (each[1].file, each[1].line)):
+            others = list(self._notes[text])[1:]
             more = f" and {len(others) - _NAMED} more" if len(others) > _NAMED else ""
-            yield node.place + words + (f" (also {', '.join(others[:_NAMED])}{more})" if others else "")
+            yield node.place + text + (f" (also {', '.join(others[:_NAMED])}{more})" if others else "")

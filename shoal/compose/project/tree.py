@@ -15,7 +15,7 @@ from shoal.compose.project.variables import fill
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.document import parse_all
 from shoal.compose.syntax.merging import PARTS
-from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.node import ComposeError, Node, Remarks, placed
 
 MAX_DEPTH = 30
 """Files include each other, and services extend each other, at most so deep."""
@@ -89,24 +89,22 @@ class Trees:
         variables = origin(node).variables
         key = file, id(variables)
         if key not in self._extended_files:
-            try:
+            with placed(node):
                 roots = self._documents(file, file.parent, variables)
-            except InvalidArgument as error:
-                raise _at(node, error) from error
             self._extended_files[key] = roots[0] if roots else Node(None, shown(file, self._start), 1, "")
         return self._extended_files[key]
 
     # --- include ------------------------------------------------------------------------------------------
 
     def _with_includes(self, root: Node, within: Sequence[Path]) -> Node:
-        found = dict(root.items)
-        if (node := found.pop("include", None)) is None:
+        parts = dict(root.items)
+        if (node := parts.pop("include", None)) is None:
             return root
         for other in reading.items(node, partial(self._included, within=within)):
             for part in (*PARTS, "models"):
                 if part in other.items:
-                    found[part] = _joined(part, found.get(part), other.items[part])
-        return root.of(found)
+                    parts[part] = _joined(part, parts.get(part), other.items[part])
+        return root.of(parts)
 
     def _included(self, item: Node, within: Sequence[Path]) -> Node:
         given = _Include(path=_paths(item)) if isinstance(item.value, str) else reading.record(item, _Include)
@@ -115,17 +113,11 @@ class Trees:
         if len(within) > MAX_DEPTH or any(file in within for file in given["path"]):
             raise ComposeError(item, f"files include each other in a circle, or more than {MAX_DEPTH} deep")
         folder = given.get("project_directory", given["path"][0].parent)
-        try:
+        with placed(item):
             env_files = given.get("env_file") or dot_env(folder)
             self.env_files += env_files
             variables = with_env_files(origin(item).variables, env_files, self._remarks)
             return self.project(given["path"], folder, variables, within)
-        except InvalidArgument as error:
-            raise _at(item, error) from error
-
-
-def _at(node: Node, error: InvalidArgument) -> ComposeError:
-    return error if isinstance(error, ComposeError) else ComposeError(node, str(error))
 
 
 def _paths(node: Node) -> list[Path]:

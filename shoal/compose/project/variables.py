@@ -11,7 +11,7 @@ from pathlib import Path
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
 from shoal.compose.syntax.interpolation import Filled
-from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.node import Node, Remarks, placed
 
 MAX_DEPTH = 20
 MAX_LENGTH = 1 << 20
@@ -29,13 +29,13 @@ def substitute(text: str, values: Mapping[str, str], unset: Callable[[str], None
     if depth > MAX_DEPTH:
         raise InvalidArgument("variables are nested too deeply")
     made, at = "", 0
-    while found := _START.search(text, at):
-        made += text[at : found.start()]
-        at = found.end()
-        if found["dollar"]:
+    while start := _START.search(text, at):
+        made += text[at : start.start()]
+        at = start.end()
+        if start["dollar"]:
             made += "$"
             continue
-        inner = found["bare"]
+        inner = start["bare"]
         if inner is None:
             end = _closing(text, at)
             inner, at = text[at:end], end + 1
@@ -75,11 +75,8 @@ def _value(given: re.Match[str], values: Mapping[str, str], unset: Callable[[str
 
 def fill(values: Mapping[str, str], remarks: Remarks, text: str, node: Node) -> str:
     """Return a text of a Compose file with its variables replaced. Raises ComposeError."""
-    try:
-        made = substitute(text, values, lambda name: remarks.tell(_unset(name)))
-    except InvalidArgument as error:
-        raise ComposeError(node, str(error)) from error
-    return Filled.of(made, text)
+    with placed(node):
+        return Filled.of(substitute(text, values, lambda name: remarks.tell(_unset(name))), text)
 
 
 def _unset(name: str) -> str:
@@ -107,38 +104,34 @@ def parse_env(
 
     Raises InvalidArgument with file and line, and never with a value, which may be a password.
     """
-    found: dict[str, str] = {}
-    values = ChainMap(dict(known), found, dict(earlier or {}))
+    variables: dict[str, str] = {}
+    values = ChainMap(dict(known), variables, dict(earlier or {}))
     at = 0
-    while (at := _end(_SKIPPED.match(text, at))) < len(text):
+    while (skipped := _SKIPPED.match(text, at)) and (at := skipped.end()) < len(text):
         try:
             if (key := _KEY.match(text, at)) is None:
                 raise InvalidArgument("this sets no variable: write NAME=VALUE, without blanks in the name")
             if not key[2]:
-                found |= {key[1]: values[key[1]]} if key[1] in values else {}
+                variables |= {key[1]: values[key[1]]} if key[1] in values else {}
                 at = key.end()
                 continue
             if (given := _VALUE.match(text, key.end())) is None:
                 raise InvalidArgument(f"the quote after {key[1]} has no end")
-            found[key[1]] = _env_value(given, values, remarks)
+            variables[key[1]] = _env_value(given, values, remarks)
             at = given.end()
         except InvalidArgument as error:
             line = text.count("\n", 0, at) + 1
             raise InvalidArgument(f"{file}:{line}: {error}") from error
-    return found
-
-
-def _end(found: re.Match[str] | None) -> int:
-    return found.end() if found else 0
+    return variables
 
 
 def _env_value(given: re.Match[str], values: Mapping[str, str], remarks: Remarks) -> str:
     double, single, plain = given.groups()
     if single is not None:
-        return re.sub(r"\\(.)", lambda found: "'" if found[1] == "'" else found[0], single)
+        return re.sub(r"\\(.)", lambda escape: "'" if escape[1] == "'" else escape[0], single)
     text = plain.partition(" #")[0].rstrip() if double is None else _ESCAPE.sub(_unescaped, double)
     return substitute(text, values, lambda name: remarks.tell(_unset(name)))
 
 
-def _unescaped(found: re.Match[str]) -> str:
-    return chr(int(found[1], 8)) if len(found[1]) > 1 else _ESCAPES.get(found[1], found[0])
+def _unescaped(escape: re.Match[str]) -> str:
+    return chr(int(escape[1], 8)) if len(escape[1]) > 1 else _ESCAPES.get(escape[1], escape[0])

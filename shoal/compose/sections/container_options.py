@@ -17,7 +17,7 @@ _OF_ONE_HOST = ("container:", "service:", "shareable", "none")
 
 def labels(given: LongService) -> dict[str, str]:
     """Return the labels for a service's container options."""
-    found = {
+    options = {
         label(_LABELS.get(key, key)): "true" if given[key] is True else str(given[key])
         for key in _KEYS
         if key in given and key not in ignored(given)
@@ -27,10 +27,10 @@ def labels(given: LongService) -> dict[str, str]:
     devices = [*given.get("devices", ()), *(name for each in requests for name in _named(each))]
     gpus = [id for each in requests if not each.get("driver") for id in _ids(each)]
     if devices:
-        found[label("device")] = ",".join(devices)
+        options[label("device")] = ",".join(devices)
     if gpus:
-        found[label("gpus")] = ALL if ALL in gpus else f"device={','.join(gpus)}"
-    return found
+        options[label("gpus")] = ALL if ALL in gpus else f"device={','.join(gpus)}"
+    return options
 
 
 def ignored(given: LongService) -> list[str]:
@@ -53,15 +53,10 @@ def _device(item: Node) -> str:
 def read_gpus(node: Node) -> str | list[LongRequest]:
     """Read `gpus`: `all`, or a list of requests."""
     if isinstance(node.value, list):
-        return read_requests(node)
+        return reading.items(node, lambda item: reading.record(item, LongRequest))
     if node.value != ALL:
         raise ComposeError(node, "write all, or a list of requests such as {count: 1}")
     return ALL
-
-
-def read_requests(node: Node) -> list[LongRequest]:
-    """Read requests for GPUs, or for a driver's devices by name."""
-    return reading.items(node, lambda item: reading.record(item, LongRequest))
 
 
 def reserved_devices(given: LongService) -> list[LongRequest]:

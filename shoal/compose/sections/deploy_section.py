@@ -1,5 +1,4 @@
-"""Read a service's `deploy` section, and convert its mode, updates, restarts, placement and resources for the
-API."""
+"""Converts a service's `deploy` section for the API: mode, updates, restarts, placement and resources."""
 
 from cluster.errors import InvalidArgument
 from cluster.spec import (
@@ -20,18 +19,10 @@ from cluster.spec import (
     UpdateConfig,
 )
 from cluster.values.quantities import duration, nano_cpus, whole
-from shoal.compose.syntax import reading
 from shoal.compose.syntax.long_form import LongDeploy, LongPlacement, LongResources, LongRestart, LongUpdate
-from shoal.compose.syntax.node import Node
 
-FIELDS = tuple(reading.readers(LongDeploy))
 _CONDITIONS = {"": "", "no": "", "always": "any", "unless-stopped": "any", "on-failure": "on-failure"}
 """Of a service's own `restart`."""
-
-
-def read(node: Node) -> LongDeploy:
-    """Read the `deploy` section into its long form."""
-    return reading.record(node, LongDeploy)
 
 
 def mode(deploy: LongDeploy) -> ServiceMode:

@@ -25,17 +25,17 @@ _GROUPS = {key.rpartition(".")[0] for key in _LABELS}
 
 def read(node: Node) -> dict[str, str | None]:
     """Return the options by their dotted keys. None takes back what an earlier file has set."""
-    found: dict[str, str | None] = {}
+    options: dict[str, str | None] = {}
 
     def add(item: Node) -> None:
         key = _key(item)
-        if key in found:
+        if key in options:
             raise ComposeError(item, f"{key} is written twice")
         if (option := option_of(NAMESPACE + key)) is not None:
-            found[key] = None if item.value is None else _text(option, item)
+            options[key] = None if item.value is None else _text(option, item)
 
     reading.each(_leaves(node, X_SHOAL), add)
-    return found
+    return options
 
 
 def _leaves(node: Node, path: str) -> Iterator[Node]:
@@ -53,7 +53,7 @@ def _leaves(node: Node, path: str) -> Iterator[Node]:
 def _key(item: Node) -> str:
     """Return the label, without its namespace, that a value is written for; or the key of an empty group."""
     key = item.path.removeprefix(f"{X_SHOAL}.")
-    port = found[0] if (found := PORT_SUFFIX.search(key)) else ""
+    port = suffix[0] if (suffix := PORT_SUFFIX.search(key)) else ""
     label = _LABELS.get(key.removesuffix(port), NAMESPACE + key.removesuffix(port)) + port
     if key in _GROUPS and item.value is None:
         raise ComposeError(item, f"null removes single keys: write {key}.NAME: null for each")

@@ -16,10 +16,10 @@ def read_hooks(node: Node) -> list[LongHook]:
 
 
 def _hook(item: Node) -> LongHook:
-    found = reading.record(item, LongHook)
-    if not found.get("command"):
+    hook = reading.record(item, LongHook)
+    if not hook.get("command"):
         raise ComposeError(item, "command is missing")
-    return found
+    return hook
 
 
 def labels(given: LongService) -> dict[str, str]:

@@ -29,24 +29,24 @@ OPTIONS = ("bind", "volume", "tmpfs", "image", "cluster")
 
 def read_volume(key: str, node: Node) -> LongVolume:
     """Read a volume of the file. An external one takes no settings."""
-    found = reading.record(node, LongVolume, {"external": external})
-    if "external" not in found:
-        return found
-    if extra := sorted(set(found) & {"driver", "driver_opts", "labels"}):
+    volume = reading.record(node, LongVolume, {"external": external})
+    if "external" not in volume:
+        return volume
+    if extra := sorted(set(volume) & {"driver", "driver_opts", "labels"}):
         raise ComposeError(node, f'conflicting parameters "external" and {", ".join(map(repr, extra))}')
-    return named(key, node, found)
+    return named(key, node, volume)
 
 
 def reader(folder: Path, home: str | None) -> Callable[[Node], list[LongMount]]:
     """Return a reader of a service's volumes. Relative paths start from `folder`, `~` stands for `home`."""
 
     def read(item: Node) -> LongMount:
-        found = reading.record(item, LongMount) if isinstance(item.value, dict) else short(item)
-        if found.setdefault("type", "volume") == "bind":
-            if "source" not in found:
+        mount = reading.record(item, LongMount) if isinstance(item.value, dict) else short(item)
+        if mount.setdefault("type", "volume") == "bind":
+            if "source" not in mount:
                 raise ComposeError(item, "invalid bind source: source cannot be empty")
-            found["source"] = _path(found["source"], folder, home)
-        return found
+            mount["source"] = _path(mount["source"], folder, home)
+        return mount
 
     return lambda node: reading.items(node, read)
 
@@ -75,17 +75,17 @@ def short(item: Node) -> LongMount:
         return {"type": "volume", "target": text}
     source, target = parts[:2]
     on_host = source[0] in "./~" or source.startswith("\\\\") or (source[1:2] == ":" and source[0].isalpha())
-    found: LongMount = {"type": "bind" if on_host else "volume", "source": source, "target": target}
+    mount: LongMount = {"type": "bind" if on_host else "volume", "source": source, "target": target}
     for option in parts[2].split(",") if len(parts) > 2 else ():
         if option == "ro":
-            found["read_only"] = True
+            mount["read_only"] = True
         elif option == "rw":
-            found.pop("read_only", None)
+            mount.pop("read_only", None)
         elif option == "nocopy":
-            found["volume"] = {"nocopy": True}
+            mount["volume"] = {"nocopy": True}
         elif option in PROPAGATIONS and option:
-            found["bind"] = {"propagation": option}
-    return found
+            mount["bind"] = {"propagation": option}
+    return mount
 
 
 def spec(mount: LongMount, volumes: Mapping[str, LongVolume], namespace: Namespace) -> Mount:

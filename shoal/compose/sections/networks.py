@@ -38,19 +38,19 @@ def attachments(
     service: str,
 ) -> list[NetworkAttachmentConfig]:
     """Return a service's network attachments, with its own name as an alias. Raises InvalidArgument."""
-    found = []
+    attached = []
     for key, given in (wanted or {DEFAULT: None}).items():
         if key not in networks and key != DEFAULT:
             raise InvalidArgument(f"undefined network {key!r}: define it under networks at the top")
         target = networks.get(key, {}).get("name") or namespace.scope(key)
         options = given or {}
         aliases = [*options.get("aliases", ()), *(() if target in PREDEFINED else (service,))]
-        found.append(
+        attached.append(
             NetworkAttachmentConfig(
                 target=target, aliases=aliases or None, driver_opts=options.get("driver_opts")
             )
         )
-    return sorted(found, key=lambda attachment: attachment.target)
+    return sorted(attached, key=lambda attachment: attachment.target)
 
 
 def used(services: Iterable[LongService]) -> list[str]:

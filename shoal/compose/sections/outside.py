@@ -16,13 +16,13 @@ def external(node: Node) -> bool | dict[str, str]:
     return reading.truth(node)
 
 
-def named(key: str, node: Node, found: _Resource) -> _Resource:
+def named(key: str, node: Node, resource: _Resource) -> _Resource:
     """Return what was read of a network, volume, secret or config, with its real name if it is external."""
-    outside = found.get("external")
+    outside = resource.get("external")
     if not outside:
-        return found
+        return resource
     old_name = outside["name"] if isinstance(outside, dict) else ""
-    if old_name and "name" in found:
+    if old_name and "name" in resource:
         raise ComposeError(node, "external.name and name conflict: write name alone")
-    name = old_name or found.get("name") or key
-    return reading.with_extensions(found | {"external": True, "name": name}, node)
+    name = old_name or resource.get("name") or key
+    return reading.with_extensions(resource | {"external": True, "name": name}, node)

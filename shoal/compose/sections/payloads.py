@@ -129,7 +129,7 @@ def references(
 ) -> list[tuple[str, FileTarget]]:
     """Return the real name and the file of each secret or config that a service uses. Raises
     InvalidArgument."""
-    found = []
+    files = []
     for given in wanted:
         key = given.get("source", "")
         if key not in payloads:
@@ -141,5 +141,5 @@ def references(
             gid=given.get("gid", "0"),
             mode=given.get("mode", _MODE),
         )
-        found.append((name, file))
-    return sorted(found, key=lambda reference: reference[0])
+        files.append((name, file))
+    return sorted(files, key=lambda reference: reference[0])

@@ -16,10 +16,10 @@ def read(node: Node) -> list[LongPort]:
 
 def _read(item: Node) -> list[LongPort]:
     if isinstance(item.value, dict):
-        found = reading.record(item, LongPort)
-        if "target" not in found:
+        port = reading.record(item, LongPort)
+        if "target" not in port:
             raise ComposeError(item, "target is missing: the port inside the container")
-        return [found]
+        return [port]
     if isinstance(item.value, bool):
         raise ComposeError(item, "this is no port: write '8080:80'")
     short = reading.located(item, published)
@@ -60,6 +60,6 @@ def address_labels(ports: list[LongPort]) -> dict[str, str]:
 
 def _place(text: str) -> str:
     """Where a port of this address is open: "" is everywhere, and `::` means all of IPv6."""
-    if not text or not (found := address(text)).is_unspecified:
+    if not text or not (parsed := address(text)).is_unspecified:
         return text
-    return "" if found.version == 4 else "::/0"
+    return "" if parsed.version == 4 else "::/0"

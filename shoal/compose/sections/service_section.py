@@ -91,10 +91,10 @@ def _host(item: Node) -> str:
 def _ulimit(node: Node) -> int | dict[str, int]:
     if not isinstance(node.value, dict):
         return reading.integer(node)
-    found = reading.section(node, {"soft": reading.integer, "hard": reading.integer}, ("soft", "hard"))
-    if len(found) < 2:
+    limit = reading.section(node, {"soft": reading.integer, "hard": reading.integer}, ("soft", "hard"))
+    if len(limit) < 2:
         raise ComposeError(node, "a ulimit needs soft and hard, or one number for both")
-    return found
+    return limit
 
 
 def _depends_on(node: Node) -> list[str] | dict[str, LongDependency]:
@@ -186,13 +186,13 @@ class ServiceReader:
         if not given.get("required", True) and not path.exists():
             return None
         try:
-            found = env_file.read(path, self._variables)
+            variables = env_file.read(path, self._variables)
         except InvalidArgument as error:
             return name, self._refused_file(item, path, error)
-        if odd := [variable for variable, value in found.items() if _ODD.search(value)]:
-            words = "quotes, remarks and blanks at its end are part of a value, as with docker"
-            self._remarks.warn(item, f"{words}: see {', '.join(odd)} in {name}")
-        return name, found
+        if odd := [variable for variable, value in variables.items() if _ODD.search(value)]:
+            rule = "quotes, remarks and blanks at its end are part of a value, as with docker"
+            self._remarks.warn(item, f"{rule}: see {', '.join(odd)} in {name}")
+        return name, variables
 
     def _refused_file(self, item: Node, path: Path, refusal: InvalidArgument) -> dict[str, str]:
         """Read an `env_file` that docker refuses by the fallback. Raises ComposeError."""

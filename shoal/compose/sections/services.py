@@ -167,8 +167,8 @@ def _environment(variables: Mapping[str, str | None]) -> list[str] | None:
 
 def _mounts(given: LongService, stack: LongFile, namespace: Namespace) -> list[Mount] | None:
     volumes = stack.get("volumes", {})
-    found = [mounts.spec(mount, volumes, namespace) for mount in given.get("volumes", ())]
-    return [*found, *map(mounts.tmpfs, given.get("tmpfs", ()))] or None
+    listed = [mounts.spec(mount, volumes, namespace) for mount in given.get("volumes", ())]
+    return [*listed, *map(mounts.tmpfs, given.get("tmpfs", ()))] or None
 
 
 def _dns(given: LongService) -> DNSConfig | None:
@@ -199,13 +199,13 @@ def _health(service: LongService) -> HealthConfig | None:
 
 
 def _secrets(given: LongService, stack: LongFile, namespace: Namespace) -> list[SecretReference] | None:
-    found = payloads.references(given.get("secrets", []), stack.get("secrets", {}), namespace, "secret")
-    return [SecretReference(file=file, secret_name=name) for name, file in found] or None
+    files = payloads.references(given.get("secrets", []), stack.get("secrets", {}), namespace, "secret")
+    return [SecretReference(file=file, secret_name=name) for name, file in files] or None
 
 
 def _configs(given: LongService, stack: LongFile, namespace: Namespace) -> list[ConfigReference] | None:
-    found = payloads.references(given.get("configs", []), stack.get("configs", {}), namespace, "config")
-    return [ConfigReference(file=file, config_name=name) for name, file in found] or None
+    files = payloads.references(given.get("configs", []), stack.get("configs", {}), namespace, "config")
+    return [ConfigReference(file=file, config_name=name) for name, file in files] or None
 
 
 def _privileges(given: LongService) -> Privileges:

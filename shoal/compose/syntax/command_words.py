@@ -7,7 +7,7 @@ import re
 
 _PIECE = re.compile(
     r"""
-    (?P<blank>[ \t\r\n]+)
+    (?P<blank>\A\#[^\n]* | [ \t\r\n]+(?:\#[^\n]*)?)
     | "(?P<double>(?:[^"\\]|\\.)*)"
     | '(?P<single>[^']*)'
     | \\(?P<escaped>.)
@@ -20,23 +20,23 @@ _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 
 def split(text: str) -> list[str]:
     """Return the words of a command. Raises ValueError when a quote has no end."""
-    words: list[str] = []
-    word: str | None = None
+    arguments, end = scan(_PIECE, text)
+    if end < len(text):
+        raise ValueError(f"the quote or backslash in {text[end : end + 20]!r} has no end")
+    return [each for each in arguments if each is not None]
+
+
+def scan(pieces: re.Pattern[str], text: str) -> tuple[list[str | None], int]:
+    """Return the words that a text begins with, None for one not begun, and where no piece matches.
+
+    The pattern's groups are blanks, double quotes, single quotes, an escaped character, and plain text.
+    """
+    arguments: list[str | None] = [None]
     at = 0
-    while at < len(text):
-        if word is None and text[at] == "#":
-            at = text.find("\n", at)
-            if at < 0:
-                break
-        found = _PIECE.match(text, at)
-        if found is None:
-            raise ValueError(f"the quote or backslash in {text[at : at + 20]!r} has no end")
-        at = found.end()
-        if found["blank"]:
-            if word is not None:
-                words.append(word)
-            word = None
+    while piece := pieces.match(text, at):
+        at, (blank, double, *others) = piece.end(), piece.groups("")
+        if blank:
+            arguments.append(None)
         else:
-            double = _ESCAPE.sub(r"\1", found["double"]) if found["double"] else ""
-            word = (word or "") + (double or found["single"] or found["escaped"] or found["plain"] or "")
-    return words if word is None else [*words, word]
+            arguments[-1] = (arguments[-1] or "") + _ESCAPE.sub(r"\1", double) + "".join(others)
+    return arguments, at

@@ -63,9 +63,9 @@ def _as_mistake(text: str, file: str) -> Iterator[None]:
         mark = error.problem_mark or error.context_mark
         if error.context_mark and mark.line >= text.count("\n"):
             mark = error.context_mark  # what has no end is told where it begins
-        words = ": ".join(word for word in (error.context, error.problem) if word)
-        words += text_file.hint(text, mark.line + 1, tabs=False)
-        raise ComposeError(Node(None, file, mark.line + 1, ""), f"this is no YAML: {words}") from error
+        problem = ": ".join(word for word in (error.context, error.problem) if word)
+        problem += text_file.hint(text, mark.line + 1, tabs=False)
+        raise ComposeError(Node(None, file, mark.line + 1, ""), f"this is no YAML: {problem}") from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
         raise ComposeError(Node(None, file, line, ""), f"this is no YAML: {error.reason}") from error
@@ -132,8 +132,8 @@ class _Builder:
     def _merge_tag(self, tag: str, place: Node) -> None:
         """Warn of a tag that `docker stack` passes over; among Shoal's own options, refuse it."""
         if "x-shoal" in place.path.split("."):
-            words = f"{tag} is not supported: a later file changes single keys, and removes one with null"
-            self._remarks.mistakes.append(ComposeError(place, words))
+            message = f"{tag} is not supported: a later file changes single keys, and removes one with null"
+            self._remarks.mistakes.append(ComposeError(place, message))
         else:
             self._remarks.warn(place, f"{tag} has no effect, as with docker stack: what follows it counts")
 
@@ -176,10 +176,10 @@ class _Builder:
         return value
 
     def _sequence(self, path: str, depth: int) -> list[Node]:
-        found: list[Node] = []
+        nodes: list[Node] = []
         while type(event := self._event()) is not SequenceEndEvent:
-            found.append(self._node(event, f"{path}[{len(found)}]", depth))
-        return found
+            nodes.append(self._node(event, f"{path}[{len(nodes)}]", depth))
+        return nodes
 
     def _mapping(self, path: str, depth: int) -> dict[str, Node]:
         own: dict[str, Node] = {}
@@ -207,14 +207,14 @@ class _Builder:
 
     def _merged(self, item: Node) -> dict[str, Node]:
         """What `<<` brings: a mapping, or several of which the first wins."""
-        found: dict[str, Node] = {}
+        inherited: dict[str, Node] = {}
         for source in item.value if isinstance(item.value, list) else [item]:
             if not isinstance(source.value, dict):
                 self._remarks.mistakes.append(
                     ComposeError(item, "<< takes a mapping or a list of mappings, not " + source.kind)
                 )
-            found = {**source.items, **found}
-        return found
+            inherited = {**source.items, **inherited}
+        return inherited
 
 
 class _TagBuilder(_Builder):

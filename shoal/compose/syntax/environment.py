@@ -25,7 +25,7 @@ def parse(text: str, file: str, environment: Mapping[str, str] | None = None) ->
     taken off, and it may go on over several lines between them; in double quotes `\\n` is a line's end. ` #`
     begins a comment. Raises InvalidArgument with file and line.
     """
-    found: dict[str, str | None] = {}
+    variables: dict[str, str | None] = {}
     at = 0
     while at < len(text):
         end = text.find("\n", at)
@@ -41,15 +41,15 @@ def parse(text: str, file: str, environment: Mapping[str, str] | None = None) ->
         if given["double"] is not None:
             value = re.sub(r"\\(.)", _unescaped, given["double"], flags=re.DOTALL)
         if value is not None and given["single"] is None:
-            known = {**found, **(environment or {})}
+            known = {**variables, **(environment or {})}
             value = _BRACED.sub(lambda name: known.get(name[1]) or name[0], value)  # noqa: B023
-        found[given["name"]] = value
+        variables[given["name"]] = value
         at = given.end()
-    return found
+    return variables
 
 
-def _unescaped(found: re.Match[str]) -> str:
-    return _ESCAPES.get(found[1], found[0])
+def _unescaped(escape: re.Match[str]) -> str:
+    return _ESCAPES.get(escape[1], escape[0])
 
 
 class Variables(Mapping[str, str]):

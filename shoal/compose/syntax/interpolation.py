@@ -47,13 +47,13 @@ class Variables:
 
         alone = 0  # dollar signs that begin no variable, since the last one that does
 
-        def replaced(found: re.Match[str]) -> str:
+        def replaced(match: re.Match[str]) -> str:
             nonlocal alone
-            if found["dollar"]:
+            if match["dollar"]:
                 return "$"
-            given = found["bare"] or found["braced"]
+            given = match["bare"] or match["braced"]
             if not given:
-                if text.startswith("{", found.end()) and text.find("}", found.end()) < 0:
+                if text.startswith("{", match.end()) and text.find("}", match.end()) < 0:
                     raise ComposeError(node, f"invalid interpolation format {text!r}: a ${{ has no }}")
                 alone += 1
                 return ""
@@ -75,8 +75,8 @@ class Variables:
             value = self._values.get(other[1])
             return other[3] if (value if other[2] else value is not None) else ""
         for operator in (":-", "-", ":?", "?"):
-            name, found, rest = given.partition(operator)
-            if not found:
+            name, separator, rest = given.partition(operator)
+            if not separator:
                 continue
             self._warn_of(given, name, rest, node)
             value = self._values.get(name)

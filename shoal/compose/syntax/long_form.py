@@ -49,8 +49,6 @@ class LongUpdate(TypedDict, total=False):
 
 
 class LongRestart(TypedDict, total=False):
-    """`restart_policy`."""
-
     condition: str
     delay: Duration
     max_attempts: Kept[Count]
@@ -62,8 +60,6 @@ class _Preference(TypedDict, total=False):
 
 
 class LongPlacement(TypedDict, total=False):
-    """`placement`."""
-
     constraints: list[str]
     preferences: list[_Preference]
     max_replicas_per_node: Count
@@ -94,8 +90,6 @@ class _Amounts(TypedDict, total=False):
 
 
 class LongLimits(_Amounts, total=False):
-    """`resources.limits`."""
-
     pids: int
 
 
@@ -105,8 +99,6 @@ class _Reservations(_Amounts, total=False):
 
 
 class LongResources(TypedDict, total=False):
-    """`resources`."""
-
     limits: Kept[LongLimits]
     reservations: Kept[_Reservations]
     swap_bytes: Special[int]
@@ -114,8 +106,6 @@ class LongResources(TypedDict, total=False):
 
 
 class LongDeploy(TypedDict, total=False):
-    """A service's `deploy`."""
-
     mode: Annotated[str, reading.choice("replicated", "global", "replicated-job", "global-job")]
     replicas: Kept[Count]
     labels: dict[str, str]
@@ -290,8 +280,6 @@ _Extensions = TypedDict(
 
 
 class LongService(IgnoredKeys, _Extensions, total=False):
-    """A service."""
-
     cap_add: list[str]
     cap_drop: list[str]
     cgroup: str
@@ -389,8 +377,6 @@ class _Ipam(TypedDict, total=False):
 
 
 class LongNetwork(Resource, total=False):
-    """A network."""
-
     ipam: _Ipam
     internal: bool
     attachable: bool
@@ -399,8 +385,6 @@ class LongNetwork(Resource, total=False):
 
 
 class LongCommand(TypedDict, total=False):
-    """A secret's `x-shoal`."""
-
     command: Special[str | list[str]]
 
 
@@ -413,8 +397,6 @@ class LongVolume(Resource, _OfCluster):
 
 
 class LongPayload(Resource, _OfSecret, total=False):
-    """A secret or config."""
-
     file: Special[str]
     content: Kept[str]
     environment: str

@@ -1,6 +1,7 @@
 """A Compose file is read as a tree in which every value knows where it was written."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 import msgspec
@@ -79,18 +80,29 @@ class ComposeError(InvalidArgument):
     @staticmethod
     def of(errors: Iterable["ComposeError"]) -> "ComposeError":
         """Return one error with the mistakes of all these errors, file by file from top to bottom."""
-        found: dict[str, tuple[str, int]] = {}
+        places: dict[str, tuple[str, int]] = {}
         paths: set[str] = set()
         for error in errors:
             paths |= error.paths
-            found |= error.mistakes
-        files = list(dict.fromkeys(file for file, _ in found.values()))
-        order = sorted(found, key=lambda line: (files.index(found[line][0]), found[line][1]))
-        together = ComposeError(Node(None, *found[order[0]], ""), "")
+            places |= error.mistakes
+        files = list(dict.fromkeys(file for file, _ in places.values()))
+        order = sorted(places, key=lambda line: (files.index(places[line][0]), places[line][1]))
+        together = ComposeError(Node(None, *places[order[0]], ""), "")
         together.args = ("\n".join(order),)
-        together.mistakes = {line: found[line] for line in order}
+        together.mistakes = {line: places[line] for line in order}
         together.paths = paths
         return together
+
+
+@contextmanager
+def placed(node: Node) -> Iterator[None]:
+    """Give an InvalidArgument this place, unless it has one."""
+    try:
+        yield
+    except ComposeError:
+        raise
+    except InvalidArgument as error:
+        raise ComposeError(node, str(error)) from error
 
 
 @dataclass
@@ -100,13 +112,13 @@ class Remarks:
     mistakes: list[ComposeError] = field(default_factory=list)
     warnings: dict[str, None] = field(default_factory=dict)
 
-    def tell(self, words: str) -> None:
+    def tell(self, warning: str) -> None:
         """Remember a warning; the same one is told once."""
-        self.warnings[words] = None
+        self.warnings[warning] = None
 
-    def warn(self, node: Node, words: str) -> None:
+    def warn(self, node: Node, warning: str) -> None:
         """Remember a warning of what stands at a place."""
-        self.tell(node.place + words)
+        self.tell(node.place + warning)
 
     def check(self) -> None:
         """Raise ComposeError for all mistakes so far, if there are any."""

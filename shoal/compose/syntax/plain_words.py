@@ -42,9 +42,9 @@ def _number_or_date(text: str) -> Scalar:
     if text[4:5] == "-" and (moment := _moment(text)):
         return moment
     digits = text.replace("_", "") if text[0] != "." else text
-    if found := _INTEGER.fullmatch(digits):
-        name = str(found.lastgroup)
-        value = int(found[name][:400], _BASES[name]) * (-1 if found["sign"] == "-" else 1)
+    if match := _INTEGER.fullmatch(digits):
+        name = str(match.lastgroup)
+        value = int(match[name][:400], _BASES[name]) * (-1 if match["sign"] == "-" else 1)
         if -(1 << 63) <= value < 1 << 64:
             return value
     if _FLOAT.fullmatch(digits) and (number := float(digits)) not in (float("inf"), float("-inf")):
@@ -54,10 +54,10 @@ def _number_or_date(text: str) -> Scalar:
 
 def _moment(text: str) -> str:
     """`2024-01-02` as Go writes it, 2024-01-02 00:00:00 +0000 UTC; "" for what is none."""
-    found = _MOMENT.fullmatch(text)
-    if found is None:
+    match = _MOMENT.fullmatch(text)
+    if match is None:
         return ""
-    year, month, day, blank, hour, minute, second, fraction, zone = found.groups()
+    year, month, day, blank, hour, minute, second, fraction, zone = match.groups()
     if hour is not None and bool(blank) == bool(zone):
         return ""  # a time after a blank has no zone, one after a T has one
     offset = timedelta()

@@ -10,12 +10,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache, partial
 from typing import Any, Final, TypeVar, cast, get_args, get_origin, get_type_hints, is_typeddict
 
-from cluster.errors import InvalidArgument
 from cluster.values import quantities
 from cluster.values.booleans import yes_or_no
 from shoal.compose.syntax import command_words
 from shoal.compose.syntax.interpolation import Filled
-from shoal.compose.syntax.node import ComposeError, Node
+from shoal.compose.syntax.node import ComposeError, Node, placed
 from shoal.compose.syntax.plain_words import written
 
 T = TypeVar("T")
@@ -46,7 +45,7 @@ def section(
 
     What is empty counts as not written, but for the keys in `kept`. All mistakes are told at once.
     """
-    found: dict[str, T] = {}
+    values: dict[str, T] = {}
     wrong: list[ComposeError] = []
     for key, item in mapping(node).items():
         reader = readers.get(key)
@@ -62,10 +61,10 @@ def section(
                 wrong.append(error)
                 continue
             if value or (key in kept and value is not None):
-                found[key] = value
+                values[key] = value
     if wrong:
         raise ComposeError.of(wrong)
-    return found
+    return values
 
 
 def record(
@@ -132,16 +131,16 @@ def items(node: Node, reader: Callable[[Node], T]) -> list[T]:
 
 def each(nodes: Iterable[Node], reader: Callable[[Node], T]) -> list[T]:
     """Read each of the nodes. All mistakes are told at once."""
-    found: list[T] = []
+    values: list[T] = []
     wrong: list[ComposeError] = []
     for node in nodes:
         try:
-            found.append(reader(node))
+            values.append(reader(node))
         except ComposeError as error:
             wrong.append(error)
     if wrong:
         raise ComposeError.of(wrong)
-    return found
+    return values
 
 
 def extensions(node: Node) -> dict[str, object]:
@@ -186,9 +185,9 @@ def choice(*allowed: str) -> Callable[[Node], str]:
     """Return a reader of one of these words."""
 
     def read(node: Node) -> str:
-        if (found := text(node)) not in allowed:
-            raise ComposeError(node, f"{found!r} is not one of {', '.join(allowed)}")
-        return found
+        if (chosen := text(node)) not in allowed:
+            raise ComposeError(node, f"{chosen!r} is not one of {', '.join(allowed)}")
+        return chosen
 
     return read
 
@@ -236,8 +235,8 @@ def ratio(node: Node) -> float:
 def truth(node: Node) -> bool:
     """Read true or false, also as a text that says so."""
     value = node.value
-    if isinstance(value, str) and (said := yes_or_no(value)) is not None:
-        return said
+    if isinstance(value, str) and (answer := yes_or_no(value)) is not None:
+        return answer
     if not isinstance(value, bool):
         shown = f" {value!r}" if isinstance(value, str) else ""
         raise ComposeError(node, f"this is {node.kind}{shown}, but it must be true or false")
@@ -267,15 +266,15 @@ def command(node: Node) -> list[str]:
 def pairs(node: Node) -> dict[str, str | None]:
     """Read a mapping, or a list of `NAME=VALUE`; None for a name without a value."""
     if isinstance(node.value, list):
-        found: dict[str, str | None] = {}
+        values: dict[str, str | None] = {}
         for item in node.value:
             name, equals, value = word(item).partition("=")
-            found[name] = value if equals else None
+            values[name] = value if equals else None
     else:
-        found = entries(node, _word_or_none)
-    if "" in found:
+        values = entries(node, _word_or_none)
+    if "" in values:
         raise ComposeError(node, "a name is empty: write NAME=VALUE")
-    return found
+    return values
 
 
 def _word_or_none(node: Node) -> str | None:
@@ -289,12 +288,8 @@ def labels(node: Node) -> dict[str, str]:
 
 def located(node: Node, convert: Callable[[str], T]) -> T:
     """Return what `convert` makes of the text, with the place added to its complaint."""
-    try:
+    with placed(node):
         return convert(word(node))
-    except ComposeError:
-        raise
-    except InvalidArgument as error:
-        raise ComposeError(node, str(error)) from error
 
 
 def duration(node: Node) -> str:

@@ -80,13 +80,13 @@ def _used(files: ComposeFiles, part: str, name: str) -> bool:
 
 def _comparable(part: str, entry: Any) -> dict[str, object]:
     """Return what has an effect of a service, network, volume, secret or config, in one spelling."""
-    found = {key: value for key, value in entry.items() if not key.startswith("x-")}
+    keys = {key: value for key, value in entry.items() if not key.startswith("x-")}
     if part != "services":
-        return found
-    found["depends_on"] = list(map(str, services.depends_on(entry).values()))
-    found["networks"] = {name: given or {} for name, given in entry.get("networks", {}).items()}
-    found["ports"] = [{"protocol": "tcp", "mode": "ingress"} | port for port in entry.get("ports", ())]
-    return {key: value for key, value in found.items() if key not in (*IGNORED, *ONCE_IGNORED, "env_file")}
+        return keys
+    keys["depends_on"] = list(map(str, services.depends_on(entry).values()))
+    keys["networks"] = {name: given or {} for name, given in entry.get("networks", {}).items()}
+    keys["ports"] = [{"protocol": "tcp", "mode": "ingress"} | port for port in entry.get("ports", ())]
+    return {key: value for key, value in keys.items() if key not in (*IGNORED, *ONCE_IGNORED, "env_file")}
 
 
 def _differences(was: Any, now: Any, key: Key) -> Iterator[tuple[Key, Any, Any]]:
@@ -106,7 +106,7 @@ def _differences(was: Any, now: Any, key: Key) -> Iterator[tuple[Key, Any, Any]]
 
 def _warning(files: ComposeFiles, earlier: ComposeFiles, key: Key, was: Any, now: Any) -> tuple[Node, str]:
     node = files.at(*key)
-    words = f"{EARLIER} read {_shown(was)}, and this one reads {_shown(now)}"
+    warning = f"{EARLIER} read {_shown(was)}, and this one reads {_shown(now)}"
     if key[2:3] == ("environment",) and len(key) == 4:
         name, written = key[3], _variable(files, key[1], key[3])
         if written is None or (written.value and was and _in_env_file(files, key[1], written)):
@@ -118,8 +118,8 @@ def _warning(files: ComposeFiles, earlier: ComposeFiles, key: Key, was: Any, now
     if any(isinstance(each.value, Filled) for each in (*node.within(), *earlier.at(*key).within())):
         rule = "it filled in variables within defaults, ended $NAME at a dash, and took `.env` as typed"
         secret = key[2] in ("environment", "content", "command", "entrypoint", "healthcheck", "driver_opts")
-        return node, f"{_HIDDEN}: {rule}" if secret else words
-    return node, words
+        return node, f"{_HIDDEN}: {rule}" if secret else warning
+    return node, warning
 
 
 def _in_env_file(files: ComposeFiles, service: str, written: Node) -> bool:

@@ -38,14 +38,14 @@ def merge(base: Node, over: Node, path: tuple[str, ...] = ()) -> Node:
 def _as_mapping(node: Node, key: str) -> Node:
     if not isinstance(node.value, list):
         return node
-    found = {}
+    pairs = {}
     for item in node.value:
         if not isinstance(item.value, str):
             raise ComposeError(item, f"this is {item.kind}, but it must be a text")
         sign = ":" if key == "extra_hosts" and "=" not in item.value else "="
         name, equals, value = item.value.partition(sign)
-        found[name] = item.of(type(item.value)(value) if equals else None)
-    return node.of(found)
+        pairs[name] = item.of(type(item.value)(value) if equals else None)
+    return node.of(pairs)
 
 
 def _driver(logging: Node) -> object:

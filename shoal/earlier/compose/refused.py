@@ -11,11 +11,11 @@ Key = tuple[str, ...]
 
 def refused_keys(roots: Sequence[Node], paths: Set[str]) -> dict[Key, set[str]]:
     """Return the keys that hold one of the mistakes at `paths`, each with the paths of all its values."""
-    found: dict[Key, set[str]] = {}
+    held: dict[Key, set[str]] = {}
     for root in roots:
         for key, node in _keys(root):
-            found.setdefault(key, set()).update(each.path for each in node.within())
-    return {key: within for key, within in found.items() if within & paths}
+            held.setdefault(key, set()).update(each.path for each in node.within())
+    return {key: within for key, within in held.items() if within & paths}
 
 
 def _keys(root: Node) -> Iterator[tuple[Key, Node]]:

@@ -37,14 +37,14 @@ class Readings:
     def risks(self, services: Sequence[Json], all_networks: Sequence[Json]) -> list[str]:
         """Return a sentence for each swapped volume, lost encryption and new privilege of these services."""
         running = {each["Spec"]["Name"]: each["Spec"] for each in services}
-        found: list[str] = []
+        sentences: list[str] = []
         for name in self.now.config["services"]:
             spec = running.get(self.namespace.scope(name))
             if spec is not None:
-                found += self._privileges(name, spec)
-                found += self._volumes(name, spec)
-                found += self._networks(name, spec, all_networks)
-        return list(dict.fromkeys(found))
+                sentences += self._privileges(name, spec)
+                sentences += self._volumes(name, spec)
+                sentences += self._networks(name, spec, all_networks)
+        return list(dict.fromkeys(sentences))
 
     def _privileges(self, name: str, spec: Json) -> Iterator[str]:
         service = self.now.config["services"][name]
@@ -68,9 +68,9 @@ class Readings:
                 source = next((each.get("source", "") for each in given if each.get("target") == target), "")
                 named = source in self.now.config.get("volumes", {})
                 node = self.now.at("volumes", source) if named else self.now.at("services", name, "volumes")
-                told, was = new.partition("\n")[0], there.partition("\n")[0]
-                other = " with other options" if told == was else f" in place of {was}"
-                yield f"{node.place}service {spec['Name']} would mount {told} at {target}{other}"
+                shown, was = new.partition("\n")[0], there.partition("\n")[0]
+                other = " with other options" if shown == was else f" in place of {was}"
+                yield f"{node.place}service {spec['Name']} would mount {shown} at {target}{other}"
 
     def _mounts(self, config: LongFile, name: str) -> Mapping[str, str]:
         try:

@@ -68,7 +68,7 @@ def variables(text: str) -> dict[str, str | None]:
 
     Raises InvalidArgument.
     """
-    found: dict[str, str | None] = {}
+    values: dict[str, str | None] = {}
     for line in map(str.strip, text.splitlines()):
         if not line or line.startswith("#"):
             continue
@@ -76,5 +76,5 @@ def variables(text: str) -> dict[str, str | None]:
         if not _NAME.fullmatch(name):
             raise InvalidArgument(f"{name!r} is no variable's name")
         quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "'\""
-        found[name] = None if not equals else value[1:-1] if quoted else value.partition(" #")[0].rstrip()
-    return found
+        values[name] = None if not equals else value[1:-1] if quoted else value.partition(" #")[0].rstrip()
+    return values

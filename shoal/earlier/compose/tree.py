@@ -48,8 +48,8 @@ def earlier_variables(source: Source) -> Mapping[str, str]:
     given = source.variables
     if not isinstance(given, environment.Variables) or not given.path.is_file():
         return given
-    found = texts.variables(text_file.read(given.path))
-    return {name: value for name, value in found.items() if value is not None} | dict(given.environment)
+    values = texts.variables(text_file.read(given.path))
+    return {name: value for name, value in values.items() if value is not None} | dict(given.environment)
 
 
 def _without_extensions(node: Node) -> Node:
@@ -66,19 +66,19 @@ def _without_extensions(node: Node) -> Node:
 
 
 def _service(node: Node, folder: Path, variables: Mapping[str, str]) -> Node:
-    found = dict(reading.mapping(node))
-    for key in found.keys() & {"command", "entrypoint"}:
-        found[key] = _words(found[key])
-    for key in found.keys() & {"volumes", "secrets", "configs"}:
+    keys = dict(reading.mapping(node))
+    for key in keys.keys() & {"command", "entrypoint"}:
+        keys[key] = _words(keys[key])
+    for key in keys.keys() & {"volumes", "secrets", "configs"}:
         rewrite = _mount if key == "volumes" else _decimal_mode
-        found[key] = found[key].of(reading.items(found[key], rewrite))
-    files, written = found.pop("env_file", None), found.get("environment")
+        keys[key] = keys[key].of(reading.items(keys[key], rewrite))
+    files, written = keys.pop("env_file", None), keys.get("environment")
     if place := written or files:
         given = (_env_files(files, folder) if files else {}) | (reading.pairs(written) if written else {})
-        found["environment"] = place.of(
+        keys["environment"] = place.of(
             {name: place.of(_own(name, variables) if text is None else text) for name, text in given.items()}
         )
-    return node.of(found)
+    return node.of(keys)
 
 
 def _own(name: str, variables: Mapping[str, str]) -> str | None:
@@ -95,12 +95,12 @@ def _words(command: Node) -> Node:
 
 
 def _env_files(node: Node, folder: Path) -> dict[str, str | None]:
-    found: dict[str, str | None] = {}
+    values: dict[str, str | None] = {}
     for item in node.value if isinstance(node.value, list) else [node] if node.value else ():
         path = folder / os.path.expanduser(reading.text(item.items.get("path", item)))
         if reading.truth(item.items.get("required", item.of(True))) or path.exists():
-            found |= texts.variables(text_file.read(path))
-    return found
+            values |= texts.variables(text_file.read(path))
+    return values
 
 
 def _decimal_mode(node: Node) -> Node:
@@ -119,14 +119,14 @@ def _mount(item: Node) -> Node:
     if len(parts) not in (2, 3) or not all(parts):
         return item
     kind = "bind" if parts[0][0] in "/.~" else "volume"
-    found: dict[str, Value] = {"type": kind, "source": parts[0], "target": parts[1]}
+    long: dict[str, Value] = {"type": kind, "source": parts[0], "target": parts[1]}
     for option in parts[2].split(",") if parts[2:] else ():
         if option == "ro":
-            found["read_only"] = True
+            long["read_only"] = True
         elif option == "nocopy":
-            found["volume"] = {"nocopy": item.of(True)}
+            long["volume"] = {"nocopy": item.of(True)}
         elif option and option in PROPAGATIONS:
-            found["bind"] = {"propagation": item.of(option)}
+            long["bind"] = {"propagation": item.of(option)}
         elif option not in _MOUNT_OPTIONS:
             return item
-    return item.of({key: item.of(value) for key, value in found.items()})
+    return item.of({key: item.of(value) for key, value in long.items()})

@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.values import env_file
-from shoal.compose.sections import deploy_section, service_section
+from shoal.compose.sections import service_section
 from shoal.compose.syntax import environment
+from shoal.compose.syntax.long_form import LongDeploy
 from shoal.stack.stack import Source, load
 
 _INNER = (
@@ -19,7 +20,7 @@ _INNER = (
     "subnet config driver aliases test interval soft hard spread constraints << x-y content"
 )
 _WORDS = st.sampled_from(
-    [*service_section.SERVICE, "env_file", "volumes", *deploy_section.FIELDS, *_INNER.split()]
+    [*service_section.SERVICE, "env_file", "volumes", *LongDeploy.__annotations__, *_INNER.split()]
 )
 _TEXTS = st.one_of(
     _WORDS,
