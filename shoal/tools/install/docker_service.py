@@ -26,4 +26,4 @@ def remove(generator: Path = GENERATOR) -> None:
 def known_to(release: Path) -> bool:
     """Return whether a release knows the name as shoald's. Older ones take it for Docker, and refuse to be
     installed again."""
-    return any(release.glob(f"lib/python3*/site-packages/shoal/tools/install/{_SCRIPT}"))
+    return any(release.glob(f"lib/python3*/site-packages/shoal/**/install/{_SCRIPT}"))
