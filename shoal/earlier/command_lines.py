@@ -28,7 +28,7 @@ def labels(items: Iterable[str], flag: str) -> dict[str, str]:
     return parsed
 
 
-def words(text: str) -> list[str]:
+def split_command(text: str) -> list[str]:
     """Split `--entrypoint` or `--args` as a shell would; at blanks if a quote has no end."""
     try:
         arguments = command_words.split(text)

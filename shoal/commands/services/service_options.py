@@ -13,7 +13,7 @@ from cluster.values.quantities import duration, nano_cpus, size
 from shoal.cli.forms import Count, Option, flag, many, one, options, switch, value
 from shoal.commands.services import service_flags as flags
 from shoal.commands.services.service_extensions import extension_flags
-from shoal.earlier.command_lines import words
+from shoal.earlier.command_lines import split_command
 
 Flags = Mapping[str, Any]
 
@@ -21,7 +21,7 @@ Flags = Mapping[str, Any]
 _DURATION = value("duration", duration)
 _SIZE = value("bytes", size)
 _CPUS = value("decimal", nano_cpus)
-_WORDS = value("command", words)
+_WORDS = value("command", split_command)
 _ADDRESS = value("address", lambda text: str(address(text)))
 _COUNT = Count(min=0)
 

@@ -18,17 +18,10 @@ from shoal.cli.output import print_line, say, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine, Json, OlderEngine
 from shoal.client.typed import typed
+from shoal.earlier.hasty_successor import successor_warning
 from shoal.tools.upgrade import machine
 from shoal.tools.upgrade.changes import Stored, changes
-from shoal.tools.upgrade.order import (
-    PATIENT_HEARTBEAT,
-    Machine,
-    Wait,
-    hasty_successor,
-    machines,
-    next_step,
-    of_managers,
-)
+from shoal.tools.upgrade.order import Machine, Wait, machines, next_step, of_managers
 from shoal.tools.upgrade.releases import Release, gone_back_to
 from shoal.tools.upgrade.unprotected import unprotected
 
@@ -95,8 +88,7 @@ def upgrade(
                 f"Shoal {name} does not know these settings: remove them, or add {_UNPROTECTED}",
                 *lost,
             ]
-    older = _older_managers(engine, plan, target, status)
-    if (warning := hasty_successor(plan.machines, older)) and _heartbeat(engine) < PATIENT_HEARTBEAT:
+    if warning := successor_warning(engine, plan.machines, target, status):
         notes = [warning, *notes]
     way_back = [] if back or status.get("Finalized") else [_WAY_BACK]
     if dry_run:
@@ -160,19 +152,6 @@ def _stored(engine: Engine) -> list[StoreObject]:
     with engine.stream("POST", "/shoal/cluster/backup", body={"Passphrase": passphrase}) as response:
         view = read_backup(response.read, passphrase).view
     return [each for kind in get_args(AnyObject) for each in view.all(kind)]
-
-
-def _heartbeat(engine: Engine) -> int:
-    """Return the heartbeat period, in ns."""
-    return int((engine.get("/swarm")["Spec"].get("Dispatcher") or {}).get("HeartbeatPeriod", 0))
-
-
-def _older_managers(engine: Engine, plan: Cluster, target: int, status: Json) -> list[str]:
-    """Return the ids of the managers that run 0.1.0 once the plan's machines have the format `target`."""
-    formats = {node["ID"]: node["Format"] for node in status.get("Nodes", ())}
-    formats |= {each.id: target or Format.THIRD for each in plan.machines}
-    managers = (node["ID"] for node in engine.get("/nodes") if node.get("ManagerStatus"))
-    return [each for each in managers if formats.get(each, 0) < Format.THIRD]
 
 
 def _optional(engine: Engine, path: str) -> Json | None:

@@ -3,11 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from cluster.seams import SECOND
-
 Json = Mapping[str, Any]
-PATIENT_HEARTBEAT = 20 * SECOND
-"""With this heartbeat period, no successor is hasty."""
 
 
 class Machine(NamedTuple):
@@ -55,22 +51,6 @@ def _machine(node: Json, connected: bool) -> Machine:
     manager = node.get("ManagerStatus")
     role = "worker" if not manager else "leader" if manager.get("Leader") else "manager"
     return Machine(node["ID"], name, status["Addr"], role, trouble)
-
-
-def hasty_successor(hosts: Sequence[Machine], older: Collection[str]) -> str:
-    """Return a warning if a manager of Shoal 0.1.0 may succeed the leader when that restarts, else "".
-
-    Args:
-        found: the machines that this upgrade is for.
-        older: ids of the managers that will run 0.1.0 by then.
-    """
-    leader = next((each for each in hosts if each.role == "leader"), None)
-    if leader is None or not set(older) - {leader.id}:
-        return ""
-    return (
-        f"WARNING: {leader.name} is the leader, and a manager of Shoal 0.1.0 may succeed it, which replaces "
-        "its tasks after 4 heartbeats: run `docker swarm update --dispatcher-heartbeat 20s` first"
-    )
 
 
 def of_managers(health: Json) -> str:

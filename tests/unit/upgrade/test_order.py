@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from shoal.tools.upgrade.order import Machine, Wait, hasty_successor, machines, next_step, of_managers
+from shoal.earlier.hasty_successor import hasty_successor
+from shoal.tools.upgrade.order import Machine, Wait, machines, next_step, of_managers
 
 
 def node(name: str, manager: dict[str, Any] | None = None, state: str = "ready") -> dict[str, Any]:
