@@ -1,1 +1,1 @@
-../../../../shoal/install/docker-service.sh
+../../../../shoal/tools/install/docker-service.sh
