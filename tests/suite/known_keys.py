@@ -6,10 +6,8 @@ from a written tuple only in an index; here they count in the TypedDict's method
 
 from collections.abc import Callable
 from functools import partial
-from unittest.mock import patch
 
 from mypy.errorcodes import TYPEDDICT_ITEM
-from mypy.nodes import NameExpr, Var
 from mypy.plugin import MethodContext, Plugin
 from mypy.plugins.common import try_getting_str_literals
 from mypy.plugins.default import DefaultPlugin
@@ -28,11 +26,11 @@ class KnownKeys(Plugin):
 
 def _call(usual: Hook | None, unchecked: bool, call: MethodContext) -> Type:
     if isinstance(call.type, TypedDictType) and call.args and call.args[0]:
-        kinds = flatten_nested_unions(call.arg_types[0])
-        key, kind = (
-            call.args[0][0],
-            UnionType.make_union([getattr(k, "last_known_value", None) or k for k in kinds]),
-        )
+        keys = [
+            getattr(each, "last_known_value", None) or each
+            for each in flatten_nested_unions(call.arg_types[0])
+        ]
+        key, kind = call.args[0][0], UnionType.make_union(keys)
         call = call._replace(arg_types=[[kind], *call.arg_types[1:]])
         for name in (try_getting_str_literals(key, kind) or ()) if unchecked else ():
             if name not in call.type.items:

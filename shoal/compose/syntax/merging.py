@@ -38,14 +38,11 @@ def _service(name: str, base: LongService, over: LongService, warn: Callable[[st
         return sorted({identity(item): item for item in (*old, *new)}.values(), key=identity)
 
     merged = cast("LongService", _merged(base, over))
+    ports, mounts = over.get("ports", []), over.get("volumes", [])
     if "ports" in base:
-        merged["ports"] = unique(
-            "ports", base["ports"], over.get("ports", []), lambda p: p.get("published", 0)
-        )
+        merged["ports"] = unique("ports", base["ports"], ports, lambda each: each.get("published", 0))
     if "volumes" in base:
-        merged["volumes"] = unique(
-            "volumes", base["volumes"], over.get("volumes", []), lambda m: m.get("target", "")
-        )
+        merged["volumes"] = unique("volumes", base["volumes"], mounts, lambda each: each.get("target", ""))
     for key in ("secrets", "configs"):
         if key in base:
             merged[key] = unique(key, base[key], over.get(key, []), lambda each: each.get("source", ""))
