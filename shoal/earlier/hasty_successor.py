@@ -46,5 +46,3 @@ def hasty_successor(machines: Sequence[_Machine], older: Collection[str]) -> str
         f"WARNING: {leader.name} is the leader, and a manager of Shoal 0.1.0 may succeed it, which replaces "
         "its tasks after 4 heartbeats: run `docker swarm update --dispatcher-heartbeat 20s` first"
     )
-
-

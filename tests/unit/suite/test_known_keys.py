@@ -1,6 +1,5 @@
 """With the project's settings, mypy finds a misspelt key of a TypedDict however it is used."""
 
-from typing import TypedDict
 import subprocess
 import sys
 from pathlib import Path
