@@ -3,12 +3,12 @@
 Only here are Shoal's own messages read. Their wording is frozen as those releases wrote it: add nothing for a
 message of today, and change nothing when one is reworded.
 
-Earlier releases in turn read some of today's messages, which must keep these words while they are supported:
-those that the tables below name. `tests/unit/released/test_earlier_messages.py` holds them to it.
+Earlier releases in turn read today's messages. While they are supported, today's keep the words that are
+named here, except those for `without_output`, and a plan keeps " would stay as it is: ".
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from cluster.errors import ErrorCode
@@ -38,6 +38,10 @@ _TASK_ERRORS = {
     r"No such image": TaskReason.NO_IMAGE,
     r"is in use by": TaskReason.PORT_IN_USE,
 }
+_QUOTE = re.compile(r'; it wrote "|(?:exit code|exited with code) -?\d+(?P<colon>: )')
+_HOOK_COMMAND = re.compile(r"(?<=: hook) .*?(?=: exit code -?\d+\.?$|$)", re.DOTALL)
+_OVERLAPS = ("the run before it had not ended", "it had not ended when the next run was due, and was stopped")
+_DAMAGED = "the repository is damaged, so this backup may be too, and none expires: see `shoal top`"
 
 
 def _lookup(table: Mapping[str, str], text: str) -> str:
@@ -91,3 +95,31 @@ def missing_bind_source(error: str) -> str:
 def is_not_replaced(stopped_because: str) -> bool:
     """Return whether a task was stopped without a successor."""
     return stopped_because.startswith("not replaced")
+
+
+def is_automatic_rollback(message: str) -> bool:
+    """Return whether a rollback that is under way began by itself."""
+    return message.startswith("update rolled back")
+
+
+def is_overlap(cause: str) -> bool:
+    """Return whether a job's problem is that a run lasted until the next was due."""
+    return cause in _OVERLAPS
+
+
+def warns_of_damage(warnings: Sequence[str]) -> bool:
+    """Return whether a backup's first warning is that the repository was damaged."""
+    return _DAMAGED in warnings[:1]
+
+
+def blocked_port(detail: str) -> str:
+    """Return the port, as "4789/udp", that a node's finding about its firewall names, or ""."""
+    return match[1] if (match := re.search(r"\((\d+/\w+)\)", detail)) else ""
+
+
+def without_output(message: str) -> str:
+    """Return a message up to its first quote of a task's output. The rest goes too, since a program can print
+    any end mark. So does a hook's command line, which may hold a password."""
+    if mark := _QUOTE.search(message):
+        message = message[: mark.start("colon") if mark["colon"] else mark.start()] + "."
+    return _HOOK_COMMAND.sub("", message)

@@ -65,10 +65,11 @@ class Claim(_Body, frozen=True):
     node_id: str = msgspec.field(name="NodeID")
 
 
-class RunResult(_Body, frozen=True):
+class RunResult(_Body, frozen=True, omit_defaults=True):
     """A run has ended so. `volumes` are those that it stored; `failed` has the keys of failed parts.
 
-    `damaged` says that a check's `error` is about the repository's data, not about reaching it.
+    `damaged` says that a check's `error` is about the repository's data, not about reaching it; of a backup,
+    that its first warning is. `quotes` are as in `BackupRun`; managers up to 0.2.0 refuse them.
     """
 
     error: str = ""
@@ -78,3 +79,4 @@ class RunResult(_Body, frozen=True):
     volumes: tuple[VolumeBackup, ...] = ()
     failed: tuple[str, ...] = ()
     damaged: bool = False
+    quotes: tuple[str, ...] = ()

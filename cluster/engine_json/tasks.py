@@ -9,6 +9,7 @@ from cluster.engine_json.networks import ipv6_of, swarm_network_json
 from cluster.objects import Network, NetworkAttachment, Service, Task, TaskStatus
 from cluster.spec.sent_objects import with_objects
 from cluster.states import TaskReason
+from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 
 ServiceOf = Callable[[str], Service | None]
@@ -80,7 +81,7 @@ def task_status_json(status: TaskStatus) -> Json:
         "Message": status.message,
     }
     if status.error:
-        result["Err"] = status.error
+        result["Err"] = with_quote(status.error, status.quote)
     if status.reason in (TaskReason.AWAITED, TaskReason.NEVER_HEALTHY):  # the others are as dockerd's tasks
         result["Reason"] = str(status.reason)
     if (container := status.container) is not None:

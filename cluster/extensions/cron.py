@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 from cronsim import CronSim, CronSimError
 
 from cluster.errors import InvalidArgument
-from cluster.extensions.options import Extension, Labels, Modes, Option, Who
+from cluster.extensions.options import BadLabel, Extension, Labels, Modes, Option, Who
 from cluster.extensions.parsers import choice
 from cluster.seams import SECOND
 
@@ -79,12 +79,12 @@ def _build(labels: Mapping[str, str]) -> Schedule:
 
 @lru_cache(1000)
 def in_zone(times: str, zone: str) -> Schedule:
-    """Return the schedule of a cron expression in a time zone. Raises InvalidArgument."""
+    """Return the schedule of a cron expression in a time zone. Raises BadLabel."""
     schedule = Schedule(_TIMES.parse(times), _ZONE.parse(zone))
     try:
         schedule.following(_RECENTLY)
     except StopIteration as error:
-        raise InvalidArgument(f"label {LABEL}: the clocks of {zone} always skip {times!r}") from error
+        raise BadLabel(LABEL, f"the clocks of {zone} always skip {times!r}") from error
     return schedule
 
 

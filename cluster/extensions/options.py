@@ -12,6 +12,8 @@ from enum import Enum, auto
 from functools import cached_property
 from typing import Any, Generic, NamedTuple, TypeVar
 
+from msgspec.structs import replace
+
 from cluster.errors import ErrorCode, InvalidArgument
 from cluster.extensions.spelling import respelled, unquoted
 from cluster.spec import ServiceSpec
@@ -19,6 +21,8 @@ from cluster.spec import ServiceSpec
 T = TypeVar("T")
 Labels = Mapping[str, str] | None
 
+_MAX_TRIED = 32
+"""So many labels are left out in turn, to find those that a bad combination is due to."""
 NAMESPACE = "shoal."
 SINCE_SECOND_RELEASE = "audit"
 """Nodes of the second release run its options without announcing them. This kind of object, which they do
@@ -60,6 +64,14 @@ class Modes(Enum):
         return self is not Modes.JOBS and (spec.mode.global_ is None or self is not Modes.REPLICATED)
 
 
+class BadLabel(InvalidArgument):
+    """A label's value is bad. `reason` says why, without the label."""
+
+    def __init__(self, label: str, reason: str) -> None:
+        super().__init__(f"label {label}: {reason}")
+        self.reason = reason
+
+
 class Fault(NamedTuple):
     """A fault is a reason to refuse a label. `effect` says what becomes of such a label if it is stored."""
 
@@ -67,6 +79,7 @@ class Fault(NamedTuple):
     message: str
     effect: str = ""
     error_code: str = ErrorCode.OTHER
+    shared: bool = False  # the message is about a combination, and need not name this label
 
 
 @dataclass(frozen=True)
@@ -122,7 +135,7 @@ class Option(Generic[T]):
             return self.parser(text)
         except InvalidArgument as error:
             hint = f"; did you mean {meant}?" if (meant := self.spelled(text)) != text else ""
-            raise InvalidArgument(f"label {label or self.label}: {error}{hint}") from error
+            raise BadLabel(label or self.label, f"{error}{hint}") from error
 
     def spelled(self, text: str) -> str:
         """Return a value in the spelling that labels have; unchanged if it is valid, or has no meaning."""
@@ -230,9 +243,10 @@ class Extension:
                 how = ": --mode replicated-job or global-job" if self.modes is Modes.JOBS else ""
                 message = f"label {label} goes with {self.modes.value} only{how}"
                 yield Fault(label, message, error_code=ErrorCode.WRONG_MODE)
-        if not explained:
-            named = [label for label in known if label in broken]
-            yield from (Fault(label, broken, off) for label in named or known)
+        if not explained and self.build is not None:
+            optional = [label for label in known if label != self.switch][:_MAX_TRIED]
+            causes = [label for label in optional if _refusal(self.build, _without(spec, label)) != broken]
+            yield from (Fault(label, broken, off, shared=True) for label in causes or known)
 
     def check(self, spec: ServiceSpec) -> None:
         """Raise InvalidArgument for the first fault of a service's labels of this extension."""
@@ -242,6 +256,10 @@ class Extension:
     def check_labels(self, labels: Labels) -> None:
         """Raise InvalidArgument for the first fault of these labels on a replicated service."""
         self.check(ServiceSpec(labels=dict(labels or {})))
+
+
+def _without(spec: ServiceSpec, label: str) -> ServiceSpec:
+    return replace(spec, labels={key: value for key, value in (spec.labels or {}).items() if key != label})
 
 
 def _refusal(check: Callable[..., object], *arguments: object) -> str:

@@ -1,6 +1,9 @@
 """These are the settings of a cluster's scheduled backups, and the results of the latest ones."""
 
+from itertools import zip_longest
+
 from cluster.objects.base import Record
+from cluster.values.task_output import with_quote
 
 BACKUP, CHECK = "backup", "check"
 NOT_SET_UP = "backups are not set up: run `shoal backup setup REPOSITORY`"
@@ -59,6 +62,8 @@ class BackupRun(Record, frozen=True):
 
     `error` says why it failed as a whole. `warnings` say what failed in a backup that was stored, and
     `left_out` what it does not try to store. `failures` counts the runs in a row with errors or warnings.
+    `damaged`: the first warning says that the repository was. `quotes` has what dumps printed, each at the
+    index of its warning.
     """
 
     id: str = ""
@@ -70,6 +75,13 @@ class BackupRun(Record, frozen=True):
     warnings: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
     failures: int = 0
+    damaged: bool = False
+    quotes: tuple[str, ...] = ()
+
+    @property
+    def quoting_warnings(self) -> list[str]:
+        """Return the warnings with what dumps printed, which may hold secrets."""
+        return [with_quote(*pair) for pair in zip_longest(self.warnings, self.quotes, fillvalue="")]
 
 
 class VolumeBackup(Record, frozen=True):

@@ -2,6 +2,7 @@
 
 from typing import ClassVar
 
+from cluster import earlier_messages
 from cluster.objects.base import Record, StoreObject
 from cluster.released.structs import Adaptable
 from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
@@ -36,6 +37,7 @@ class UpdateStatus(Record, frozen=True):
     aborts: bool = False  # this rollback takes canaries back, and no failure pauses it
     judged: bool = False  # the new version has had enough HTTP requests to judge its errors
     cause: str = ""  # a completed automatic rollback began with this message
+    automatic: bool = False  # this rollback began by itself
 
 
 class JobProblem(Record, frozen=True):
@@ -44,6 +46,12 @@ class JobProblem(Record, frozen=True):
     at: int = 0
     cause: str = ""
     task_id: str = ""  # the task that failed
+    overlap: bool = False  # a run lasted until the next was due; read `is_overlap`
+
+    @property
+    def is_overlap(self) -> bool:
+        """Return `overlap`, also of a problem that an earlier release stored."""
+        return self.overlap or earlier_messages.is_overlap(self.cause)
 
 
 class JobStatus(Record, frozen=True):

@@ -39,6 +39,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     applied_by: str = ""  # node id of the manager or agent that wrote it
     reason: str = ""  # a TaskReason, or a later release's; read `known_reason`
     missing_path: str = ""  # the bind source for lack of which it was rejected
+    quote: str = ""  # what `error` leaves out, as it may hold secrets: cluster.values.task_output
 
     @property
     def known_reason(self) -> str:

@@ -29,6 +29,7 @@ class NodeFinding(Record, frozen=True):
     detail: str = ""
     cost: str = ""
     remedy: str = ""
+    port: str = ""
 
 
 class TraceQuery(Record, frozen=True):

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.cron import Schedule, in_zone
+from cluster.extensions.options import BadLabel
 from cluster.objects.backup import BACKUP, CHECK, BackupSettings, BackupStore
 
 MIN_PASSPHRASE_LENGTH = 8
@@ -72,9 +73,8 @@ def check_settings(settings: BackupSettings) -> None:
     for kind in (BACKUP, CHECK):
         try:
             schedule_of(settings, kind)
-        except InvalidArgument as error:
-            reason = re.sub(r"^label \S+ ", "", str(error))
-            raise InvalidArgument(f"the schedule of {kind}s: {reason}") from error
+        except BadLabel as error:
+            raise InvalidArgument(f"the schedule of {kind}s: {error.reason}") from error
     keep = settings.keep
     counts = (keep.last, keep.daily, keep.weekly, keep.monthly)
     if keep.last < 1 or min(counts) < 0 or sum(counts) > MAX_KEPT:

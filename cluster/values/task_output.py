@@ -1,40 +1,33 @@
-"""What a program in a task printed may hold secrets. A message that quotes it does so here, and nowhere else,
-so that `without_output` can take it out before the message leaves the cluster. Pure.
+"""What a program in a task printed may hold secrets, and so may a hook's command line. Pure.
 
-The quote stands behind a fixed mark, not in a field, because it travels in texts that earlier releases store
-and send: a task's error, a backup's warning, a channel's record. They use the same marks.
+So no error or warning holds either. Such a *quote* travels in a field beside the message, and is joined to it
+only where it is shown: whatever passes on the message alone leaks nothing.
 """
 
-import re
+from cluster.errors import ShoalError
 
 _MAX_CHARACTERS = 200
-_MARK = re.compile(r'; it wrote "|(?:exit code|exited with code) -?\d+(?P<colon>: )')
-_HOOK_COMMAND = re.compile(r"(?<=: hook) .*?(?=: exit code -?\d+\.?$|$)", re.DOTALL)
 
 
-def with_last_line(reason: str, line: str) -> str:
-    """Return why a task ended, with the last line of its log if there is one."""
-    return f'{reason}; it wrote "{line}"' if line else reason
+class QuotingError(ShoalError):
+    """A program in a task has failed. The message lacks the `quote`."""
+
+    def __init__(self, message: str, quote: str = "") -> None:
+        super().__init__(message)
+        self.quote = quote
 
 
-def hook_exit(code: int, output: bytes) -> str:
-    """Return how a hook failed, with the end of its output."""
-    return f"exit code {code}{_end_of(output)}"
+def quote_of(error: BaseException | None) -> str:
+    """Return an error's quote; "" for most."""
+    return error.quote if isinstance(error, QuotingError) else ""
 
 
-def command_exit(code: int, output: bytes) -> str:
-    """Return how a dump or load command failed, with the end of its output."""
-    return f"its command exited with code {code}{_end_of(output)}"
-
-
-def without_output(message: str) -> str:
-    """Return a message up to its first quote. The rest goes too, since a program can print any end mark.
-    So does a hook's command line, which may hold a password."""
-    if mark := _MARK.search(message):
-        message = message[: mark.start("colon") if mark["colon"] else mark.start()] + "."
-    return _HOOK_COMMAND.sub("", message)
-
-
-def _end_of(output: bytes) -> str:
+def quoted(writer: str, output: bytes) -> str:
+    """Return a quote of the end of a program's output."""
     text = " ".join(output.decode(errors="replace").split())[-_MAX_CHARACTERS:]
-    return f": {text}" if text else ""
+    return f'{writer} wrote "{text}"' if text else f"{writer} wrote nothing"
+
+
+def with_quote(message: str, quote: str) -> str:
+    """Return a message with its quote, for those who may read the task's log."""
+    return f"{message}; {quote}" if quote else message

@@ -74,6 +74,8 @@ def ended(backups: Backups, result: RunResult, now: int) -> Backups:
         warnings=_bounded(result.warnings),
         left_out=_bounded(result.left_out),
         failures=(before.failures if before else 0) + 1 if result.error or result.warnings else 0,
+        damaged=result.damaged,
+        quotes=_bounded(result.quotes[:MAX_LINES]),
     )
     if run.kind == CHECK:
         damage = run.error if result.damaged or not run.error else backups.damage

@@ -31,13 +31,15 @@ class Plan:
 
     `steps` are each written as a whole; `waits` say when the same view would decide otherwise: wall-clock
     time and the longest that it can be until then, in ns; `notes` are the sentences that say why it acted or
-    did not, by subject ("slot 3"); `deferred` counts the slots whose first tasks are made later (`backlog`).
+    did not, by subject ("slot 3"); `deferred` counts the slots whose first tasks are made later (`backlog`);
+    `unserved` are the nodes that may not run a global service, with the reasons.
     """
 
     steps: list[Step] = field(default_factory=list)
     waits: list[tuple[int, int]] = field(default_factory=list)
     notes: dict[str, str] = field(default_factory=dict)
     deferred: int = 0
+    unserved: dict[str, str] = field(default_factory=dict)
 
     def do(self, *changes: Change) -> None:
         """Add one step."""
@@ -58,6 +60,7 @@ class Plan:
         self.steps.extend(other.steps)
         self.waits.extend(other.waits)
         self.notes.update(other.notes)
+        self.unserved.update(other.unserved)
         self.deferred += other.deferred
 
     def writes(self) -> Sequence[Callable[[Transaction], None]]:

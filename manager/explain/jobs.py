@@ -7,7 +7,7 @@ from cluster.objects import JobProblem, Service, Task
 from cluster.seams import SECOND
 from manager.explain.formatting import host, place
 from manager.explain.runs import failure_advice, how_it_ended
-from manager.orchestrator.jobs.job_outcome import FAILED, OVERLAP, STOPPED, Problems, silent_hosts
+from manager.orchestrator.jobs.job_outcome import FAILED, Problems, silent_hosts
 from manager.store import View
 
 
@@ -23,12 +23,11 @@ def job_reasons(view: View, service: Service, faults: Problems) -> list[str]:
 
 def job_advice(view: View, service: Service, faults: Problems, *, runs: bool) -> list[str]:
     """Return what to do about a job's problems. `runs`: a run is under way."""
-    causes = {each.cause for each in faults if each is not None}
     task = view.get(Task, faults.failure.task_id) if faults.failure is not None else None
     advice = [failure_advice(task)] if task is not None else []
-    if causes & {OVERLAP, STOPPED}:
+    if any(each.is_overlap for each in faults if each is not None):
         advice.append(f"Give its runs more time between them, or see {OVERLAP_LABEL}.")
-    if causes and not runs:
+    if any(faults) and not runs:
         hosts = ", ".join(silent_hosts(view, service))
         caution = (
             f"Its run may still be alive on {hosts}. When you are sure that it has stopped, " if hosts else ""
@@ -39,7 +38,7 @@ def job_advice(view: View, service: Service, faults: Problems, *, runs: bool) ->
 
 def _cause(view: View, failure: JobProblem) -> str:
     task = view.get(Task, failure.task_id)
-    if task is None or failure.cause == STOPPED or task.status.state not in FAILED:
+    if task is None or failure.is_overlap or task.status.state not in FAILED:
         return failure.cause
     name = f"task {place(task)}" if task.slot else f"its task on {host(view, task.node_id)}"
     return f"{name}: {how_it_ended(view, task)[0]}"

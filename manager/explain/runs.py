@@ -83,12 +83,17 @@ def failure_advice(task: Task) -> str:
                 f"Give it more memory (`docker service update --limit-memory … {task.service_name}`), or "
                 "find out why it takes so much."
             )
-        return f"`docker service logs {task.id}` shows what it wrote"
+        return f"{logs_command(task)} shows what it wrote"
     if task.status.state == TaskState.REJECTED:
         if _DISK_FULL in task.status.error:  # the kernel's text, whichever program passed it on
             return "Free some space on the node: `docker system prune` there removes what is unused."
         return _ADVICE.get(task.status.known_reason, "See that the node has what the task needs.")
     return ""
+
+
+def logs_command(task: Task) -> str:
+    """Return a manager's command for a task's log. A worker's overview puts its own in its place."""
+    return f"`docker service logs {task.id}`"
 
 
 def _limit(task: Task) -> str:

@@ -7,7 +7,6 @@ from itertools import islice
 from cluster.extensions.autoscaling import scaling
 from cluster.extensions.cron import schedule
 from cluster.extensions.registry import label_warnings
-from cluster.ids import new_id
 from cluster.objects import Node, Service, Task, UpdateStatus
 from cluster.spec import ServiceSpec, effective
 from cluster.states import NodeState, TaskState, UpdateState
@@ -22,13 +21,13 @@ from manager.explain.http_mistakes import mistaken
 from manager.explain.jobs import job_advice, job_reasons
 from manager.explain.ports import closed_ports, taken_ports
 from manager.explain.runs import ended_before
-from manager.explain.snapshot import NoChance, snapshot_of
+from manager.explain.snapshot import snapshot_of
 from manager.explain.task import TaskExplanation, explain_task
 from manager.explain.volumes import add_problems, service_volume_problems
 from manager.failover.awaited import on_down_node
 from manager.images.problems import shortages
 from manager.orchestrator.global_ import is_global
-from manager.orchestrator.jobs.global_job import NO_NODE, is_global_job, matches_no_node
+from manager.orchestrator.jobs.global_job import NO_NODE, matches_no_node
 from manager.orchestrator.jobs.job import completed, is_job, never_ran, of_iteration, present
 from manager.orchestrator.jobs.job_outcome import present_run, problems
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_concurrent, total_completions
@@ -130,15 +129,12 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
     if matches_no_node(view, service):
         report.no_node = True
         report.mention(NO_NODE)
-    nobody = f"task {new_id(NoChance())}"
     for subject, note in plan.notes.items():
-        text = note.replace(nobody, "a new task")
         if subject == "update" and not update_paused(service):
-            report.why.append(f"the update: {text}")
+            report.why.append(f"the update: {note}")
         elif subject in ("release", "backlog"):
-            report.why.append(text)
-        elif subject.startswith("node ") and (is_global(service) or is_global_job(service)):
-            _about_node(report, view, subject.removeprefix("node "), text)
+            report.why.append(note)
+    report.mention(*(f"node {host(view, id)}: no task: {reason}" for id, reason in plan.unserved.items()))
     nodes, tasks = nodes or Nodes(view), unhealthy_tasks(view, service, now)
     report.tasks += [explain_task(view, task, now, nodes) for task in tasks[:_MAX_SHOWN]]
     if (more := len(tasks) - _MAX_SHOWN) > 0:
@@ -192,11 +188,6 @@ def _image_of(spec: ServiceSpec) -> str:
 
 def _goes_on(tasks: Iterable[Task]) -> bool:
     return any(t.status.state == TaskState.RUNNING and not t.desired_state.stops for t in tasks)
-
-
-def _about_node(report: ServiceExplanation, view: View, node_id: str, text: str) -> None:
-    if text.startswith("no task"):
-        report.mention(f"node {host(view, node_id)}: {text}")
 
 
 def _standing(view: View, service: Service) -> str:

@@ -14,7 +14,7 @@ from manager.controller.board import NOTIFICATIONS, Board
 from manager.dispatcher import Dispatcher
 from manager.floating.standing import standings
 from manager.notifications.decide import NO_CHANGE, Change, decide, levels
-from manager.notifications.send import RETRY, send
+from manager.notifications.send import RETRY, for_channel, send
 from manager.overview import Overviews
 from manager.overview.channels import channel_key
 from manager.overview.problem import single
@@ -67,7 +67,8 @@ class Notifier:
         async def serve(stored: Channel) -> None:
             channel, change = replace(stored, told=sent[_id(stored)]), NO_CHANGE
             if channel.type != "heartbeat":
-                others = {key: each for key, each in present.items() if key != channel_key(channel.name)}
+                own = channel_key(channel.name)
+                others = {key: for_channel(channel, each) for key, each in present.items() if key != own}
                 change = decide(channel.told, others, steady, unsure, now)
             if _id(channel) not in self._due:
                 channel = await self._tell(channel, cluster.id, change)

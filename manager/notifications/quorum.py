@@ -20,7 +20,7 @@ def lost_quorum(own: str, health: ClusterHealth) -> Problem | None:
     first = min(answering, key=lambda each: each.id, default=None)
     if first is None or first.id != own or health.quorum.answering >= health.quorum.needed:
         return None
-    advice = health.problems[0].removeprefix("no quorum: ")
+    advice = health.problems[0]
     return Problem(_KEY, f"Manager {named(first)} finds no quorum.", advice[:1].upper() + advice[1:])
 
 

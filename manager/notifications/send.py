@@ -6,12 +6,12 @@ from html import escape
 import aiohttp
 from msgspec.structs import replace
 
+from cluster.earlier_messages import without_output
 from cluster.objects.notifications import Channel
 from cluster.pki.tls_files import system_context
 from cluster.protocol.connection_errors import reason
 from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND
-from cluster.values.task_output import without_output
 from manager.notifications.decide import Change
 from manager.overview.problem import Problem
 
@@ -47,10 +47,13 @@ def payload(channel: Channel, cluster: str, change: Change) -> dict[str, object]
     }
 
 
-def _for_channel(channel: Channel, change: Change) -> Change:
-    """Return the change without what tasks printed, unless the channel asks for that."""
-    if channel.include_output:
-        return change
+def for_channel(channel: Channel, problem: Problem) -> Problem:
+    """Return a problem without what tasks printed, unless the channel asks for that."""
+    return problem if channel.include_output else problem._replace(text=problem.plain or problem.text)
+
+
+def _without_earlier_output(change: Change) -> Change:
+    """Earlier releases put what tasks printed into the errors, warnings and records that they have stored."""
 
     def plain(problem: Problem) -> Problem:
         return problem._replace(text=without_output(problem.text), advice=without_output(problem.advice))
@@ -64,7 +67,7 @@ def _for_channel(channel: Channel, change: Change) -> Change:
 
 async def send(channel: Channel, cluster: str, change: Change) -> str:
     """Send a message, and return why that failed, or "". The reason never holds the URL."""
-    change = _for_channel(channel, change)
+    change = change if channel.include_output else _without_earlier_output(change)
     if channel.type == "mail":
         return await _mail(channel, cluster, change)
     try:

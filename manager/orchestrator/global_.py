@@ -91,7 +91,8 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
         service = versions[node_id].service
         reason = refusal(service, node)
         if reason:
-            plan.notes.setdefault(f"node {node_id}", f"no task: {reason}")
+            if f"node {node_id}" not in plan.notes:
+                plan.notes[f"node {node_id}"], plan.unserved[node_id] = f"no task: {reason}", reason
         elif node_id not in slots:
             wait = snapshot.holder(0, node_id) is not None
             because = "the node may run it and had none"

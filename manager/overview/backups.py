@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from cluster.objects.backup import BACKUP, MAY_BE_DAMAGED, Backups
+from cluster.earlier_messages import warns_of_damage
+from cluster.objects.backup import BACKUP, Backups
 from cluster.seams import SECOND
 from manager.backup.schedule import can_run, next_time
 from manager.explain.formatting import host, sentence, span
@@ -41,9 +42,13 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
         )
         text = f"The last backup failed: {last.error.rstrip('.')}. {newest}"
         yield Problem("backup/failed", text, "Remove the cause, then run `shoal backup now`.", severity=1)
-    elif last and (warnings := [each for each in last.warnings if each != MAY_BE_DAMAGED]):
-        text = sentence(f"the last backup had errors: {'; '.join(warnings[:_NAMED])}")
-        yield Problem("backup/failed", text, "See `shoal backup status`, then run `shoal backup now`.")
+    elif last and last.warnings[(first := last.damaged or warns_of_damage(last.warnings)) :]:
+        text, plain = (
+            sentence(f"the last backup had errors: {'; '.join(warnings[first:][:_NAMED])}")
+            for warnings in (last.quoting_warnings, last.warnings)
+        )
+        advice = "See `shoal backup status`, then run `shoal backup now`."
+        yield Problem("backup/failed", text, advice, plain=plain)
     elif last and last.warnings and not backups.damage:
         text = "The last backup was made while the repository was damaged."
         yield Problem("backup/failed", text, "Run `shoal backup now`.")

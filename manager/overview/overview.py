@@ -10,6 +10,7 @@ from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskState
 from cluster.validation.specs import mode_word
+from cluster.values.task_output import with_quote
 from manager.controller.board import AUTOSCALER, Board
 from manager.dispatcher.queries.observed import Observed
 from manager.explain import ServiceExplanation, explain_service
@@ -151,10 +152,16 @@ class Overviews:
         failed = (view.get(Task, faults.failure.task_id) for _, _, faults in jobs if faults.failure)
         ended |= {task.id for task in failed if task is not None and task.status.state.terminal}
         lines = await self._last_lines.of(logs, ended, now)
-        reasons = {id: service_reasons(report, lines) for id, report in explained.items()}
-        for job, run, faults in jobs:
-            reasons[job.id] = with_job_reasons(reasons.get(job.id, Reasons()), view, job, run, faults, lines)
-        return reasons
+
+        def quoting(lines: Mapping[str, str]) -> dict[str, Reasons]:
+            reasons = {id: service_reasons(report, lines) for id, report in explained.items()}
+            for job, run, faults in jobs:
+                rest = reasons.get(job.id, Reasons())
+                reasons[job.id] = with_job_reasons(rest, view, job, run, faults, lines)
+            return reasons
+
+        plain = quoting({})
+        return {id: each._replace(plain=plain[id].why) for id, each in quoting(lines).items()}
 
     def _explain(
         self, view: View, degraded: Sequence[Service], now: int, board: Board
@@ -275,7 +282,7 @@ def _tasks(
             node=host(view, task.node_id) if task.node_id else "",
             state=task.status.state.word,
             since=task.status.timestamp,
-            error=task.status.error,
+            error=with_quote(task.status.error, task.status.quote),
             cpu=round(rate.cpu, 3),
             memory=rate.memory,
             memory_limit=_memory_limit(task) or (node.description.resources.memory_bytes if node else 0),

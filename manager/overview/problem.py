@@ -19,6 +19,8 @@ class Problem(NamedTuple):
     """It is a normal part of a deployment so far, and worth no notification."""
     severity: int = 0
     """This small number ranks the states of one key. Notifications tell when it grows."""
+    plain: str = ""
+    """If `text` quotes what a task printed, this is the text without that."""
 
     def __str__(self) -> str:
         return f"{self.text} {self.advice}" if self.advice else self.text

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from cluster.objects import Service
-from cluster.values.task_output import with_last_line
+from cluster.objects import Service, Task
+from cluster.values.task_output import quoted, with_quote
 from manager.explain import ServiceExplanation, TaskExplanation
 from manager.explain.formatting import many, place, sentence
 from manager.explain.jobs import job_advice, job_reasons
@@ -21,10 +21,13 @@ class Reasons(NamedTuple):
     advice: tuple[str, ...] = ()
     of_job: int = 0
     """So many of the first sentences tell of a job's failed or missed runs."""
+    plain: tuple[str, ...] = ()
+    """This is `why` without what tasks printed."""
 
 
 def service_reasons(report: ServiceExplanation, lines: Mapping[str, str]) -> Reasons:
-    """Return the causes in an explanation. `lines` has the last lines of ended tasks, by id."""
+    """Return the causes in an explanation. `lines` has the last lines of ended tasks, by id; others are
+    not quoted."""
     awaiting = [task for task in report.tasks if task.awaits]
     others = [task for task in report.tasks if not task.awaits]
     causes = [text for text in report.why if text not in report.background]
@@ -38,13 +41,20 @@ def with_job_reasons(
     """Return a job's failed and missed runs before the `rest` of its reasons."""
     why = job_reasons(view, service, faults)
     if faults.failure is not None:
-        why[0] = with_last_line(why[0], lines.get(faults.failure.task_id, ""))
+        why[0] = _with_output(why[0], view.get(Task, faults.failure.task_id), lines)
     advice = map(sentence, job_advice(view, service, faults, runs=run.active is not None))
     return Reasons(
         (*map(sentence, why), *rest.why)[:_MAX_REASONS],
         tuple(dict.fromkeys((*advice, *rest.advice)))[:_MAX_ADVICE],
         len(why) + run.unplaced,  # the next sentence says why no node takes it
     )
+
+
+def _with_output(reason: str, task: Task | None, lines: Mapping[str, str]) -> str:
+    if task is None or task.id not in lines:
+        return reason
+    line = lines[task.id]
+    return with_quote(with_quote(reason, task.status.quote), line and quoted("it", line.encode()))
 
 
 def _of_tasks(tasks: Iterable[TaskExplanation], lines: Mapping[str, str]) -> Iterator[str]:
@@ -56,6 +66,5 @@ def _of_tasks(tasks: Iterable[TaskExplanation], lines: Mapping[str, str]) -> Ite
     for alike in by_reason.values():
         first = alike[0]
         others = f" and {many(len(alike) - 1, 'other task')}" if len(alike) > 1 else ""
-        wrote = lines.get(first.ended.id) if first.ended else ""
-        reasons = [with_last_line(first.why[0], wrote)] if wrote else first.why[: 1 if first.ended else 3]
+        reasons = [_with_output(first.why[0], first.ended, lines)] if first.ended else first.why[:3]
         yield f"task {place(first.task)}{others}: {'; '.join(reasons)}"

@@ -29,10 +29,13 @@ def service_problems(
         )
         advice = service.advice[0] if service.advice else f"`shoal service explain {service.name}` says more."
         expected, rank = service.id in starting, degraded.get(service.id, 0)
-        if of_job := reasons.get(service.id, Reasons()).of_job:
-            listed.append(Problem(key, f"Job {service.name}: {' '.join(service.why[:of_job])}", advice))
+        own = reasons.get(service.id, Reasons())
+        lead, count = (f"Job {service.name}:", own.of_job) if own.of_job else (state, 1)
+        text, plain = (" ".join((lead, *why[:count])) for why in (service.why, own.plain))
+        if own.of_job:
+            listed.append(Problem(key, text, advice, plain=plain))
         elif service.why:
-            listed.append(Problem(key, f"{state} {service.why[0]}", advice, expected=expected, severity=rank))
+            listed.append(Problem(key, text, advice, expected=expected, severity=rank, plain=plain))
         elif service.id in degraded and service.id not in reasons:
             unexplained.append(Problem(key, state, advice, expected=expected, severity=rank))
     return listed + capped(

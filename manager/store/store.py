@@ -249,5 +249,7 @@ class Store:
 
 def _refusal(outcome: Outcome) -> ShoalError:
     if outcome.refused == OutOfSequence.__name__:
-        return OutOfSequence(outcome.message.partition(": ")[2])
+        error = OutOfSequence()
+        error.args = (outcome.message,)
+        return error
     return _REFUSALS.get(outcome.refused, ShoalError)(outcome.message)

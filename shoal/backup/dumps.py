@@ -8,10 +8,14 @@ import aiohttp
 from cluster.errors import Unavailable
 from cluster.protocol.frames import MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kind
 from cluster.protocol.tunnels import TunnelRequest
-from cluster.values.task_output import command_exit
+from cluster.values.task_output import QuotingError, quoted
 from shoal.backup.node import Manager
 
 _ERROR_BYTES = 200
+
+
+class CommandFailed(QuotingError, Unavailable):
+    """A dump or load command has exited with a non-zero code."""
 
 
 async def write_dump(proxy: Manager, task: str, command: tuple[str, ...], dump: AsyncIterator[bytes]) -> None:
@@ -78,7 +82,7 @@ async def command_output(
                 raise Unavailable(payload.decode(errors="replace"))
             if kind == Kind.EXIT:
                 if code := int.from_bytes(payload):
-                    raise Unavailable(command_exit(code, errors))
+                    raise CommandFailed(f"its command exited with code {code}", quoted("it", errors))
                 if not sending.ended:
                     raise Unavailable("its command ended before it had read the dump")
                 return

@@ -75,6 +75,7 @@ class Missing(msgspec.Struct, frozen=True):
     key: str
     what: str
     reason: str
+    quote: str = ""
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):

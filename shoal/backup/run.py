@@ -15,6 +15,7 @@ from cluster.api.backup import RunResult
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects.backup import BACKUP, MAY_BE_DAMAGED, BackupSettings, VolumeBackup
 from cluster.validation.backup import schedule_of
+from cluster.values.task_output import quote_of
 from shoal.backup.catalog import list_backups
 from shoal.backup.manifest import (
     STATE_FILE,
@@ -93,8 +94,9 @@ class Run:
                 await self._expire()
             raise
         warnings = [f"{each.what}: {each.reason}" for each in manifest.failed]
+        quotes = [each.quote for each in manifest.failed]
         if self.damaged:
-            warnings.insert(0, MAY_BE_DAMAGED)
+            warnings, quotes = [MAY_BE_DAMAGED, *warnings], ["", *quotes]
         try:
             await self._expire()
         except ShoalError as error:
@@ -109,6 +111,8 @@ class Run:
                 for each in manifest.volumes
             ),
             failed=tuple(each.key for each in manifest.failed),
+            damaged=self.damaged,
+            quotes=tuple(quotes) if any(quotes) else (),
         )
 
     async def check(self) -> RunResult:
@@ -155,7 +159,8 @@ class Run:
             except ResticError:
                 raise
             except (ShoalError, OSError) as error:
-                failed.append(Missing(source.part.key, source.what, str(error) or type(error).__name__))
+                reason = str(error) or type(error).__name__
+                failed.append(Missing(source.part.key, source.what, reason, quote_of(error)))
                 continue
             if isinstance(source.part, VolumePart):
                 volumes.append(replace(source.part, stored=stored, time=begun))

@@ -10,7 +10,7 @@ import msgspec
 
 from cluster.api.backup import RunResult
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import Conflict, ShoalError
+from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.objects.backup import BACKUP, BackupRun, Backups
 from cluster.seams import SECOND, Clock
 from shoal.backup.contents import ClusterContents
@@ -52,7 +52,13 @@ async def run_due(swarm: ThisNode, clock: Clock) -> None:
     level = logging.WARNING if reason else logging.INFO
     log.log(level, "a backup run ended", extra={"id": run.id, "kind": run.kind, "reason": reason})
     path = f"/shoal/backup/runs/{run.id}/result"
-    await _patiently(partial(proxy.call, "POST", path, msgspec.to_builtins(result)), clock)
+    try:
+        await _patiently(partial(proxy.call, "POST", path, msgspec.to_builtins(result)), clock)
+    except ShoalError as error:
+        if error.status != InvalidArgument.status or not result.quotes:
+            raise
+        plain = msgspec.structs.replace(result, quotes=())  # for a leader of an earlier release
+        await _patiently(partial(proxy.call, "POST", path, msgspec.to_builtins(plain)), clock)
 
 
 async def _result(swarm: ThisNode, cluster_id: str, claimed: BackupRun, clock: Clock) -> RunResult:

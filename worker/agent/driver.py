@@ -14,6 +14,7 @@ from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
+from cluster.values.task_output import QuotingError
 from cluster.volumes.local_data import local_names
 from cluster.volumes.replicated import volumes_of
 from netplane.errors import PortUnavailable, PortUnusable
@@ -137,6 +138,8 @@ class TaskDriver:
         match cause := error.__cause__ if isinstance(error, TaskRejected | TaskFailed) else error:
             case MissingBindSource():
                 self.status = replace(self.status, missing_path=cause.source)
+            case QuotingError():
+                self.status = replace(self.status, quote=cause.quote)
             case PortUnavailable() if not isinstance(cause, PortUnusable):
                 reason = TaskReason.PORT_IN_USE
         self._set(state, message, reason, error=_message(error), container=container)

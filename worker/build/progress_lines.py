@@ -25,7 +25,7 @@ class ProgressLines:
         """Yield the callback for the progress of an image's pull."""
 
         def progress(line: Mapping[str, Any]) -> None:
-            if str(line.get("status", "")).startswith("Pulling from"):
+            if "id" in line and "progressDetail" not in line:  # the first; those of layers have details
                 self.tell(f"pulling {image}")
 
         try:

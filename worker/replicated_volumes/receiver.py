@@ -1,6 +1,8 @@
 """Receives a copy of a replicated volume, and sets aside the data that was there if needed."""
 
+import errno
 import logging
+import os
 from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple
 
@@ -94,7 +96,7 @@ class CopyReceiver:
                 if await self._pass(name, contents, source, order, state) or purpose == "prepare":
                     return begun
         except (ShoalError, OSError) as error:
-            if "No space left" in str(error):
+            if os.strerror(errno.ENOSPC) in str(error):
                 await blocking(contents.unstage)
             raise
         raise CopyFailed("the node that has the data gives no point-in-time copy")

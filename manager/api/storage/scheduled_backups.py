@@ -188,7 +188,7 @@ def _shown(view: View, run: BackupRun | None) -> Json | None:
         "StartedAt": rfc3339(run.started_at) if run.started_at else None,
         "EndedAt": rfc3339(run.ended_at) if run.ended_at else None,
         "Error": run.error,
-        "Warnings": run.warnings,
+        "Warnings": run.quoting_warnings,
         "LeftOut": run.left_out,
     }
 

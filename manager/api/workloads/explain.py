@@ -7,6 +7,7 @@ from aiohttp import web
 from cluster.api.documented import documented
 from cluster.engine_json import Json
 from cluster.objects import Service, Task
+from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from manager.admission.lookup import find_service, find_task
 from manager.api.access import ACCESS
@@ -72,6 +73,8 @@ def service_json(report: ServiceExplanation) -> Json:
 def task_json(report: TaskExplanation) -> Json:
     """Return a task's explanation as JSON."""
     task = report.task
+    quote = (report.ended or task).status.quote
+    why = [with_quote(each, quote) for each in report.why[:1]] + report.why[1:]
     return {
         "ID": task.id,
         "Name": place(task),
@@ -80,7 +83,7 @@ def task_json(report: TaskExplanation) -> Json:
         "DesiredState": task.desired_state.word,
         "Node": report.node or None,
         "Summary": sentence(report.summary),
-        "Why": _sentences(report.why),
+        "Why": _sentences(why),
         "Placement": _sentences(report.placement),
         "History": _sentences(report.history),
         "Next": _sentences(report.next),

@@ -57,6 +57,7 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
         reason = refusal(snapshot.service, node)
         if reason:
             plan.notes[f"node {node_id}"] = f"no task: {reason}"
+            plan.unserved[node_id] = reason
             continue
         wait = (0, node_id) in held or snapshot.holder(0, node_id) is not None
         because = "the node may run it and had none of this execution"
@@ -83,6 +84,7 @@ def _see_through(plan: Plan, snapshot: ServiceSnapshot, slot: Slot) -> None:
         plan.notes[slot.name] = f"its task stops: {reason}"
     elif refused and not slot.runnable:  # also after a failure: its replacement would be stopped at once
         plan.notes[slot.name] = f"no task: {refused}"
+        plan.unserved[slot.node_id] = refused
     elif slot.runnable or slot.newest.status.state in ENDED_BY_ITSELF:
         plan.merge(supervise(snapshot, slot))
     else:

@@ -112,7 +112,7 @@ def with_problems(view: View, old: Service, new: Service, now: int, *, on_schedu
     run = present_run(view, old)
     failure, missed = problems(old, run, now)
     if on_schedule and run.active is not None and run.failure is None and not run.unplaced:
-        failure = _problem(old.job_status.last_execution, STOPPED, run.active)
+        failure = replace(_problem(old.job_status.last_execution, STOPPED, run.active), overlap=True)
     return replace(new, job_status=replace(new.job_status, failure=failure, missed=missed))
 
 
@@ -128,7 +128,7 @@ def _missed(service: Service, run: Run, now: int) -> JobProblem | None:
     if now - due <= LATE:
         return None
     overlaps = not times.stops_last and (run.active is not None or run.changed_at > due)
-    return JobProblem(at=due, cause=OVERLAP if overlaps else NO_LEADER)
+    return JobProblem(at=due, cause=OVERLAP if overlaps else NO_LEADER, overlap=overlaps)
 
 
 def _failure(slot: Slot) -> tuple[Task, str] | None:

@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
+from cluster import earlier_messages
 from cluster.objects import Task, UpdateStatus
 from cluster.spec import UpdateConfig
 from cluster.spec.effective import update_config, update_monitor
@@ -24,7 +25,6 @@ from manager.orchestrator.updates.disruption_budget import spare
 from manager.orchestrator.updates.image_wait import awaited_image
 
 _ROUNDING = 1e-6  # 29 of 100 are no more than 0.29
-_ROLLED_BACK = "update rolled back"
 _ROLLING_BACK = {UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED}
 UNDER_WAY = {UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED}
 
@@ -243,12 +243,13 @@ def _give_up(plan: Plan, snapshot: ServiceSnapshot, cause: str) -> bool:
     if action == "continue" or status.aborts:
         return False
     if action == "rollback" and not rolling_back and service.previous_spec is not None:
-        message = f"{_ROLLED_BACK} {cause}"
+        message = f"update rolled back {cause}"
         back = UpdateStatus(
             state=UpdateState.ROLLBACK_STARTED,
             started_version=snapshot.version,
             started_at=status.started_at,
             message=message,
+            automatic=True,
         )
         plan.do(SetUpdateStatus(service, back, rollback_to=service.previous_spec))
     else:
@@ -305,7 +306,8 @@ def _complete(plan: Plan, snapshot: ServiceSnapshot, slots: Sequence[Slot], conf
     rolling_back = status.state == UpdateState.ROLLBACK_STARTED
     state = UpdateState.ROLLBACK_COMPLETED if rolling_back else UpdateState.COMPLETED
     message = "rollback completed" if rolling_back else "update completed"
-    cause = status.message if status.message.startswith(_ROLLED_BACK) else ""
+    automatic = status.automatic or earlier_messages.is_automatic_rollback(status.message)
+    cause = status.message if automatic else ""
     done = replace(status, state=state, completed_at=now, message=message, cause=cause)
     plan.do(SetUpdateStatus(service, done))
     plan.notes["update"] = message

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from cluster.engine_json import Json
 from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.values.task_output import quote_of, with_quote
 from shoal.backup.node import Manager
 from shoal.backup.restoring.dump_plan import too_early
 from shoal.backup.restoring.nodes import check_apart, destination, warnings
@@ -56,6 +57,7 @@ class Run:
         self.absent: set[str] = set()
         """Steps wait for the nodes with these hostnames."""
         self.errors: list[str] = []
+        self._plain_errors: list[str] = []
 
     async def run(self, expected: str) -> None:
         """Take over from the run `expected`, and end the restore if no step is left. Raises ShoalError."""
@@ -69,7 +71,7 @@ class Run:
             await write_restore(self._proxy, self._restore.run, None)
             return
         absent = [f"no node is up with the hostname {host}" for host in sorted(self.absent)]
-        self._restore = replace(self._restore, waits="; ".join([*self.errors, *absent])[:2000])
+        self._restore = replace(self._restore, waits="; ".join([*self._plain_errors, *absent])[:2000])
         await self._write()
 
     async def warnings(self) -> list[str]:
@@ -90,7 +92,8 @@ class Run:
         except AbsentNode:
             self.absent.add(host)
         except (ShoalError, OSError) as error:
-            self.errors.append(f"{step.kind} {step.name}: {error}")
+            self._plain_errors.append(f"{step.kind} {step.name}: {error}")
+            self.errors.append(with_quote(self._plain_errors[-1], quote_of(error)))
             await self._note(index, replace(step, failed=True))
         else:
             await self._note(index, replace(step, done=True, node_id=node_id))

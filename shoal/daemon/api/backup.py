@@ -12,6 +12,7 @@ from cluster.api.request import body
 from cluster.api.rules import ADMIN
 from cluster.engine_json import Json
 from cluster.errors import NotFound, ShoalError
+from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from shoal.daemon.swarm.parts import SwarmParts
 from worker.api.http import add_route, answer
@@ -104,6 +105,6 @@ def _shown(entry: "Entry") -> Json:
             }
             for part in entry.parts
         ],
-        "Failed": [f"{each.what}: {each.reason}" for each in entry.failed],
+        "Failed": [f"{each.what}: {with_quote(each.reason, each.quote)}" for each in entry.failed],
         "LeftOut": [f"{each.what}: {each.reason}" for each in entry.left_out],
     }

@@ -98,9 +98,11 @@ def with_managers(overview: Overview, membership: Membership, silence: str) -> O
 
 def _as_told_here(overview: Overview, tasks: Sequence[tuple[Task, TaskStatus]]) -> bytes:
     """A worker's docker knows the containers of tasks, and not their services."""
+    from manager.explain.runs import logs_command
+
     text = msgspec.json.encode(overview).decode()
     for task, _ in tasks:
-        text = text.replace(f"`docker service logs {task.id}`", f"`docker logs {task.name}`")
+        text = text.replace(logs_command(task), f"`docker logs {task.name}`")
     return text.encode()
 
 

@@ -122,7 +122,7 @@ async def _named(proxy: ManagerProxy, told: dict[str, Any]) -> dict[str, Any]:
         return told
     text = msgspec.json.encode(told).decode()
     for node in nodes:
-        text = text.replace(f"node {node['ID']}", f"node {node['Description']['Hostname']}")
+        text = text.replace(f" {node['ID']}", f" {node['Description']['Hostname']}")  # not in tasks' names
     named: dict[str, Any] = msgspec.json.decode(text)
     return named
 

@@ -17,7 +17,7 @@ from cluster.errors import ShoalError, Unavailable
 from cluster.volumes.replicated import Locate, Located, options
 from worker.api.caller import ASKS
 from worker.api.http import add_route, answer
-from worker.replicated_volumes.copying.link import BROKEN, HELLO, Done, Link, Order, linked
+from worker.replicated_volumes.copying.link import HELLO, Done, Link, LinkBroken, Order, linked
 from worker.replicated_volumes.copying.pipes import PIECE
 from worker.replicated_volumes.managers import Managers
 from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
@@ -132,9 +132,7 @@ class _Handlers:
                 )
                 try:
                     yield link, there
-                except ShoalError as error:
-                    if str(error) != BROKEN:
-                        raise
+                except LinkBroken as error:
                     raise Unavailable(
                         f"the connection to {there.hostname} broke off: `shoal volume inspect {name}` "
                         "shows how the volume is, and the same command tries again"

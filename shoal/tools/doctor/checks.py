@@ -139,7 +139,7 @@ def others(machine: Machine) -> Iterator[Finding]:
         cost = "shoald can't serve the API there, and does not start"
         yield Finding("other software", "API socket", Level.MISSING, api.what, cost, api.remedy)
     for wall in machine.firewalls:
-        yield Finding("other software", "firewall", Level.NOTE, wall.what, wall.cost, wall.remedy)
+        yield Finding("other software", "firewall", Level.NOTE, wall.what, wall.cost, wall.remedy, wall.port)
     if machine.legacy_iptables:
         cost = "its rules and Shoal's are both obeyed, but neither sees the other: a DROP there wins"
         remedy = (

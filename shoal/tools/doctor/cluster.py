@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, replace
 from statistics import median_low
 
+from cluster import earlier_messages
 from cluster.networks.encryption import tunnel_port
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeDiagnosis, NodeFinding, NodeReport
 from cluster.protocol.reachability import needs_plain, plain_advice, tunnel_advice
@@ -237,7 +238,7 @@ def _opening(nodes: Sequence[NodeDiagnosis], ports: Sequence[str]) -> str:
         each.remedy
         for node in nodes
         for each in (node.report.findings if node.report is not None else ())
-        if each.subject == "firewall" and any(f"({port})" in each.detail for port in ports)
+        if each.subject == "firewall" and (each.port or earlier_messages.blocked_port(each.detail)) in ports
     }
     if own:
         return "on it: " + "; ".join(sorted(own))

@@ -27,6 +27,8 @@ class Finding:
     """This says what does not work because of the finding."""
     remedy: str = ""
     """This says how to fix the finding."""
+    port: str = ""
+    """A firewall blocks this port, as "4789/udp"."""
 
 
 def fit(findings: Iterable[Finding]) -> bool:

@@ -188,7 +188,7 @@ def _firewalls(place: Place, *, serving: bool) -> list[Obstacle]:
     except NetworkError:  # without nft, which has been told of
         return traffic
     told = (
-        Obstacle(each.what, each.remedy, each.need.cost)
+        Obstacle(each.what, each.remedy, each.need.cost, each.need.port)
         for each in firewalls
         if each.by.sure and (serving or not each.by_itself)
     )

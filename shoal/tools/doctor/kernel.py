@@ -117,7 +117,7 @@ def kernel(machine: Machine) -> Iterator[Finding]:
         elif reason is not None:
             level = Level.MISSING if trial.required else Level.NOTE
             remedy = trial.remedy or _load(machine, trial.modules)
-            if reason.startswith(ON_OVERLAY):
+            if reason == ON_OVERLAY:
                 remedy = f"give {machine.place.data_root} a volume or disk of its own, or set --data-root"
             yield Finding("kernel", trial.name, level, reason, trial.cost, remedy)
     if machine.untried:
@@ -173,7 +173,6 @@ def cgroups(machine: Machine) -> Iterator[Finding]:
         yield Finding("cgroups", "mode", Level.OK, machine.cgroups)
     for controller, use in _LIMITS.items():
         if reason := machine.limits.get(controller):
-            what, _, remedy = reason.partition(": ")
-            yield Finding("cgroups", controller, Level.NOTE, what, f"no {use}", remedy or "see the detail")
+            yield Finding("cgroups", controller, Level.NOTE, reason, f"no {use}", "see the detail")
         elif machine.may_try:
             yield Finding("cgroups", controller, Level.OK)

@@ -40,6 +40,7 @@ class Obstacle(NamedTuple):
     what: str
     remedy: str
     cost: str = ""
+    port: str = ""
 
 
 @dataclass(frozen=True)

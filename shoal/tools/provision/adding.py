@@ -155,8 +155,8 @@ def _create(machine: Machine, advertise: str) -> None:
     """Create the cluster. A machine with several addresses advertises the one at which ssh has reached it."""
     try:
         machine.shoal("swarm", "init", f"--advertise-addr={advertise}")
-    except ShoalError as error:
-        if advertise or "--advertise-addr" not in str(error) or not _can_be_advertised(machine.address):
+    except ShoalError:  # whatever else is in the way, the second try says it again
+        if advertise or not _can_be_advertised(machine.address):
             raise
         machine.shoal("swarm", "init", f"--advertise-addr={machine.address}")
 
@@ -194,12 +194,11 @@ def _join(machine: Machine, engine: Engine, role: str, advertise: str) -> None:
         raise Conflict("only an admin of the cluster may add nodes")
     swarm = engine.get("/info")["Swarm"]
     (address,) = (each["Addr"] for each in swarm["RemoteManagers"] if each["NodeID"] == swarm["NodeID"])
-    said = machine.shoal(
+    warnings = machine.remarks(
         "swarm", "join", "--token-file=-", f"--advertise-addr={advertise}", address, told=token
     )
-    for line in said.splitlines():
-        if line.startswith("warning: "):
-            say(f"{machine.name}: {line}")
+    for line in warnings.splitlines():
+        say(f"{machine.name}: {line}")
 
 
 def _stand_by(machine: Machine, engine: Engine, known: KnownClusters) -> None:

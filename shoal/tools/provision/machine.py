@@ -156,6 +156,11 @@ class Machine:
             'shoal "$@" 2>&1', "--host", f"unix://{self.socket}", *arguments, told=told.encode()
         )
 
+    def remarks(self, *arguments: str, told: str = "") -> str:
+        """Run a command as `shoal` does, and return its standard error alone."""
+        script = 'shoal "$@" 2>&1 >/dev/null'
+        return self._as_root(script, "--host", f"unix://{self.socket}", *arguments, told=told.encode())
+
     def grant(self) -> bool:
         """Let the account use the engine from its next login on; return whether that is new."""
         return bool(self.user) and "added" in self._as_root(_GRANT, self.user)

@@ -69,7 +69,7 @@ def _migrations(services: Sequence[ServiceSpec]) -> list[str]:
 def _of_labels(spec: ServiceSpec, release: Format) -> Iterator[str]:
     faults = [fault for fault in stored_faults(spec) if registry.option_of(fault.label)]
     for fault in faults:
-        message = fault.message if fault.label in fault.message else f"label {fault.label}: {fault.message}"
+        message = f"label {fault.label}: {fault.message}" if fault.shared else fault.message
         yield f"{message}. {fault.effect}" if fault.effect else message
     without_effect = {fault.label for fault in registry.faults(spec)}
     for fault in faults:

@@ -15,6 +15,7 @@ from shoal.tools.upgrade.releases import Release
 
 BOOKKEEPING = {
     "AuditRecord": "*",
+    "BackupRun": "*",
     "Cluster": "acme_state format heartbeat_fixed restore",
     "Node": "description status",
     "ReplicatedVolume": (

@@ -7,16 +7,19 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
+from cluster.errors import MissingBindSource
 from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.objects import OneOff, Task, TaskStatus
 from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SystemClock
 from cluster.spec import ContainerSpec, Mount, TaskSpec
-from cluster.states import TaskState
+from cluster.states import TaskReason, TaskState
+from netplane.errors import PortUnavailable, PortUnusable
 from tests.fakes.executor import FakeExecutor
 from worker.agent import driver as driver_module
 from worker.agent.driver import TaskDriver
-from worker.agent.executor import ContainerPresence, TaskFailed, TaskRejected
+from worker.agent.execution.hooks import HookFailed
+from worker.agent.executor import ContainerPresence, NoImage, TaskFailed, TaskRejected
 
 
 class Story:
@@ -322,3 +325,28 @@ async def test_a_one_off_and_a_task_never_write_to_one_volume() -> None:
     late = writer("late", drivers, OneOff())
     assert "has begun to use its volume" in (await late.until(TaskState.FAILED)).error
     await cancel_and_wait(*(each.running for each in (first, task, late) if each.running))
+
+
+def _caused(cause: Exception) -> TaskRejected:
+    error = TaskRejected("reworded")
+    error.__cause__ = cause
+    return error
+
+
+@pytest.mark.parametrize(
+    ("error", "fields"),
+    [
+        (NoImage("reworded"), (TaskReason.NO_IMAGE, "", "")),
+        (PortUnavailable("reworded"), (TaskReason.PORT_IN_USE, "", "")),
+        (PortUnusable("reworded"), ("", "", "")),
+        (_caused(MissingBindSource("/srv/data")), ("", "/srv/data", "")),
+        (_caused(HookFailed("reworded", "it wrote a secret")), ("", "", "it wrote a secret")),
+    ],
+)
+async def test_a_failure_has_its_cause_in_fields(
+    story: Story, error: Exception, fields: tuple[str, str, str]
+) -> None:
+    story.executor.prepare_error = error
+    story.begin()
+    status = await story.until(TaskState.REJECTED)
+    assert (status.error, status.reason, status.missing_path, status.quote) == ("reworded", *fields)

@@ -38,8 +38,9 @@ def test_the_first_that_fails_ends_them() -> None:
         container = Container()
         await container.start()
         await run_hooks(container.runtime, ID, (Hook(("a",)), Hook(("b",))))
-        with pytest.raises(HookFailed, match="hook bad x: exit code 3: no room"):
+        with pytest.raises(HookFailed, match=r"^a hook ended with exit code 3$") as caught:
             await run_hooks(container.runtime, ID, (Hook(("bad", "x")), Hook(("c",))))
+        assert caught.value.quote == '`bad x` wrote "no room"'
         assert container.ran == ["a", "b", "bad"]
 
     asyncio.run(story())

@@ -6,8 +6,6 @@ from types import SimpleNamespace
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer, TestServer
-from hypothesis import given
-from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from cluster.errors import Unavailable
@@ -18,7 +16,6 @@ from cluster.objects.task import RestartHistory
 from cluster.protocol.messages import LogChunk
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
-from cluster.values.task_output import command_exit, hook_exit, with_last_line, without_output
 from manager.controller.board import Board
 from manager.dispatcher.queries.observed import Observed
 from manager.health import ManagerHealth, judge
@@ -243,21 +240,27 @@ async def test_one_of_two_surviving_managers_tells_of_a_lost_quorum_and_its_retu
 
 
 @pytest.mark.parametrize("asked", [False, True])
-async def test_what_tasks_print_leaves_the_cluster_only_where_a_channel_asks(api, told, asked):
+@pytest.mark.parametrize("release", ["today's", "earlier"])
+async def test_what_tasks_print_leaves_the_cluster_only_where_a_channel_asks(
+    api, told, asked, release, monkeypatch
+):
     await api.ok("DELETE", f"{PATH}/b")
     await api.ok("POST", PATH, {"Name": "a", "URL": str(told.url("/a")), "IncludeOutput": asked})
-    errors = {
-        "crash": "task: non-zero exit (1)",
-        "hook": f"hook x SECRET-argument: {hook_exit(3, b'SECRET-hook')}",
-    }
-    ids = {name: await api.service(name) for name in errors}
-    dump = BackupRun(warnings=(f"dump of db: {command_exit(1, b'SECRET-dump')}",), ended_at=told.clock.now())
+    errors = {"crash": ("task: non-zero exit (1)", "")}
+    if release == "earlier":
+        errors["hook"] = ("hook x SECRET-argument: exit code 3: SECRET-hook", "")
+        dump = BackupRun(warnings=("dump of db: its command exited with code 1: SECRET-dump",))
+    else:  # whatever the wording
+        monkeypatch.setattr("manager.notifications.send.without_output", str)
+        errors["hook"] = ("a hook ended with exit code 3", '`x SECRET-argument` wrote "SECRET-hook"')
+        dump = BackupRun(warnings=("dump of db: its command exited with code 1",), quotes=("SECRET-dump",))
+    ids, dump = {name: await api.service(name) for name in errors}, replace(dump, ended_at=told.clock.now())
 
     def fail(tx):
         tx.create(Node(id="n", status=NodeStatus(state=NodeState.READY)))
         tx.update(replace(tx.cluster(), backups=Backups(since=told.clock.now(), last_backup=dump)))
-        for name, error in errors.items():
-            status = TaskStatus(state=TaskState.FAILED, error=error)
+        for name, (error, quote) in errors.items():
+            status = TaskStatus(state=TaskState.FAILED, error=error, quote=quote)
             wanted = {"service_id": ids[name], "slot": 1, "node_id": "n", "desired_state": TaskState.RUNNING}
             wanted["spec"] = tx.get(Service, ids[name]).spec.task_template
             tx.create(Task(id=name, status=status, **wanted | {"desired_state": TaskState.SHUTDOWN}))
@@ -277,10 +280,3 @@ async def test_what_tasks_print_leaves_the_cluster_only_where_a_channel_asks(api
         text = "".join(line for each in told.texts for line in each.splitlines() if line.startswith(word))
         assert all(cause in text for cause in ("non-zero exit (1)", "exit code 3", "exited with code 1"))
         assert [f"SECRET-{each}" in text for each in ("log", "hook", "argument", "dump")] == [asked] * 4
-
-
-@given(st.text(min_size=1), st.integers(-1, 255))
-def test_nothing_that_a_program_prints_changes_what_is_left(printed, code):
-    assert without_output(with_last_line("it failed", printed)) == "it failed."
-    for quoting in (hook_exit, command_exit):
-        assert without_output(quoting(code, printed.encode())).rstrip(".") == quoting(code, b"")

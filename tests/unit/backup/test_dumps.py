@@ -1,6 +1,7 @@
 """A dump counts only if it is whole, and a backup names the mounts that it lacks."""
 
 import asyncio
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from cluster.objects import Service, Task
 from cluster.protocol.frames import MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kind
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
+from cluster.values.task_output import quote_of, with_quote
 from manager.rbac.node_power import only_scales_or_restarts
 from manager.rbac.task_access import check_entry
 from manager.store import Transaction, View
@@ -48,14 +50,19 @@ def test_a_dump_is_the_standard_output_and_all_output_earns_credit():
 @pytest.mark.parametrize(
     ("ending", "reason"),
     [
-        ([Frame(Kind.STDERR, 0, b"no\nrole\n"), Frame(Kind.EXIT, 0, (3).to_bytes(4))], "code 3: no role$"),
+        (
+            [Frame(Kind.STDERR, 0, b"no\nrole\n"), Frame(Kind.EXIT, 0, (3).to_bytes(4))],
+            'code 3; it wrote "no role"$',
+        ),
         ([Frame(Kind.CLOSE, 0, b"the task has ended")], "the task has ended"),
         ([], "broke off"),
     ],
 )
 def test_a_dump_that_does_not_end_well_fails(ending, reason):
-    with pytest.raises(Unavailable, match=reason):
+    with pytest.raises(Unavailable) as caught:
         dumped(Frame(Kind.DATA, 0, b"half"), *ending)
+    assert re.search(reason, with_quote(str(caught.value), quote_of(caught.value)))
+    assert "role" not in str(caught.value)
 
 
 async def long_input():

@@ -162,7 +162,7 @@ def test_a_program_that_is_missing_is_told_once() -> None:
 
 def test_data_on_an_overlay_need_another_place_rather_than_a_module() -> None:
     """As in a container without a volume; that no container starts then goes without saying."""
-    tried = broken(overlayfs=f"{ON_OVERLAY}, as in a container", container="mount overlay: Invalid argument")
+    tried = broken(overlayfs=ON_OVERLAY, container="mount overlay: Invalid argument")
     (finding,) = lacks(machine(tried=tried))
     assert finding.subject == "overlayfs"
     assert "volume" in finding.remedy

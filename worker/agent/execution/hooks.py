@@ -10,14 +10,14 @@ from cluster.extensions.container import ContainerOptions, container_options
 from cluster.extensions.hooks import Hook
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
-from cluster.values.task_output import hook_exit
+from cluster.values.task_output import QuotingError, quoted, with_quote
 from worker.health import EXIT_DELAY
 from worker.runtime.runtime import Runtime
 
 log = logging.getLogger("shoal.agent.hooks")
 
 
-class HookFailed(ShoalError):
+class HookFailed(QuotingError):
     """A hook could not run, timed out, or exited with a non-zero code."""
 
 
@@ -40,11 +40,13 @@ async def run_hooks(runtime: Runtime, id: str, hooks: Sequence[Hook], timeout: i
                 privileged=hook.privileged,
             )
         except (ShoalError, OSError) as error:
-            raise HookFailed(f"hook {hook}: {error}") from error
+            raise HookFailed("a hook could not run", f"`{hook}`: {error}") from error
         if result.timed_out:
-            raise HookFailed(f"hook {hook}: it took longer than {timeout / SECOND:g} s")
+            raise HookFailed(f"a hook took longer than {timeout / SECOND:g} s", f"it is `{hook}`")
         if result.exit_code:
-            raise HookFailed(f"hook {hook}: {hook_exit(result.exit_code, result.output)}")
+            raise HookFailed(
+                f"a hook ended with exit code {result.exit_code}", quoted(f"`{hook}`", result.output)
+            )
 
 
 async def after_start(runtime: Runtime, id: str, hooks: Sequence[Hook], clock: Clock) -> None:
@@ -68,8 +70,9 @@ async def before_stop(runtime: Runtime, id: str, hooks: Sequence[Hook], grace: i
     try:
         for hook in hooks:
             if (left := end - clock.monotonic()) <= 0:
-                raise HookFailed(f"hook {hook}: the grace period ended before it could run")
+                raise HookFailed("the grace period ended before a hook could run", f"it is `{hook}`")
             await run_hooks(runtime, id, (hook,), left)
     except HookFailed as error:
-        log.warning("a pre_stop hook failed", extra={"container": id, "reason": str(error)})
+        reason = with_quote(str(error), error.quote)
+        log.warning("a pre_stop hook failed", extra={"container": id, "reason": reason})
     return max(0, end - clock.monotonic())

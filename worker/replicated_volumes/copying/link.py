@@ -65,9 +65,16 @@ class Done(msgspec.Struct, frozen=True):
     warnings: tuple[str, ...] = ()
 
 
+class LinkBroken(CopyFailed):
+    """The connection to the other node broke off."""
+
+
 class _Outcome(msgspec.Struct, frozen=True):
     error: str = ""
     status: int = 500
+
+
+_BROKEN = _Outcome(BROKEN, 503)
 
 
 class Link:
@@ -141,7 +148,7 @@ class Link:
 
     def _raise(self) -> None:
         if self._outcome is not None and self._outcome.error:
-            error = CopyFailed(self._outcome.error)
+            error = (LinkBroken if self._outcome is _BROKEN else CopyFailed)(self._outcome.error)
             error.status = self._outcome.status
             raise error
 
@@ -160,7 +167,7 @@ class Link:
             except (OSError, msgspec.DecodeError):  # a timeout, too
                 frame = b""
             if not frame:
-                self._outcome = _Outcome(BROKEN, 503)
+                self._outcome = _BROKEN
             elif frame.startswith((_MESSAGE, _DATA)):
                 return frame
         return None

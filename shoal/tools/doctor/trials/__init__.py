@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cluster.children import python
 
-ON_OVERLAY = "Shoal's data would be on an overlay itself"
+ON_OVERLAY = "Shoal's data would be on an overlay itself, as in a container"
 """A trial fails with this reason when the data root is on overlayfs, which can't be an upper layer."""
 SECONDS = 15.0
 """All trials together may take this long. They run in parallel, in a second or two on an idle machine."""

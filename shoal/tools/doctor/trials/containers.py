@@ -38,7 +38,7 @@ def overlayfs(data_root: Path) -> str:
             rootfs.mount_overlay([folder / "lower"], folder / "upper", folder / "work", folder / "root")
         except OSError as error:
             if syscalls.filesystem_type(str(folder)) == _OVERLAYFS:
-                return f"{ON_OVERLAY}, as in a container"
+                return ON_OVERLAY
             return f"{error.strerror} (below {folder.parent})"
         try:
             (folder / "root" / "file").write_text("doctor")
