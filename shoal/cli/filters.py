@@ -18,10 +18,10 @@ def filter_option(examples: str, *, short: bool = True) -> Callable[..., Any]:
 
 def filters_of(given: Iterable[str]) -> dict[str, list[str]]:
     """Parse `--filter` values into the API's form; the engine checks the keys. Raises InvalidArgument."""
-    found: dict[str, list[str]] = {}
+    filters: dict[str, list[str]] = {}
     for text in filter(None, given):
         key, equals, value = text.partition("=")
         if not equals:
             raise InvalidArgument(f"--filter {text}: write KEY=VALUE")
-        found.setdefault(key.strip().lower(), []).append(value.strip())
-    return found
+        filters.setdefault(key.strip().lower(), []).append(value.strip())
+    return filters

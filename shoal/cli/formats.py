@@ -75,7 +75,7 @@ def _of_fields(template: str, columns: Columns, rows: Sequence[Record]) -> tuple
 
     Most default tables are such, and take less time to print than the template engine takes to import.
     """
-    names = [found[1] if (found := _FIELD.fullmatch(each)) else "" for each in template.split("\t")]
+    names = [match[1] if (match := _FIELD.fullmatch(each)) else "" for each in template.split("\t")]
     if not all(name in columns.headings for name in names):
         return None
     if not all(isinstance(row.get(name), str) for row in rows for name in names):

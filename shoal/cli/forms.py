@@ -86,8 +86,8 @@ class Command(click.Command):
                 if not ctx.allow_interspersed_args:
                     break
                 continue
-            words, open_ended = (_long if word.startswith("--") else _short)(word, options)
-            done += words
+            arguments, open_ended = (_long if word.startswith("--") else _short)(word, options)
+            done += arguments
             if open_ended and rest:
                 done.append(rest.pop(0))
         return done + rest
@@ -133,5 +133,5 @@ class Group(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Return the command of that name, or None."""
-        found = super().get_command(ctx, cmd_name)
-        return found or super().get_command(ctx, self.aliases.get(cmd_name, ""))
+        command = super().get_command(ctx, cmd_name)
+        return command or super().get_command(ctx, self.aliases.get(cmd_name, ""))

@@ -32,7 +32,7 @@ def show_objects(
         spec: of what kind their `Spec` is: fields that are left out there are empty, not unknown.
     """
     if pretty:
-        texts = (yaml.safe_dump(_told(each), allow_unicode=True, sort_keys=False) for each in found)
+        texts = (yaml.safe_dump(_without_empty(each), allow_unicode=True, sort_keys=False) for each in found)
         print_line(*"\n".join(texts).split("\n")[:-1])
     elif not form:
         print_json(found)
@@ -44,22 +44,21 @@ def show_objects(
             print_data((fill(form, record) if to_terminal() else render(form, record, FUNCTIONS)) + "\n")
 
 
-def _told(value: Any) -> Any:
-    """Without what is empty."""
+def _without_empty(value: Any) -> Any:
     if isinstance(value, list):
-        return [_told(item) for item in value]
+        return [_without_empty(item) for item in value]
     if not isinstance(value, dict):
         return value
-    found = {name: _told(item) for name, item in value.items()}
-    return {name: item for name, item in found.items() if item not in ({}, [], None, "")}
+    fields = {name: _without_empty(item) for name, item in value.items()}
+    return {name: item for name, item in fields.items() if item not in ({}, [], None, "")}
 
 
-def _object(found: Json, spec: type[msgspec.Struct] | None) -> Record:
-    fields = dict.fromkeys(_SOMETIMES) | {name: _plain(value) for name, value in found.items()}
+def _object(inspected: Json, spec: type[msgspec.Struct] | None) -> Record:
+    fields = dict.fromkeys(_SOMETIMES) | {name: _plain(value) for name, value in inspected.items()}
     for name in ("Spec", "PreviousSpec") if spec else ():
-        if name in found:
-            fields[name] = _typed(found[name], inspect.type_info(spec))
-    return Sourced(fields, found)
+        if name in inspected:
+            fields[name] = _typed(inspected[name], inspect.type_info(spec))
+    return Sourced(fields, inspected)
 
 
 class _Duration(int):
@@ -87,8 +86,8 @@ def _plain(value: Any) -> object:
         return [_plain(item) for item in value]
     if not isinstance(value, dict):
         return value
-    found = {key: _plain(item) for key, item in value.items()}
-    return _Part(found, value) if found and all(key[:1].isupper() for key in found) else Labels(found)
+    fields = {key: _plain(item) for key, item in value.items()}
+    return _Part(fields, value) if fields and all(key[:1].isupper() for key in fields) else Labels(fields)
 
 
 def _typed(value: Any, type_: inspect.Type) -> object:
@@ -114,10 +113,10 @@ def _typed(value: Any, type_: inspect.Type) -> object:
 
 
 def _fields(given: Json, type_: inspect.StructType) -> dict[str, object]:
-    found = {
+    fields = {
         each.encode_name: _typed(given.get(each.encode_name), each.type)
         for each in type_.fields
         if each.encode_name != UNKNOWN_FIELDS
     }
-    lengths = {name: value for name, value in found.items() if name in _DURATIONS and isinstance(value, int)}
-    return found | {name: _Duration(value) for name, value in lengths.items()}
+    lengths = {name: value for name, value in fields.items() if name in _DURATIONS and isinstance(value, int)}
+    return fields | {name: _Duration(value) for name, value in lengths.items()}

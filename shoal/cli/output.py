@@ -55,7 +55,7 @@ def print_json(value: object, *, compact: bool = False) -> None:
 def print_data(text: str) -> None:
     """Print a file's content: exactly for a pipe or a file; for a terminal with only tabs and line ends."""
     if to_terminal():
-        text = re.sub(r"[^\t\n]+", lambda found: plain(found[0]), text)
+        text = re.sub(r"[^\t\n]+", lambda match: plain(match[0]), text)
     click.echo(text, nl=False, color=True)  # else click takes colours out of it
 
 

@@ -92,8 +92,8 @@ class Session:
         """Print how stale the answers were, if any read was not confirmed by the leader."""
         if not self.stale or "engine" not in vars(self):
             return
-        told = [parse(label) for label in self.engine.labels]
-        unconfirmed = [fields for word, fields in told if word != CONFIRMED]
+        reads = [parse(label) for label in self.engine.labels]
+        unconfirmed = [fields for word, fields in reads if word != CONFIRMED]
         if not unconfirmed:
             return
         ages = [fields.get("age", "unknown") for fields in unconfirmed]

@@ -18,7 +18,7 @@ _LABEL = re.compile(r"""(?<![\w)$])\.Label(?=\s+["`$(.])""")
 def list_template(template: str) -> str:
     """Return a list's `--format` as a template: `\\t` is a tab, and docker's `.Label "x"` is a look-up."""
     template = template.replace("\\t", "\t").replace("\\n", "\n")
-    return _TEMPLATE.sub(lambda found: _LABEL.sub("index .Label", found[0]), template)
+    return _TEMPLATE.sub(lambda match: _LABEL.sub("index .Label", match[0]), template)
 
 
 class _LabelHeading(dict[str, str]):
@@ -58,9 +58,9 @@ def _cleaned(text: str) -> str:
     shown = plain(text)
     if shown == text:
         return text
-    found = _Cleaned(shown)
-    found.exact = text
-    return found
+    cleaned = _Cleaned(shown)
+    cleaned.exact = text
+    return cleaned
 
 
 def _json(value: object) -> str:
@@ -75,7 +75,7 @@ def _with_texts(value: Any, change: Callable[[str], str]) -> Any:
         return [_with_texts(item, change) for item in value]
     if not isinstance(value, dict):
         return value
-    found = copy.copy(value)  # its class says what a missing key means
-    found.clear()
-    found.update({change(key): _with_texts(item, change) for key, item in value.items()})
-    return found
+    copied = copy.copy(value)  # its class says what a missing key means
+    copied.clear()
+    copied.update({change(key): _with_texts(item, change) for key, item in value.items()})
+    return copied

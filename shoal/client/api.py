@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from datetime import datetime
-from itertools import groupby
+from itertools import groupby, starmap, zip_longest
 from pathlib import Path
 from typing import Any, Self, TypeVar
 from weakref import WeakSet
@@ -18,18 +18,7 @@ from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.endpoint import choose, connect, on_a_node, tls_is_asked_for
 from shoal.client.engine.errors import StaleVersion, log_warning
 from shoal.client.engine.requests import Engine, Json, json_lines, segment
-from shoal.client.objects import (
-    Event,
-    ExecResult,
-    LogLine,
-    Problem,
-    Service,
-    Stack,
-    Task,
-    Volume,
-    image_of,
-    problems_of,
-)
+from shoal.client.objects import Event, ExecResult, LogLine, Problem, Service, Stack, Task, Volume
 from shoal.client.stacks.namespace import NAMESPACE, Namespace
 from shoal.client.streams import Stream, log_lines, log_source
 
@@ -91,7 +80,7 @@ class Client:
     def services(self, filters: Filters | None = None) -> list[Service]:
         """Return the services, by name."""
         answer = self.engine.get("/services", filters=_lists(filters), status=True)
-        return sorted(_read(Service.of, answer), key=lambda service: service.name)
+        return sorted(map(Service, _listed(answer)), key=lambda service: service.name)
 
     def service(self, name: str) -> Service:
         """Return the service of that name or id. Raises NotFound."""
@@ -99,7 +88,7 @@ class Client:
         return next(iter(self.services({"id": service.id})), service)  # only lists count tasks
 
     def _inspect(self, name: str) -> Service:
-        return _read(Service.of, [self.engine.get(f"/services/{segment(name, 'service')}")])[0]
+        return Service(self.engine.get(f"/services/{segment(name, 'service')}"))
 
     def create_service(
         self,
@@ -147,11 +136,9 @@ class Client:
         self, path: str, spec: Json, old_image: str, resolve: bool, login: bool, empty: bool, **query: object
     ) -> Json:
         try:
-            image = image_of(spec)
+            image = ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Image", "")
         except AttributeError:
-            raise InvalidArgument(
-                "a service's spec must be a dict, as the Engine API's ServiceSpec"
-            ) from None
+            raise InvalidArgument("a spec must be a dict, as the Engine API's ServiceSpec") from None
         auth = Credentials.usual().header(image) if login else ""
         if resolve and image not in ("", old_image):
             from shoal.client.pinning import pin_in_place
@@ -214,7 +201,7 @@ class Client:
 
     def tasks(self, filters: Filters | None = None) -> list[Task]:
         """Return the tasks, with those that have ended: `{"service": "web", "desired-state": "running"}`."""
-        return _read(Task.of, self.engine.get("/tasks", filters=_lists(filters)))
+        return list(map(Task, _listed(self.engine.get("/tasks", filters=_lists(filters)))))
 
     def logs(
         self, name: str, *, follow: bool = False, tail: int | None = None, since: datetime | None = None
@@ -230,9 +217,7 @@ class Client:
     ) -> Stream[Event]:
         """Return the events of the cluster and of the connected node, from this call on or `since`."""
         query = {"filters": _lists(filters), "since": _unix_time(since), "until": _unix_time(until)}
-        return self._stream(
-            "/events", query, lambda answer: (_read(Event.of, [e])[0] for e in json_lines(answer))
-        )
+        return self._stream("/events", query, lambda answer: map(Event, json_lines(answer)))
 
     def _stream(
         self, path: str, query: Mapping[str, object], read: Callable[[Any], Iterable[_T]]
@@ -265,7 +250,7 @@ class Client:
 
     def volumes(self) -> list[Volume]:
         """Return the replicated volumes."""
-        return _read(Volume.of, self.engine.get("/shoal/volumes"))
+        return list(map(Volume, _listed(self.engine.get("/shoal/volumes"))))
 
     def remove_volume(self, name: str, *, force: bool = False) -> None:
         """Remove a volume with its copies; with `force`, also one that has set-aside data."""
@@ -273,7 +258,9 @@ class Client:
 
     def problems(self) -> list[Problem]:
         """Return what is wrong in the cluster, as `shoal top` shows it. Earlier releases give no keys."""
-        return _read(problems_of, [self.engine.get("/shoal/overview")])[0]
+        overview = self.engine.get("/shoal/overview")
+        texts = _listed(isinstance(overview, dict) and overview.get("Problems"))
+        return list(starmap(Problem, zip_longest(overview.get("ProblemKeys", ()), texts, fillvalue="")))
 
 
 def write_service(
@@ -307,11 +294,10 @@ def scaled(spec: Json, replicas: int) -> Json:
     return spec | {"Mode": {"Replicated": {"Replicas": replicas}}}
 
 
-def _read(read: Callable[[Json], _T], objects: Iterable[Json]) -> list[_T]:
-    try:
-        return [read(each) for each in objects]
-    except (AttributeError, LookupError, TypeError, ValueError) as error:
-        raise ShoalError(f"the engine's answer can't be understood: {error!r}") from error
+def _listed(answer: object) -> list[Any]:
+    if not isinstance(answer, list):
+        raise ShoalError("the engine's answer can't be understood: it is no list")
+    return answer
 
 
 def _lists(filters: Filters | None) -> dict[str, list[str]] | None:

@@ -1,50 +1,44 @@
 """The client returns these frozen snapshots. `json` is the Engine API's whole object, for what they lack."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime
-from itertools import zip_longest
-from typing import Self
+from typing import Any
 
+from cluster.errors import ShoalError
 from cluster.values.stack_label import STACK
 from shoal.client.engine.requests import Json
+
+
+def _at(*path: str, default: object = None) -> Any:
+    """Declare a field as the value at a path in `json`. One without a default must be there."""
+    return field(init=False, metadata={"path": path, "default": default})
 
 
 @dataclass(frozen=True)
 class _Answer:
     json: Json = field(repr=False, hash=False)
 
+    def __post_init__(self) -> None:
+        for each in fields(self)[1:]:
+            value: Any = self.json
+            for key in each.metadata["path"]:
+                value = value.get(key) if isinstance(value, dict) else None
+            if (value := each.metadata["default"] if value is None else value) is None:
+                raise ShoalError(f"the engine's answer can't be understood: it lacks a {each.name}")
+            object.__setattr__(self, each.name, tuple(value) if isinstance(value, list) else value)
+
 
 @dataclass(frozen=True)
 class Service(_Answer):
-    """`running` of its `desired` tasks run. `update_state` is as `UpdateStatus.State`, or empty."""
+    """`running` of a service's `desired` tasks run."""
 
-    id: str
-    name: str
-    stack: str
-    image: str
-    running: int
-    desired: int
-    update_state: str
-
-    @classmethod
-    def of(cls, json: Json) -> Self:
-        """Read a service of the Engine API."""
-        spec, status = json["Spec"], json.get("ServiceStatus") or {}
-        return cls(
-            json,
-            id=json["ID"],
-            name=spec["Name"],
-            stack=(spec.get("Labels") or {}).get(STACK, ""),
-            image=image_of(spec),
-            running=status.get("RunningTasks", 0),
-            desired=status.get("DesiredTasks", 0),
-            update_state=(json.get("UpdateStatus") or {}).get("State", ""),
-        )
-
-
-def image_of(spec: Json) -> str:
-    """Return the image in a service's spec, or ""."""
-    return str(((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Image", ""))
+    id: str = _at("ID")
+    name: str = _at("Spec", "Name")
+    stack: str = _at("Spec", "Labels", STACK, default="")
+    image: str = _at("Spec", "TaskTemplate", "ContainerSpec", "Image", default="")
+    running: int = _at("ServiceStatus", "RunningTasks", default=0)
+    desired: int = _at("ServiceStatus", "DesiredTasks", default=0)
+    update_state: str = _at("UpdateStatus", "State", default="")
 
 
 @dataclass(frozen=True)
@@ -59,62 +53,43 @@ class Stack:
 class Task(_Answer):
     """`node_id` is empty until the task has a node. A global service's tasks have the `slot` 0."""
 
-    id: str
-    service_id: str
-    node_id: str
-    slot: int
-    state: str
-    desired_state: str
-    error: str
-
-    @classmethod
-    def of(cls, json: Json) -> Self:
-        """Read a task of the Engine API."""
-        return cls(
-            json,
-            id=json["ID"],
-            service_id=json.get("ServiceID", ""),
-            node_id=json.get("NodeID", ""),
-            slot=json.get("Slot", 0),
-            state=json["Status"]["State"],
-            desired_state=json.get("DesiredState", ""),
-            error=json["Status"].get("Err", ""),
-        )
+    id: str = _at("ID")
+    service_id: str = _at("ServiceID", default="")
+    node_id: str = _at("NodeID", default="")
+    slot: int = _at("Slot", default=0)
+    state: str = _at("Status", "State")
+    desired_state: str = _at("DesiredState", default="")
+    error: str = _at("Status", "Err", default="")
 
 
 @dataclass(frozen=True)
 class Volume(_Answer):
-    """A replicated volume has `size` bytes on the host `node`. `problems` are their kinds."""
+    """A replicated volume has `size` bytes on the host `node`."""
 
-    name: str
-    node: str
-    size: int
-    services: tuple[str, ...]
-    problems: tuple[str, ...]
+    name: str = _at("Name")
+    node: str = _at("Node")
+    size: int = _at("Size")
+    services: tuple[str, ...] = _at("Services")
 
-    @classmethod
-    def of(cls, json: Json) -> Self:
-        """Read a volume of /shoal/volumes."""
-        problems = tuple(problem["Kind"] for problem in json["Problems"])
-        return cls(json, json["Name"], json["Node"], json["Size"], tuple(json["Services"]), problems)
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """Return the kinds of the volume's problems."""
+        return tuple(problem["Kind"] for problem in self.json["Problems"])
 
 
 @dataclass(frozen=True)
 class Event(_Answer):
     """`action`, such as "update", has happened to the object of this `type`, `id` and `name`."""
 
-    type: str
-    action: str
-    id: str
-    name: str
-    time: datetime
+    type: str = _at("Type")
+    action: str = _at("Action")
+    id: str = _at("Actor", "ID", default="")
+    name: str = _at("Actor", "Attributes", "name", default="")
 
-    @classmethod
-    def of(cls, json: Json) -> Self:
-        """Read an event of the Engine API."""
-        actor, time = json["Actor"], datetime.fromtimestamp(json["timeNano"] / 1e9, UTC)
-        name = (actor.get("Attributes") or {}).get("name", "")
-        return cls(json, json["Type"], json["Action"], actor["ID"], name, time)
+    @property
+    def time(self) -> datetime:
+        """Return when it happened."""
+        return datetime.fromtimestamp(self.json["timeNano"] / 1e9, UTC)
 
 
 @dataclass(frozen=True)
@@ -123,12 +98,6 @@ class Problem:
 
     key: str
     text: str
-
-
-def problems_of(overview: Json) -> list[Problem]:
-    """Read the problems of /shoal/overview."""
-    pairs = zip_longest(overview.get("ProblemKeys", ()), overview["Problems"], fillvalue="")
-    return [Problem(key, text) for key, text in pairs]
 
 
 @dataclass(frozen=True)

@@ -210,8 +210,9 @@ class AnyManager(Engine):
         """Return what the present host says of its cluster. Raises Unreachable, EngineError."""
         self._looking = True
         try:
-            said = self._exchange("GET", "/info", None, {}, LOOK_SECONDS if self._others() else self._timeout)
-            return dict(json.loads(said.body).get("Swarm") or {})
+            timeout = LOOK_SECONDS if self._others() else self._timeout
+            answer = self._exchange("GET", "/info", None, {}, timeout)
+            return dict(json.loads(answer.body).get("Swarm") or {})
         except (ValueError, AttributeError) as error:
             raise self._stranger() from error
         finally:

@@ -68,11 +68,11 @@ class Credentials:
         config = self._read()
         for name in dict.fromkeys((server, other_spelling(domain) if server == domain else server)):
             helper = _mapping(config, "credHelpers").get(name) or config.get("credsStore")
-            found = self._asked(str(helper), name) if helper else {}
-            found = found or self._written(config, name)
-            if found:
-                told = json.dumps(found | {"serveraddress": server}).encode()
-                return base64.urlsafe_b64encode(told).decode()
+            login = self._asked(str(helper), name) if helper else {}
+            login = login or self._written(config, name)
+            if login:
+                encoded = json.dumps(login | {"serveraddress": server}).encode()
+                return base64.urlsafe_b64encode(encoded).decode()
         return ""
 
     def headers(self) -> dict[str, str]:
@@ -101,8 +101,8 @@ class Credentials:
         if not text.strip():
             return {}
         try:
-            told = json.loads(text)
-            name, secret = str(told["Username"]), str(told["Secret"])
+            answer = json.loads(text)
+            name, secret = str(answer["Username"]), str(answer["Secret"])
         except (ValueError, KeyError, TypeError) as error:
             raise InvalidArgument(f"credential helper {helper} gave no credentials in JSON") from error
         return {"identitytoken": secret} if name == "<token>" else {"username": name, "password": secret}
@@ -128,8 +128,8 @@ class Credentials:
 
 
 def _mapping(config: dict[str, Any], key: str) -> dict[str, Any]:
-    found = config.get(key)
-    return found if isinstance(found, dict) else {}
+    value = config.get(key)
+    return value if isinstance(value, dict) else {}
 
 
 def _server(key: str) -> str:

@@ -61,12 +61,12 @@ def read_head(source: BufferedIOBase) -> Answer:
         raise BadAnswer("the connection was closed without an answer")
     while True:
         line = first.decode("latin-1").rstrip()
-        if not (found := _STATUS.fullmatch(line)):
+        if not (match := _STATUS.fullmatch(line)):
             raise BadAnswer(f"its answer is not HTTP: {line[:80]!r}")
-        status, headers = int(found[2]), _headers(source)
+        status, headers = int(match[2]), _headers(source)
         if status >= 200 or status == SWITCHING_PROTOCOLS:
-            reusable = found[1] != "0" and "close" not in headers.get("connection", "").lower()
-            return Answer(status, found[3] or "", headers, reusable=reusable)
+            reusable = match[1] != "0" and "close" not in headers.get("connection", "").lower()
+            return Answer(status, match[3] or "", headers, reusable=reusable)
         first = source.readline(MAX_LINE)
 
 

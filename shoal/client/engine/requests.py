@@ -250,9 +250,9 @@ class Engine:
 
     def _prefixed(self, path: str, query: Mapping[str, object] | None) -> str:
         if self._version is None:
-            said = self._exchange("GET", "/_ping", None, {}, self._timeout)
-            offered = said.headers.get("api-version", "")
-            if not offered and said.body.strip() != b"OK":
+            answer = self._exchange("GET", "/_ping", None, {}, self._timeout)
+            offered = answer.headers.get("api-version", "")
+            if not offered and answer.body.strip() != b"OK":
                 raise self._stranger()
             try:
                 self._version = written(min(MAX_API_VERSION, parsed(offered)))

@@ -178,18 +178,18 @@ class Login:
     def _log_in(self, options: list[str]) -> None:
         """Log in. What ssh says is shown if it then waits, as for a security key or a visit to a web page."""
         with tempfile.NamedTemporaryFile("ab") as errors, open(errors.name, "rb") as unread:
-            quiet, said = subprocess.DEVNULL, ""
+            quiet, stderr = subprocess.DEVNULL, ""
             command = self._command(options, "true")
             with subprocess.Popen(command, stdin=quiet, stdout=quiet, stderr=errors) as process:
                 while process.returncode is None:
                     with suppress(subprocess.TimeoutExpired):
                         process.communicate(timeout=_SILENCE_SECONDS)
                     new = unread.read().decode(errors="replace")
-                    said += new
+                    stderr += new
                     for line in new.splitlines() if process.returncode is None else ():
                         self._on_warning(line)
         if process.returncode == FAILED:
-            raise self.failure(said)
+            raise self.failure(stderr)
 
     @cached_property
     def _timeouts(self) -> list[str]:

@@ -24,10 +24,10 @@ _END_SECONDS = 2.0
 class _Dial:
     """A dial is one remote `dial-stdio`, and the socket whose bytes it carries."""
 
-    def __init__(self, login: Login, words: list[str]) -> None:
+    def __init__(self, login: Login, command: list[str]) -> None:
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115 - `end` closes it
         try:
-            self.process = login.start(words, self._errors)
+            self.process = login.start(command, self._errors)
         except BaseException:
             self._errors.close()
             raise
@@ -110,12 +110,12 @@ class Tunnel:
                 _ping(dial.socket, timeout)
             except (OSError, http.client.HTTPException) as error:
                 dial.socket.close()
-                said = dial.end(_END_SECONDS)
+                stderr = dial.end(_END_SECONDS)
                 if dial.process.returncode in _NO_SUCH_COMMAND:
                     continue
                 if dial.process.returncode == FAILED:
-                    raise self._login.failure(said) from error
-                raise Unavailable(f"no engine answers at {there}: {_cause(error, said)}") from error
+                    raise self._login.failure(stderr) from error
+                raise Unavailable(f"no engine answers at {there}: {_cause(error, stderr)}") from error
             with self._lock:
                 self._programs = [program]
                 self._dials.append(dial)
@@ -137,12 +137,12 @@ def _ping(connection: socket.socket, timeout: float | None) -> None:
         response.read()
 
 
-def _cause(error: Exception, said: str) -> str:
+def _cause(error: Exception, stderr: str) -> str:
     if type(error) is http.client.BadStatusLine:
         return f"the account's shell prints {str(error).strip()!r}; without a terminal it must be silent"
     if isinstance(error, TimeoutError):
         return "the login worked, but the engine did not answer in time"
-    return said.splitlines()[-1].removeprefix("shoal: ") if said else "the connection was closed"
+    return stderr.splitlines()[-1].removeprefix("shoal: ") if stderr else "the connection was closed"
 
 
 def _is_open(connection: socket.socket) -> bool:

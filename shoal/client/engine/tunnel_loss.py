@@ -20,12 +20,14 @@ def explained_tunnel(engine: Engine, request: Json, right: str) -> Iterator[Tunn
         try:
             yield tunnel
         except Lost as error:
-            found: SimpleQueue[str] = SimpleQueue()
+            causes: SimpleQueue[str] = SimpleQueue()
             host = engine.host
-            threading.Thread(target=lambda: found.put(cause(engine, tunnel.task, right)), daemon=True).start()
+            threading.Thread(
+                target=lambda: causes.put(cause(engine, tunnel.task, right)), daemon=True
+            ).start()
             why = _NO_MANAGER
             with suppress(Empty):
-                why = found.get(timeout=_ANSWERS_WITHIN_SECONDS)
+                why = causes.get(timeout=_ANSWERS_WITHIN_SECONDS)
             raise Lost(f"{error}: {why if engine.host == host else _NO_MANAGER}") from error
 
 

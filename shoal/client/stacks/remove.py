@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from cluster.errors import NotFound, ShoalError
 from shoal.client.answers import TaskJson
+from shoal.client.engine.errors import TimedOut
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.batches import Write, send
 from shoal.client.stacks.namespace import Namespace
@@ -73,7 +74,7 @@ def _wait_until_stopped(
         if not _alive(engine, ids):
             return
         sleep(_POLL_SECONDS)
-    raise ShoalError(
+    raise TimedOut(
         f"tasks have not stopped within {_STOP_SECONDS:.0f} s: `shoal node ps` shows where they are"
     )
 

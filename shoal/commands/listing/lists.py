@@ -38,8 +38,8 @@ from shoal.commands.listing.tasks import ps_options, show_tasks
 @pass_session
 def list_services(session: Session, form: str, filters: tuple[str, ...], quiet: bool, no_trunc: bool) -> None:
     """List services."""
-    found = session.engine.get("/services", filters=filters_of(filters) or None, status=True)
-    show_services(found, form, quiet, no_trunc)
+    services = session.engine.get("/services", filters=filters_of(filters) or None, status=True)
+    show_services(services, form, quiet, no_trunc)
 
 
 def show_services(found: list[Json], form: str, quiet: bool, no_trunc: bool = False) -> None:
@@ -65,8 +65,8 @@ def list_service_tasks(session: Session, /, names: tuple[str, ...], **options: A
 @pass_session
 def list_nodes(session: Session, form: str, quiet: bool, filters: tuple[str, ...]) -> None:
     """List nodes."""
-    found = session.engine.get("/nodes", filters=filters_of(filters) or None)
-    nodes = sorted(found, key=lambda one: natural(one["Description"]["Hostname"]))
+    listed = session.engine.get("/nodes", filters=filters_of(filters) or None)
+    nodes = sorted(listed, key=lambda one: natural(one["Description"]["Hostname"]))
     swarm = session.engine.get("/info").get("Swarm") or {} if nodes and not quiet else {}
     show_list(form, NODES, [node_row(one, swarm) for one in nodes], nodes, quiet=quiet)
 
@@ -124,8 +124,8 @@ def list_stack_tasks(session: Session, /, name: str, **options: Any) -> None:
 def list_networks(session: Session, form: str, filters: tuple[str, ...], quiet: bool, no_trunc: bool) -> None:
     """List networks."""
     listed = session.engine.get("/networks", filters=filters_of(filters) or None)
-    found = sorted(listed, key=lambda one: natural(one["Name"]))
-    show_list(form, NETWORKS, [network_row(one, whole=no_trunc) for one in found], found, quiet=quiet)
+    networks = sorted(listed, key=lambda one: natural(one["Name"]))
+    show_list(form, NETWORKS, [network_row(one, whole=no_trunc) for one in networks], networks, quiet=quiet)
 
 
 def _list_payloads(kind: str) -> click.Command:
@@ -139,8 +139,8 @@ def _list_payloads(kind: str) -> click.Command:
     @pass_session
     def ls(session: Session, form: str, quiet: bool, filters: tuple[str, ...]) -> None:
         listed = session.engine.get(f"/{kind}s", filters=filters_of(filters) or None)
-        found = sorted(listed, key=lambda one: natural(one["Spec"]["Name"]))
-        show_list(form, PAYLOADS, [payload_row(one) for one in found], found, quiet=quiet)
+        payloads = sorted(listed, key=lambda one: natural(one["Spec"]["Name"]))
+        show_list(form, PAYLOADS, [payload_row(one) for one in payloads], payloads, quiet=quiet)
 
     return ls
 

@@ -101,10 +101,10 @@ def natural(text: str) -> list[tuple[bool, int, str]]:
 def _tagged(image: str) -> str:
     """An image's name with its tag, without a digest."""
     try:
-        found = Reference.parse_name(image)
+        reference = Reference.parse_name(image)
     except InvalidArgument:
         return image.partition("@")[0]
-    return found.with_tag(found.tag).familiar if found.tag else image
+    return reference.with_tag(reference.tag).familiar if reference.tag else image
 
 
 def service_row(found: Json, *, whole: bool = False) -> Record:
@@ -120,15 +120,15 @@ def service_row(found: Json, *, whole: bool = False) -> Record:
     )
 
 
-def _replicas(found: Json) -> str:
-    status, mode = found.get("ServiceStatus") or {}, found["Spec"].get("Mode") or {}
+def _replicas(service: Json) -> str:
+    status, mode = service.get("ServiceStatus") or {}, service["Spec"].get("Mode") or {}
     running, wanted = status.get("RunningTasks", 0), status.get("DesiredTasks", 0)
     completed = status.get("CompletedTasks", 0)
     if (job := mode.get("ReplicatedJob")) is not None:
         return f"{running}/{wanted} ({completed}/{job.get('TotalCompletions', 1)} completed)"
     if "GlobalJob" in mode:
         return f"{running}/{wanted} ({completed}/{wanted + completed} completed)"
-    most = (found["Spec"]["TaskTemplate"].get("Placement") or {}).get("MaxReplicas", 0)
+    most = (service["Spec"]["TaskTemplate"].get("Placement") or {}).get("MaxReplicas", 0)
     return f"{running}/{wanted}" + (f" (max {most} per node)" if most and "Global" not in mode else "")
 
 
@@ -157,12 +157,12 @@ class _Run:
         return f"*:{outer}->{inner}/{self.protocol}"
 
 
-def _ports(found: Iterable[Json]) -> str:
+def _ports(endpoint_ports: Iterable[Json]) -> str:
     """The ports that are open on every node, ranges as such."""
     runs: list[_Run] = []
     ports = [
         (str(port.get("Protocol", "tcp")), int(port["PublishedPort"]), int(port["TargetPort"]))
-        for port in found
+        for port in endpoint_ports
         if port.get("PublishedPort") and port.get("PublishMode", "ingress") == "ingress"
     ]
     for protocol, published, target in sorted(ports):

@@ -1,7 +1,7 @@
 """`shoal service explain` and `shoal task explain` say why a service or task is in its state."""
 
 import textwrap
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any
 
 import click
@@ -30,15 +30,15 @@ def _json_option(command: Callable[..., Any]) -> Callable[..., Any]:
 @pass_session
 def service_explain(session: Session, name: str, as_json: bool) -> None:
     """Explain the state of SERVICE, what happens next, and what to do."""
-    told = session.engine.get(f"/shoal/services/{name}/explain")
+    report = session.engine.get(f"/shoal/services/{name}/explain")
     if as_json:
-        print_json(told)
+        print_json(report)
         return
-    print_line(told["Summary"])
-    _say(told, indent="  ")
-    for task in told["Tasks"]:
+    print_line(report["Summary"])
+    _print_sections(report, indent="  ")
+    for task in report["Tasks"]:
         print_line("", f"{task['Summary']} ({task['ID']})")
-        _say({key: value for key, value in task.items() if key != "Advice"}, indent="  ")
+        _print_sections({key: value for key, value in task.items() if key != "Advice"}, indent="  ")
 
 
 @click.group()
@@ -55,12 +55,12 @@ def explain(session: Session, name: str, as_json: bool) -> None:
 
     TASK is an id, or a name as `docker service ps` shows it: web.3 is the latest task in that slot.
     """
-    told = session.engine.get(f"/shoal/tasks/{name}/explain")
+    report = session.engine.get(f"/shoal/tasks/{name}/explain")
     if as_json:
-        print_json(told)
+        print_json(report)
         return
-    print_line(f"{told['Summary']} ({told['ID']})")
-    _say(told, indent="  ")
+    print_line(f"{report['Summary']} ({report['ID']})")
+    _print_sections(report, indent="  ")
 
 
 @task.command()
@@ -75,13 +75,10 @@ def move(session: Session, name: str, node: str) -> None:
     print_line(session.engine.post(f"/shoal/tasks/{name}/move", {"Node": node})["ID"])
 
 
-def _say(told: Json, indent: str) -> None:
+def _print_sections(report: Json, indent: str) -> None:
     for key, label in _SECTIONS:
-        for number, words in enumerate(_sentences(told, key)):
+        for number, sentence in enumerate(report.get(key) or ()):
             head = f"{indent}{(label + ':') if not number else '':8}"
-            print_line(*textwrap.wrap(words, _WIDTH, initial_indent=head, subsequent_indent=" " * len(head)))
-
-
-def _sentences(told: Json, key: str) -> Sequence[str]:
-    found: Sequence[str] = told.get(key) or ()
-    return found
+            print_line(
+                *textwrap.wrap(sentence, _WIDTH, initial_indent=head, subsequent_indent=" " * len(head))
+            )

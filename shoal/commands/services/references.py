@@ -29,14 +29,14 @@ def _attached(engine: Engine, name: str) -> str:
     if not isinstance(name, FieldName) or name == name.lower():
         return network_id(engine, name)
     try:
-        found = network_id(engine, name.lower())
+        lower_id = network_id(engine, name.lower())
     except EngineError as error:
         if error.status != NotFound.status:
             raise
         warn(f"docker reads name={name} in lower case; there is no such network, so it is taken as typed")
         return network_id(engine, name)
     warn(f"name={name} means the network {name.lower()}; an earlier release took it as typed")
-    return found
+    return lower_id
 
 
 def secrets(engine: Engine, wanted: Sequence[SecretReference]) -> tuple[SecretReference, ...]:
@@ -57,9 +57,9 @@ def credential(engine: Engine, wanted: CredentialSpec) -> tuple[CredentialSpec, 
     """Resolve a credential spec's config to its id; return it with the reference. Raises NotFound."""
     if not wanted.config:
         return wanted, ()
-    found = _ids(engine, "config", {wanted.config})[wanted.config]
-    reference = ConfigReference(config_name=wanted.config, config_id=found, runtime={})
-    return changed(wanted, config=found), (reference,)
+    config_id = _ids(engine, "config", {wanted.config})[wanted.config]
+    reference = ConfigReference(config_name=wanted.config, config_id=config_id, runtime={})
+    return changed(wanted, config=config_id), (reference,)
 
 
 def _check_files(kind: str, wanted: Sequence[R]) -> None:
@@ -73,7 +73,7 @@ def _ids(engine: Engine, kind: str, names: set[str]) -> dict[str, str]:
     if not names:
         return {}
     listed = engine.get(f"/{kind}s", filters={"name": sorted(names)})
-    found = {str(each["Spec"]["Name"]): str(each["ID"]) for each in listed}
-    for name in sorted(names - found.keys()):
+    ids = {str(each["Spec"]["Name"]): str(each["ID"]) for each in listed}
+    for name in sorted(names - ids.keys()):
         raise NotFound(f"{kind} not found: {name}")
-    return found
+    return ids

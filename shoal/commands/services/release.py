@@ -50,11 +50,11 @@ def release() -> None:
 def list_releases(session: Session, form: str) -> None:
     """List services with their last update. `service explain` says what one waits for."""
     services = session.engine.get("/services")
-    found = [
+    updated = [
         each for each in services if (each.get("UpdateStatus") or {}).get("State") or each.get("Rollout")
     ]
-    found.sort(key=_since, reverse=True)
-    show_list(form, _COLUMNS, [_row(each, _message(session, each)) for each in found], found)
+    updated.sort(key=_since, reverse=True)
+    show_list(form, _COLUMNS, [_row(each, _message(session, each)) for each in updated], updated)
 
 
 def _since(service: Json) -> str:
@@ -106,9 +106,9 @@ def _message(session: Session, service: ServiceJson) -> str:
     return f"{text}, none failed"
 
 
-def _version(found: Json | None) -> str:
+def _version(version: Json | None) -> str:
     """Return a version's image by its tag, or with a short digest if it has none, as cluster images do."""
-    image = found["Image"] if found else ""
+    image = version["Image"] if version else ""
     name = image.partition("@")[0]
     return name if ":" in name.rpartition("/")[2] else short(image)
 
@@ -131,10 +131,10 @@ def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -
 @pass_session
 def promote(session: Session, name: str, to: str) -> None:
     """Promote the canary of SERVICE: update more of its tasks to the new version."""
-    found = session.service(name)
-    if not _ask(session, found, "promote", {"To": to}):
-        spec = typed(found["Spec"], ServiceSpec)
-        post(session, found, spec_json(replace(spec, labels={**(spec.labels or {}), CANARY: to})))
+    service = session.service(name)
+    if not _ask(session, service, "promote", {"To": to}):
+        spec = typed(service["Spec"], ServiceSpec)
+        post(session, service, spec_json(replace(spec, labels={**(spec.labels or {}), CANARY: to})))
         say(
             f"warning: the managers are of an earlier release, so {CANARY} is now {to}: "
             "set it again for the next update"
@@ -148,9 +148,9 @@ def promote(session: Session, name: str, to: str) -> None:
 @pass_session
 def abort(session: Session, name: str) -> None:
     """Abort the update of SERVICE, and return all its tasks to the last good version."""
-    found = session.service(name)
-    state = (found.get("UpdateStatus") or {}).get("State", "")
-    if found.get("Rollout") and _ask(session, found, "abort"):
+    service = session.service(name)
+    state = (service.get("UpdateStatus") or {}).get("State", "")
+    if service.get("Rollout") and _ask(session, service, "abort"):
         print_line(name)
     elif state in ("rollback_started", "rollback_completed"):
         say(f"service {name} is rolled back already: there is nothing to abort")

@@ -111,7 +111,7 @@ def update(session: Session, /, name: str, **flags: Any) -> None:
             warn(f"with --rollback, these have no effect: {ignored}")
         roll_back(session, name, flags["detach"], flags["quiet"])
         return
-    current = Service.of(session.service(name))
+    current = Service(session.service(name))
     engine = session.engine
     flags["network_rm"] = {*flags["network_rm"], *(network_id(engine, one) for one in flags["network_rm"])}
     for what, find in (("network_add", networks), ("secret_add", secrets), ("config_add", configs)):
@@ -188,7 +188,7 @@ def refresh_auth(session: Session, names: tuple[str, ...]) -> None:
     Its tasks go on as they are; tasks to come pull with it.
     """
     for name in names:
-        current = Service.of(session.service(name))
+        current = Service(session.service(name))
         if not Credentials.usual().header(current.image):
             raise InvalidArgument(
                 f"no credential for the registry of {current.image}: log in with `docker login`"
@@ -211,7 +211,7 @@ def scale(session: Session, targets: tuple[str, ...], detach: bool, quiet: bool)
         if not name or count is None:
             raise InvalidArgument(f"{target!r}: write SERVICE=REPLICAS, for example web=5")
         wanted.append((name, count))
-    changes = [(name, Service.of(session.service(name)), replicas) for name, replicas in wanted]
+    changes = [(name, Service(session.service(name)), replicas) for name, replicas in wanted]
     specs = [
         scaled(current.json["Spec"], replicas) for _, current, replicas in changes
     ]  # refuses before a write

@@ -42,17 +42,17 @@ def updated(spec: ServiceSpec, flags: Flags, environment: Mapping[str, str]) -> 
     Raises:
         InvalidArgument: a flag does not fit the service, or another flag.
     """
-    found = with_settings(spec, flags)
+    result = with_settings(spec, flags)
     if flags["replicas"] is not None:
-        found = with_replicas(found, flags["replicas"])
-    task = found.task_template
-    endpoint = found.endpoint_spec
+        result = with_replicas(result, flags["replicas"])
+    task = result.task_template
+    endpoint = result.endpoint_spec
     if flags["publish_add"] or flags["publish_rm"]:
         endpoint = endpoint or EndpointSpec()
         endpoint = changed(endpoint, ports=_ports(endpoint.ports or (), flags))
     return changed(
-        found,
-        labels=_mapped(found.labels, flags, "label", labels),
+        result,
+        labels=_mapped(result.labels, flags, "label", labels),
         task_template=changed(
             task,
             container_spec=_container(task.container_spec or ContainerSpec(), flags, environment),
@@ -125,10 +125,10 @@ def _variables(there: Sequence[str], flags: Flags, environment: Mapping[str, str
     add, remove = flags["env_add"], flags["env_rm"]
     if not add and not remove:
         return None
-    found = {item.partition("=")[0]: item for item in there}
-    found = {name: item for name, item in found.items() if name not in remove}
+    by_name = {item.partition("=")[0]: item for item in there}
+    by_name = {name: item for name, item in by_name.items() if name not in remove}
     return list(
-        (found | {item.partition("=")[0]: item for item in given_variables(add, environment)}).values()
+        (by_name | {item.partition("=")[0]: item for item in given_variables(add, environment)}).values()
     )
 
 
@@ -139,9 +139,9 @@ def _mounts(there: Sequence[Mount], flags: Flags) -> list[Mount] | None:
     added = {mount.target: mount for mount in add}
     if len(added) < len(add):
         raise InvalidArgument("--mount-add: two mounts have the same target")
-    found = {mount.target: mount for mount in there} | added
+    by_target = {mount.target: mount for mount in there} | added
     return sorted(
-        (mount for target, mount in found.items() if target not in remove),
+        (mount for target, mount in by_target.items() if target not in remove),
         key=lambda mount: (mount.source, mount.target),
     )
 
@@ -152,24 +152,24 @@ def _hosts(there: Sequence[str], flags: Flags) -> list[str] | None:
     if not add and not remove:
         return None
     gone = [(name, place) for name, _, place in (text.partition(":") for text in remove)]
-    found = []
+    kept = []
     for line in there:
         place, *names = line.split()
         names = [name for name in names if (name, place) not in gone and (name, "") not in gone]
         if names:
-            found.append(" ".join((place, *names)))
-    return list(dict.fromkeys((*found, *add)))
+            kept.append(" ".join((place, *names)))
+    return list(dict.fromkeys((*kept, *add)))
 
 
 def _resolver(there: DNSConfig | None, flags: Flags) -> DNSConfig | None:
     there = there or DNSConfig()
-    found = changed(
+    resolver = changed(
         there,
         nameservers=_listed(there.nameservers, flags, "dns"),
         search=_listed(there.search, flags, "dns_search"),
         options=_listed(there.options, flags, "dns_option"),
     )
-    return found if found != there else None
+    return resolver if resolver != there else None
 
 
 def _capabilities(there: ContainerSpec, flags: Flags) -> tuple[list[str] | None, list[str] | None]:
@@ -192,10 +192,10 @@ def _placement(task: TaskSpec, flags: Flags) -> Placement | None:
     if flags["placement_pref_add"] or gone:
         kept = [one for one in there.preferences or () if one not in gone]
         preferences = [*kept, *flags["placement_pref_add"]]
-    found = changed(
+    placement = changed(
         there, constraints=_listed(there.constraints, flags, "constraint"), preferences=preferences
     )
-    return found if found != there else None
+    return placement if placement != there else None
 
 
 def _generic(there: ResourceRequirements | None, flags: Flags) -> ResourceRequirements | None:
@@ -203,43 +203,43 @@ def _generic(there: ResourceRequirements | None, flags: Flags) -> ResourceRequir
     if not add and not remove:
         return None
     reserved = there.reservations if there else None
-    found = {_kind(one): one for one in (reserved.generic_resources or () if reserved else ())}
-    found |= {_kind(one): one for one in counted(add)}
+    by_kind = {_kind(one): one for one in (reserved.generic_resources or () if reserved else ())}
+    by_kind |= {_kind(one): one for one in counted(add)}
     for kind in remove:
-        if kind not in found:
+        if kind not in by_kind:
             raise InvalidArgument(f"--generic-resource-rm {kind}: the service doesn't ask for it")
-        del found[kind]
-    return with_generic(there, list(found.values()))
+        del by_kind[kind]
+    return with_generic(there, list(by_kind.values()))
 
 
 def _kind(one: GenericResource) -> str:
-    found = one.discrete_resource_spec or one.named_resource_spec
-    return found.kind if found else ""
+    resource = one.discrete_resource_spec or one.named_resource_spec
+    return resource.kind if resource else ""
 
 
 def _networks(there: Sequence[NetworkAttachmentConfig], flags: Flags) -> list[NetworkAttachmentConfig] | None:
     add, remove = flags["network_add"], flags["network_rm"]
     if not add and not remove:
         return None
-    found = {one.target: one for one in there if one.target not in remove}
+    by_target = {one.target: one for one in there if one.target not in remove}
     for one in add:
-        if one.target in found:
+        if one.target in by_target:
             raise InvalidArgument(f"--network-add: the service is already attached to network {one.target}")
-        found[one.target] = one
-    return [found[target] for target in sorted(found)]
+        by_target[one.target] = one
+    return [by_target[target] for target in sorted(by_target)]
 
 
 def _ports(there: Sequence[PortConfig], flags: Flags) -> list[PortConfig]:
     """A port that is already published there leads to its new target."""
-    found = list(there)
+    kept = list(there)
     for gone in (port for given in flags["publish_rm"] for port in given):
-        same = [one for one in found if _target(one) == _target(gone)]
+        same = [one for one in kept if _target(one) == _target(gone)]
         exact = [one for one in same if one.publish_mode == gone.publish_mode]
-        found = [one for one in found if one not in (exact or same)]
+        kept = [one for one in kept if one not in (exact or same)]
     for port in (port for given in flags["publish_add"] for port in given):
-        found = [one for one in found if not port.published_port or _place(one) != _place(port)]
-        found.append(port)
-    return sorted(dict.fromkeys(found), key=lambda one: (*_place(one), *_target(one)))
+        kept = [one for one in kept if not port.published_port or _place(one) != _place(port)]
+        kept.append(port)
+    return sorted(dict.fromkeys(kept), key=lambda one: (*_place(one), *_target(one)))
 
 
 def _target(port: PortConfig) -> tuple[int, str]:

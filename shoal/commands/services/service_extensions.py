@@ -14,11 +14,11 @@ from shoal.cli.output import say
 
 def extension_flags(*, update: bool) -> forms.Option:
     """Return a decorator that gives a command the flags of all extensions."""
-    found = [flag for extension in EXTENSIONS for flag in _flags(extension, update)]
+    declared = [flag for extension in EXTENSIONS for flag in _flags(extension, update)]
     if update:
         help = "Remove one of Shoal's options, or a group, by its name: scale.cpu, scale"
-        found.append(forms.many("--option-rm", help))
-    return forms.options(*found)
+        declared.append(forms.many("--option-rm", help))
+    return forms.options(*declared)
 
 
 def _flags(extension: Extension, update: bool) -> Iterator[forms.Option]:
@@ -78,7 +78,7 @@ def with_extension_flags(labels: Labels, flags: Mapping[str, Any]) -> dict[str, 
         if not named:
             there = ", ".join(label for label in labels or () if label.startswith(NAMESPACE)) or "no option"
             say(f"warning: --option-rm {name} removes nothing: the service has {there}")
-    found = {label: text for label, text in (labels or {}).items() if label not in gone}
+    result = {label: text for label, text in (labels or {}).items() if label not in gone}
     asked: dict[str, str | None] = {}
     for extension in EXTENSIONS:
         for label, text in given(extension.flag) or ():
@@ -90,7 +90,7 @@ def with_extension_flags(labels: Labels, flags: Mapping[str, Any]) -> dict[str, 
         for option in () if extension.flag else extension.options:
             name, value = option.flag_name, given(option.flag_name)
             if option.form is Form.LIST and (value or given(f"{name}-add") or given(f"{name}-rm")):
-                kept = _without(found.get(option.label, ""), f"{name}-rm", given(f"{name}-rm"))
+                kept = _without(result.get(option.label, ""), f"{name}-rm", given(f"{name}-rm"))
                 added = [each for each in dict.fromkeys(given(f"{name}-add") or ()) if each not in kept]
                 value = ",".join(value or (*kept, *added)) or False
             if value is False and option.form is not Form.SWITCH:
@@ -105,12 +105,12 @@ def with_extension_flags(labels: Labels, flags: Mapping[str, Any]) -> dict[str, 
         if asked[label] != direct[label]:
             counts = "its own flag" if given("--label") else "--label-add or --label-rm"
             say(f"warning: two flags disagree about {label}, and only {counts} counts")
-    return {label: text for label, text in (found | asked).items() if text is not None}
+    return {label: text for label, text in (result | asked).items() if text is not None}
 
 
 def _named(labels: Mapping[str, str], name: str) -> list[str]:
     """Return the labels that `--option-rm` means: one option by its flag or Compose key, or a group."""
-    port = found[0] if (found := PORT_SUFFIX.search(name)) else ""
+    port = match[0] if (match := PORT_SUFFIX.search(name)) else ""
     base = name.removesuffix(port)
     option = next((each for each in OPTIONS.values() if base in (each.compose_key, each.flag_name[2:])), None)
     start = NAMESPACE + name.removeprefix(NAMESPACE)

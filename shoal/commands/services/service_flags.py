@@ -41,23 +41,23 @@ def ports(text: str) -> list[PortConfig]:
     Raises:
         InvalidArgument: it means no port.
     """
-    mode, found = "ingress", None
+    mode, parsed = "ingress", None
     if "=" in text:
         known = {key: value or "" for key, value in fields(text, "--publish")}
         if known.keys() - {"published", "target", "protocol", "mode"} or not known.get("target"):
             raise InvalidArgument(f"{text}: write published=8080,target=80[,protocol=udp][,mode=host]")
         mode = known.get("mode", mode).lower()
         outer = port_range(known["published"]) if known.get("published") else range(0)
-        found = Published(port_range(known["target"]), outer, protocol(known.get("protocol", "")))
+        parsed = Published(port_range(known["target"]), outer, protocol(known.get("protocol", "")))
     else:
-        found = published(text)
+        parsed = published(text)
     if mode not in _MODES:
         raise InvalidArgument(f"mode {mode!r} is neither ingress nor host")
-    if found.address:
+    if parsed.address:
         raise InvalidArgument(f"{text}: write 8080:80, and say where with --label shoal.publish.8080=ADDRESS")
     return [
-        PortConfig(protocol=found.protocol, target_port=inside, published_port=outside, publish_mode=mode)
-        for outside, inside in found
+        PortConfig(protocol=parsed.protocol, target_port=inside, published_port=outside, publish_mode=mode)
+        for outside, inside in parsed
     ]
 
 
@@ -212,27 +212,27 @@ def _mode(text: str) -> int:
     """As Go reads a number: 0444 and 0o444 are octal, 292 is not."""
     if re.fullmatch(r"0o?[0-7]+", text, re.IGNORECASE):
         return int(text.lower().replace("o", ""), 8)
-    if (found := whole(text)) is None:
+    if (number := whole(text)) is None:
         raise InvalidArgument(f"mode={text} is no mode: write for example 0440")
-    return found
+    return number
 
 
 def _file(text: str, what: str) -> tuple[str, FileTarget]:
     """The object's name, and where it is to appear."""
     if "=" not in text and "," not in text:
         return text, FileTarget(name=text, mode=0o444)
-    found = {}
+    by_key = {}
     for key, value in fields(text, what):
         key = "source" if key == "src" else key
         if value is None or key not in ("source", "target", "uid", "gid", "mode"):
             raise InvalidArgument(f"{text}: write source=NAME[,target=PATH][,uid=0][,gid=0][,mode=0440]")
-        found[key] = value
-    if not found.get("source"):
+        by_key[key] = value
+    if not by_key.get("source"):
         raise InvalidArgument(f"{text}: name it with source=NAME")
-    mode = _mode(found["mode"]) if "mode" in found else 0o444
-    name = found.get("target") or found["source"]
-    return found["source"], FileTarget(
-        name=name, uid=found.get("uid", "0"), gid=found.get("gid", "0"), mode=mode
+    mode = _mode(by_key["mode"]) if "mode" in by_key else 0o444
+    name = by_key.get("target") or by_key["source"]
+    return by_key["source"], FileTarget(
+        name=name, uid=by_key.get("uid", "0"), gid=by_key.get("gid", "0"), mode=mode
     )
 
 
@@ -254,13 +254,13 @@ def ulimit(text: str) -> Ulimit:
     Raises:
         InvalidArgument: it is none.
     """
-    found = re.fullmatch(r"([a-z]+)=(-1|[0-9]{1,18})(?::(-1|[0-9]{1,18}))?", text)
-    if found is None:
+    match = re.fullmatch(r"([a-z]+)=(-1|[0-9]{1,18})(?::(-1|[0-9]{1,18}))?", text)
+    if match is None:
         raise InvalidArgument(f"{text!r} is no limit: write NAME=SOFT or NAME=SOFT:HARD")
-    soft, hard = int(found[2]), int(found[3] or found[2])
+    soft, hard = int(match[2]), int(match[3] or match[2])
     if hard != -1 and (soft == -1 or soft > hard):
         raise InvalidArgument(f"{text}: the soft limit must not be above the hard one")
-    return Ulimit(name=found[1], soft=soft, hard=hard)
+    return Ulimit(name=match[1], soft=soft, hard=hard)
 
 
 def preference(text: str) -> PlacementPreference:

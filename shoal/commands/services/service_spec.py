@@ -142,45 +142,47 @@ def _mode(flags: Flags) -> ServiceMode:
 def given_variables(items: Iterable[str], environment: Mapping[str, str]) -> list[str]:
     """Return the variables of `--env`; a name alone takes its value from the caller's environment, if it is
     there."""
-    found = []
+    variables = []
     for item in items:
         name, value = pair(item, "--env")
-        found.append(f"{name}={environment[name]}" if value is None and name in environment else item)
-    return found
+        variables.append(f"{name}={environment[name]}" if value is None and name in environment else item)
+    return variables
 
 
 def _environment(files: Sequence[str], flags: Sequence[str]) -> list[str]:
     """The last of each name counts, at its place."""
-    found: dict[str, str] = {}
+    by_name: dict[str, str] = {}
     for item in (*files, *flags):
         name = item.partition("=")[0]
-        if found.get(name) != item:
-            found.pop(name, None)
-            found[name] = item
-    return list(found.values())
+        if by_name.get(name) != item:
+            by_name.pop(name, None)
+            by_name[name] = item
+    return list(by_name.values())
 
 
 def capabilities(names: Iterable[str]) -> list[str] | None:
     """Return capabilities sorted; ALL stands for every other."""
-    found = sorted(set(names))
-    return ["ALL"] if "ALL" in found else found or None
+    unique = sorted(set(names))
+    return ["ALL"] if "ALL" in unique else unique or None
 
 
 def counted(texts: Sequence[str]) -> list[GenericResource]:
     """Parse `--generic-resource`, which may ask for numbers only. Raises InvalidArgument."""
-    found = generic_resources.parse(texts)
-    for each in found:
+    parsed = generic_resources.parse(texts)
+    for each in parsed:
         if (named := each.named_resource_spec) is not None:
             raise InvalidArgument(f"{named.kind}={named.value}: a service asks for a number, not for a name")
-    return found
+    return parsed
 
 
 def with_generic(
     resources: ResourceRequirements | None, generic: list[GenericResource]
 ) -> ResourceRequirements:
     """Return resource requirements that reserve these generic resources."""
-    found = resources or ResourceRequirements()
-    return changed(found, reservations=changed(found.reservations or Resources(), generic_resources=generic))
+    current = resources or ResourceRequirements()
+    return changed(
+        current, reservations=changed(current.reservations or Resources(), generic_resources=generic)
+    )
 
 
 def with_settings(spec: ServiceSpec, flags: Flags) -> ServiceSpec:
@@ -250,10 +252,10 @@ def _health(there: HealthConfig | None, flags: Flags) -> HealthConfig | None:
     if flags["no_healthcheck"]:
         warn("--health-* has no effect with --no-healthcheck")
         return HealthConfig(test=["NONE"])
-    found = there or HealthConfig()
-    if command is not None or found.test == ["NONE"]:
-        found = changed(found, test=["CMD-SHELL", command] if command else [])
-    return changed(found, **given)
+    health = there or HealthConfig()
+    if command is not None or health.test == ["NONE"]:
+        health = changed(health, test=["CMD-SHELL", command] if command else [])
+    return changed(health, **given)
 
 
 def _resources(there: ResourceRequirements | None, flags: Flags) -> ResourceRequirements | None:
@@ -262,11 +264,11 @@ def _resources(there: ResourceRequirements | None, flags: Flags) -> ResourceRequ
     swap, swappiness = flags["memory_swap"], flags["memory_swappiness"]
     if all(value is None for value in (*limits.values(), *reserved.values(), swap, swappiness)):
         return there
-    found = there or ResourceRequirements()
+    current = there or ResourceRequirements()
     return changed(
-        found,
-        limits=changed(found.limits or Limits(), **limits),
-        reservations=changed(found.reservations or Resources(), **reserved),
+        current,
+        limits=changed(current.limits or Limits(), **limits),
+        reservations=changed(current.reservations or Resources(), **reserved),
         swap_bytes=swap,
         memory_swappiness=swappiness,
     )

@@ -55,10 +55,10 @@ def service_stats(
         _look(session, names)
         time.sleep(REFRESH_SECONDS)
     while True:
-        found = _look(session, names)
+        usages = _look(session, names)
         if not no_stream:
             click.clear()  # on a terminal
-        show_list(form, columns, [_row(each, whole=no_trunc) for each in found], found)
+        show_list(form, columns, [_row(each, whole=no_trunc) for each in usages], usages)
         if no_stream:
             return
         time.sleep(REFRESH_SECONDS)
@@ -69,24 +69,24 @@ def _look(session: Session, names: tuple[str, ...]) -> list[Json]:
     if not names:
         services: list[Json] = session.engine.get("/shoal/overview")["Services"]
         return services
-    found = [session.engine.get("/shoal/overview", service=name)["Tasks"] for name in names]
-    return [task for tasks in found for task in tasks if task["State"] == "running"]
+    per_service = [session.engine.get("/shoal/overview", service=name)["Tasks"] for name in names]
+    return [task for tasks in per_service for task in tasks if task["State"] == "running"]
 
 
-def _row(found: Json, *, whole: bool) -> Record:
+def _row(usage: Json, *, whole: bool) -> Record:
     """A service or a task, under the names that `docker stats` has for its columns."""
-    memory, limit = found["Memory"], found["MemoryLimit"]
+    memory, limit = usage["Memory"], usage["MemoryLimit"]
     return Record(
         {
-            "ID": found["ID"] if whole else found["ID"][:ID_WIDTH],
-            "Name": found["Name"],
-            "Node": found.get("Node", ""),
-            "Replicas": f"{found['Running']}/{found['Desired']}" if "Running" in found else "",
-            "CPUPerc": f"{found['CPU'] * 100:.2f}%",
+            "ID": usage["ID"] if whole else usage["ID"][:ID_WIDTH],
+            "Name": usage["Name"],
+            "Node": usage.get("Node", ""),
+            "Replicas": f"{usage['Running']}/{usage['Desired']}" if "Running" in usage else "",
+            "CPUPerc": f"{usage['CPU'] * 100:.2f}%",
             "MemUsage": f"{binary_size(memory)} / {binary_size(limit) if limit else '--'}",
             "MemPerc": f"{memory / limit:.2%}" if limit else "--",
-            "NetIO": f"{size(found['Received'])}/s / {size(found['Sent'])}/s",
-            "BlockIO": f"{size(found['Read'])}/s / {size(found['Written'])}/s",
-            "PIDs": found["PIDs"],
+            "NetIO": f"{size(usage['Received'])}/s / {size(usage['Sent'])}/s",
+            "BlockIO": f"{size(usage['Read'])}/s / {size(usage['Written'])}/s",
+            "PIDs": usage["PIDs"],
         }
     )

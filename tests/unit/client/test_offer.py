@@ -24,7 +24,8 @@ def test_the_page_lists_the_offered_names_and_their_fields() -> None:
     assert sorted(listed) == shoal.client.__all__
     for name, text in listed.items():
         if dataclasses.is_dataclass(offered := getattr(shoal.client, name)):
-            assert set(re.findall(r"`(\w+)`", text)) == {each.name for each in dataclasses.fields(offered)}
+            members = {*(each.name for each in dataclasses.fields(offered)), *vars(offered)}
+            assert set(re.findall(r"`(\w+)`", text)) == {each for each in members if each[0] != "_"}
 
 
 def test_the_page_lists_the_methods() -> None:
