@@ -1,8 +1,7 @@
 """The client returns these frozen snapshots. `json` is the Engine API's whole object, for what they lack."""
 
-from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from cluster.errors import ShoalError
 from cluster.values.stack_label import STACK
@@ -11,65 +10,77 @@ from shoal.client.engine.requests import Json
 
 def _at(*path: str, default: object = None) -> Any:
     """Declare a field as the value at a path in `json`. One without a default must be there."""
-    return field(init=False, metadata={"path": path, "default": default})
+    return path, default
 
 
-@dataclass(frozen=True)
 class _Answer:
-    json: Json = field(repr=False, hash=False)
+    """An answer is frozen like a dataclass, which would take a third of the client's import."""
 
-    def __post_init__(self) -> None:
-        for each in fields(self)[1:]:
-            value: Any = self.json
-            for key in each.metadata["path"]:
+    def __init__(self, json: Json) -> None:
+        self.json: Final = json
+        for name in type(self).__annotations__:
+            path, default = getattr(type(self), name)
+            value: Any = json
+            for key in path:
                 value = value.get(key) if isinstance(value, dict) else None
-            if (value := each.metadata["default"] if value is None else value) is None:
-                raise ShoalError(f"the engine's answer can't be understood: it lacks a {each.name}")
-            object.__setattr__(self, each.name, tuple(value) if isinstance(value, list) else value)
+            if (value := default if value is None else value) is None:
+                raise ShoalError(f"the engine's answer can't be understood: it lacks a {name}")
+            vars(self)[name] = tuple(value) if isinstance(value, list) else value
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if vars(self):
+            raise AttributeError(f"a {type(self).__name__} is a snapshot, and can't be changed")
+        vars(self)[name] = value
+
+    def __eq__(self, other: object) -> bool:
+        return type(other) is type(self) and vars(other) == vars(self)
+
+    def __hash__(self) -> int:
+        return hash(repr(self))
+
+    def __repr__(self) -> str:
+        shown = (f"{name}={value!r}" for name, value in vars(self).items() if name != "json")
+        return f"{type(self).__name__}({', '.join(shown)})"
 
 
-@dataclass(frozen=True)
 class Service(_Answer):
     """`running` of a service's `desired` tasks run."""
 
-    id: str = _at("ID")
-    name: str = _at("Spec", "Name")
-    stack: str = _at("Spec", "Labels", STACK, default="")
-    image: str = _at("Spec", "TaskTemplate", "ContainerSpec", "Image", default="")
-    running: int = _at("ServiceStatus", "RunningTasks", default=0)
-    desired: int = _at("ServiceStatus", "DesiredTasks", default=0)
-    update_state: str = _at("UpdateStatus", "State", default="")
+    id: Final[str] = _at("ID")
+    name: Final[str] = _at("Spec", "Name")
+    stack: Final[str] = _at("Spec", "Labels", STACK, default="")
+    image: Final[str] = _at("Spec", "TaskTemplate", "ContainerSpec", "Image", default="")
+    running: Final[int] = _at("ServiceStatus", "RunningTasks", default=0)
+    desired: Final[int] = _at("ServiceStatus", "DesiredTasks", default=0)
+    update_state: Final[str] = _at("UpdateStatus", "State", default="")
 
 
-@dataclass(frozen=True)
-class Stack:
+class Stack(NamedTuple):
     """A stack is the services that bear its label."""
 
     name: str
     services: tuple[Service, ...]
 
 
-@dataclass(frozen=True)
 class Task(_Answer):
     """`node_id` is empty until the task has a node. A global service's tasks have the `slot` 0."""
 
-    id: str = _at("ID")
-    service_id: str = _at("ServiceID", default="")
-    node_id: str = _at("NodeID", default="")
-    slot: int = _at("Slot", default=0)
-    state: str = _at("Status", "State")
-    desired_state: str = _at("DesiredState", default="")
-    error: str = _at("Status", "Err", default="")
+    id: Final[str] = _at("ID")
+    service_id: Final[str] = _at("ServiceID", default="")
+    node_id: Final[str] = _at("NodeID", default="")
+    slot: Final[int] = _at("Slot", default=0)
+    state: Final[str] = _at("Status", "State")
+    desired_state: Final[str] = _at("DesiredState", default="")
+    error: Final[str] = _at("Status", "Err", default="")
 
 
-@dataclass(frozen=True)
 class Volume(_Answer):
     """A replicated volume has `size` bytes on the host `node`."""
 
-    name: str = _at("Name")
-    node: str = _at("Node")
-    size: int = _at("Size")
-    services: tuple[str, ...] = _at("Services")
+    name: Final[str] = _at("Name")
+    node: Final[str] = _at("Node")
+    size: Final[int] = _at("Size")
+    services: Final[tuple[str, ...]] = _at("Services")
 
     @property
     def problems(self) -> tuple[str, ...]:
@@ -77,14 +88,13 @@ class Volume(_Answer):
         return tuple(problem["Kind"] for problem in self.json["Problems"])
 
 
-@dataclass(frozen=True)
 class Event(_Answer):
     """`action`, such as "update", has happened to the object of this `type`, `id` and `name`."""
 
-    type: str = _at("Type")
-    action: str = _at("Action")
-    id: str = _at("Actor", "ID", default="")
-    name: str = _at("Actor", "Attributes", "name", default="")
+    type: Final[str] = _at("Type")
+    action: Final[str] = _at("Action")
+    id: Final[str] = _at("Actor", "ID", default="")
+    name: Final[str] = _at("Actor", "Attributes", "name", default="")
 
     @property
     def time(self) -> datetime:
@@ -92,16 +102,14 @@ class Event(_Answer):
         return datetime.fromtimestamp(self.json["timeNano"] / 1e9, UTC)
 
 
-@dataclass(frozen=True)
-class Problem:
+class Problem(NamedTuple):
     """`key` is KIND/SUBJECT, and stays the same while the fault lasts. `text` is for people."""
 
     key: str
     text: str
 
 
-@dataclass(frozen=True)
-class LogLine:
+class LogLine(NamedTuple):
     """`data` is what the task wrote, and `text` the same as UTF-8 without the line's end."""
 
     task_id: str
@@ -111,8 +119,7 @@ class LogLine:
     text: str
 
 
-@dataclass(frozen=True)
-class ExecResult:
+class ExecResult(NamedTuple):
     """A command has ended in the task named `task`."""
 
     task: str

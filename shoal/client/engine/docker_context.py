@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 
 from cluster.errors import InvalidArgument
-from shoal.client.engine.requests import TLSFiles
+from shoal.client.engine.tls import TLSFiles
 
 
 class _Endpoint(msgspec.Struct):

@@ -6,11 +6,14 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cluster.errors import InvalidArgument
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import DEFAULT_HOST, Engine, TLSFiles
+from shoal.client.engine.requests import DEFAULT_HOST, Engine
+
+if TYPE_CHECKING:
+    from shoal.client.engine.tls import TLSFiles
 
 _OF_A_NODE = ("/run/shoald.pid", "/opt/shoal/current", "/var/lib/shoal")
 """One of these is there on a node, also while its daemon is down."""
@@ -33,7 +36,7 @@ class Endpoint(NamedTuple):
 
     hosts: tuple[str, ...]
     source: Source = Source.NAMED
-    tls: TLSFiles | None = None
+    tls: "TLSFiles | None" = None
     """These are a context's own files."""
     remark: str = ""
 
@@ -117,6 +120,8 @@ def connect(
     if remark:
         on_warning(remark)
     if ca or cert or key or (tls and not files):
+        from shoal.client.engine.tls import TLSFiles
+
         usual = TLSFiles.in_folder(
             folder or Path(os.environ.get("DOCKER_CERT_PATH") or certificates_folder())
         )

@@ -1,7 +1,9 @@
 """The client of the Engine API raises these errors."""
 
-from cluster import earlier_messages
 from cluster.errors import Conflict, ErrorCode, NotFound, ShoalError, Unavailable
+
+CERTIFICATES = "DOCKER_CERT_PATH, or --tlscacert, --tlscert and --tlskey (for an old swarm --from-certs)"
+"""These settings say where the TLS files are."""
 
 
 class EngineError(ShoalError):
@@ -67,6 +69,8 @@ _BY_CODE: dict[str, type[EngineError]] = {
 
 def engine_error(status: int, message: str, error_code: str | None = None) -> EngineError:
     """Return the typed error for a refusal. Earlier releases and dockerd send no `error_code`."""
+    from cluster import earlier_messages  # most commands end without an error
+
     message = earlier_messages.without_rpc_prefix(message)
     error_code = earlier_messages.error_code(error_code, message)
     kind = _BY_CODE.get(error_code) or _BY_STATUS.get(status, EngineError)

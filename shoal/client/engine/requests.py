@@ -17,13 +17,22 @@ from cluster.api.consistency import CONSISTENCY, READ, STALE
 from cluster.api.versions import MAX_API_VERSION, parsed, written
 from cluster.errors import ERROR_CODE, ErrorCode, InvalidArgument, NotFound, ShoalError
 from shoal.client.engine import plain_http
-from shoal.client.engine.errors import EngineError, OlderEngine, Unreachable, engine_error, log_warning
+from shoal.client.engine.errors import (
+    CERTIFICATES,
+    EngineError,
+    OlderEngine,
+    Unreachable,
+    engine_error,
+    log_warning,
+)
 from shoal.client.engine.keepalive import UPLOAD_TIMEOUT_SECONDS, keep_alive
 from shoal.client.engine.plain_http import SWITCHING_PROTOCOLS, Answer
-from shoal.client.engine.transport import CERTIFICATES, DEFAULT_HOST, TLSFiles, Transport, default_host
+from shoal.client.engine.transport import DEFAULT_HOST, Transport, default_host
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse
+
+    from shoal.client.engine.tls import TLSFiles
 
 __all__ = [
     "DEFAULT_HOST",
@@ -31,7 +40,6 @@ __all__ = [
     "EngineError",
     "Json",
     "OlderEngine",
-    "TLSFiles",
     "Unreachable",
     "default_host",
     "json_body",
@@ -88,7 +96,7 @@ class Engine:
         self,
         host: str,
         *,
-        tls: TLSFiles | None = None,
+        tls: "TLSFiles | None" = None,
         timeout: float = 60.0,
         stale: bool = False,
         headers: Mapping[str, str] | None = None,

@@ -7,24 +7,21 @@ import os
 import socket
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from cluster.defaults import API_PORT, API_TLS_PORT
 from cluster.errors import InvalidArgument, Unavailable
-from shoal.client.engine.errors import Unreachable
+from shoal.client.engine.errors import CERTIFICATES, Unreachable
 from shoal.client.engine.keepalive import keep_alive
 
 if TYPE_CHECKING:
     import ssl
 
     from shoal.client.engine.ssh_tunnel import Tunnel
+    from shoal.client.engine.tls import TLSFiles
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
-CERTIFICATES = "DOCKER_CERT_PATH, or --tlscacert, --tlscert and --tlskey (for an old swarm --from-certs)"
-"""These settings say where the TLS files are."""
 CONNECT_SECONDS = 10.0
 """A machine has this long to accept a TCP connection, however long its engine may take to answer."""
 _NAME_ONE = "set SHOAL_HOST=ssh://USER@MANAGER, or create a cluster with `shoal node add USER@HOST`"
@@ -33,40 +30,6 @@ _NAME_ONE = "set SHOAL_HOST=ssh://USER@MANAGER, or create a cluster with `shoal 
 def default_host(environment: Mapping[str, str] = os.environ) -> str:
     """Return the engine to use when none is named: SHOAL_HOST, DOCKER_HOST, or the local socket."""
     return environment.get("SHOAL_HOST") or environment.get("DOCKER_HOST") or DEFAULT_HOST
-
-
-@dataclass(frozen=True)
-class TLSFiles:
-    """These files have the CA, certificate and key for a mutual-TLS connection."""
-
-    ca: Path
-    cert: Path | None
-    """The certificate is None for a user who has a token instead."""
-    key: Path
-
-    @classmethod
-    def in_folder(cls, folder: Path) -> "TLSFiles":
-        """Return the files under their usual names in a folder, as in DOCKER_CERT_PATH."""
-        return cls(folder / "ca.pem", folder / "cert.pem", folder / "key.pem")
-
-    def context(self) -> "ssl.SSLContext":
-        """Return a TLS context that verifies the server and presents the client's certificate.
-
-        Raises:
-            InvalidArgument: a file is missing or is not what its name says.
-        """
-        import ssl
-
-        from cluster.pki import tls_files
-
-        try:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            tls_files.trust(context, self.ca)
-            if self.cert is not None:
-                tls_files.identify(context, self.cert, self.key)
-        except InvalidArgument as error:
-            raise InvalidArgument(f"{error}; {CERTIFICATES} say where the files are") from error
-        return context
 
 
 def _unix_socket(path: str, timeout: float | None) -> socket.socket:
@@ -131,7 +94,7 @@ class Transport:
         InvalidArgument: the address is of no kind that we know, or the TLS files can't be used.
     """
 
-    def __init__(self, host: str, tls: TLSFiles | None, *, known_only: bool = False, **login: Any) -> None:
+    def __init__(self, host: str, tls: "TLSFiles | None", *, known_only: bool = False, **login: Any) -> None:
         self.host = host
         self.tunnel: Tunnel | None = None
         self._tls: ssl.SSLContext | None = None

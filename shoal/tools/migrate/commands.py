@@ -16,7 +16,8 @@ from shoal.cli.session import Session, pass_session
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.docker_context import engine_of
 from shoal.client.engine.endpoint import certificates_folder
-from shoal.client.engine.requests import Engine, TLSFiles
+from shoal.client.engine.requests import Engine
+from shoal.client.engine.tls import TLSFiles
 from shoal.tools.migrate import folder as files
 from shoal.tools.migrate import order, secret_values
 from shoal.tools.migrate.cutover import Move, NotWell, moved

@@ -13,12 +13,12 @@ from shoal.client.engine.requests import (
     DEFAULT_HOST,
     Engine,
     EngineError,
-    TLSFiles,
     Unreachable,
     default_host,
     json_lines,
     log_frames,
 )
+from shoal.client.engine.tls import TLSFiles
 from tests.fakes.engine_api import FakeEngine
 
 

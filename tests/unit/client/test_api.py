@@ -117,6 +117,14 @@ def test_an_odd_answer_is_an_error_of_ours(engine, answer):
             call()
 
 
+def test_an_object_is_a_frozen_value(engine):
+    service = Client().service("web")
+    assert {service, pickle.loads(pickle.dumps(service))} == {Client().service("web")}
+    assert repr(service).startswith("Service(id='s1', name='web', stack='', image='nginx:1', running=0")
+    with pytest.raises(AttributeError):
+        service.name = "other"
+
+
 def test_no_engine_is_unreachable() -> None:
     with pytest.raises(Unreachable):
         Client().services()

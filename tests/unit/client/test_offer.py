@@ -1,6 +1,5 @@
 """What `shoal.client` offers is what its page lists, and loads little."""
 
-import dataclasses
 import re
 import subprocess
 import sys
@@ -23,8 +22,8 @@ def test_the_page_lists_the_offered_names_and_their_fields() -> None:
     listed = {name.strip("`"): text for name, text in table("name")}
     assert sorted(listed) == shoal.client.__all__
     for name, text in listed.items():
-        if dataclasses.is_dataclass(offered := getattr(shoal.client, name)):
-            members = {*(each.name for each in dataclasses.fields(offered)), *vars(offered)}
+        if (offered := getattr(shoal.client, name)).__module__ == "shoal.client.objects":
+            members = {*vars(offered), *(() if issubclass(offered, tuple) else ["json"])}
             assert set(re.findall(r"`(\w+)`", text)) == {each for each in members if each[0] != "_"}
 
 
@@ -50,7 +49,7 @@ def test_a_client_loads_no_library_and_nothing_of_the_command() -> None:
     loaded = loaded_by("from shoal.client import *; Client('unix:///none.sock').close()")
     packages = {name.partition(".")[0] for name in loaded}
     assert packages - sys.stdlib_module_names == OURS
-    assert not packages & {"asyncio", "email", "http", "logging", "ssl", "subprocess"}
+    assert not packages & {"asyncio", "dataclasses", "email", "http", "logging", "ssl", "subprocess"}
     assert not [name for name in loaded if name.startswith(("shoal.cli.", "cluster.spec"))]
     assert len([name for name in loaded if name.partition(".")[0] in OURS]) <= 35
 
