@@ -9,6 +9,7 @@ from cluster.objects.ingress import NodeIngress
 from cluster.released.structs import Adaptable
 from cluster.spec import NodeSpec, Platform, Resources
 from cluster.states import NodeState, Role
+from cluster.values.addresses import ip_or_none
 
 
 class EngineDescription(Record, frozen=True):
@@ -216,7 +217,7 @@ class Node(StoreObject, frozen=True):
     @property
     def addresses(self) -> tuple[str, ...]:
         """Return the node's IP addresses that the managers know: the advertised one and the data path's."""
-        return tuple(sorted(filter(_is_ip, {self.status.address, self.data_path_address})))
+        return tuple(sorted(filter(ip_or_none, {self.status.address, self.data_path_address})))
 
     @property
     def subnets(self) -> tuple[NodeSubnet, ...]:
@@ -228,14 +229,6 @@ class Node(StoreObject, frozen=True):
         broke off does not count: it has no state, and will never report its version."""
         there = self.manager_status is not None or self.description != NodeDescription()
         return self.role is Role.MANAGER and there and kind not in self.description.engine.knows
-
-
-def _is_ip(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
 
 
 def _is_subnet(text: str) -> bool:

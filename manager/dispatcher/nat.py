@@ -5,7 +5,7 @@ import ipaddress
 from msgspec.structs import replace
 
 from cluster.objects.node import NodeDescription, NodeNAT
-from cluster.values.addresses import is_ip
+from cluster.values.addresses import is_ip, within
 
 
 def locate(
@@ -34,14 +34,7 @@ def _untranslated(description: NodeDescription, source: str) -> bool:
         return True
     address = ipaddress.ip_address(source)
     own = (each.subnet for each in description.subnets if each.link)
-    return address.is_loopback or address.version != 4 or any(_within(address, each) for each in own)
-
-
-def _within(address: ipaddress.IPv4Address | ipaddress.IPv6Address, subnet: str) -> bool:
-    try:
-        return address in ipaddress.ip_network(subnet, strict=False)
-    except ValueError:
-        return False
+    return address.is_loopback or address.version != 4 or any(within(str(address), each) for each in own)
 
 
 def _is_global(address: str) -> bool:

@@ -1,8 +1,9 @@
 """The cluster port limits how often one address may connect: a TLS handshake costs more than asking for
 it."""
 
-import ipaddress
 from collections import OrderedDict
+
+from cluster.values.addresses import is_loopback
 
 RATE = 50
 """Connections a second from one address, in the long run. A node needs a few when its leader changes."""
@@ -21,7 +22,7 @@ class Sources:
 
     def admit(self, address: str, now: float) -> bool:
         """Return whether that address may connect once more. `now` in seconds, monotonic."""
-        if _loopback(address):
+        if is_loopback(address):
             return True
         tokens, then = self._buckets.pop(address, (float(self._burst), now))
         tokens = min(float(self._burst), tokens + (now - then) * self._rate)
@@ -30,10 +31,3 @@ class Sources:
         if len(self._buckets) > REMEMBERED:
             self._buckets.popitem(last=False)
         return admitted
-
-
-def _loopback(address: str) -> bool:
-    try:
-        return ipaddress.ip_address(address.partition("%")[0]).is_loopback
-    except ValueError:
-        return False

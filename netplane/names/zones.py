@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from cluster.protocol.dataplane import EndpointRecord, PublishedPort
+from cluster.values.addresses import ip_or_none
 from netplane.kernel import netns
 from netplane.model import Interface, SandboxRecord, Segment, default_interface, default_interface6
 from netplane.names.dns import upstream
@@ -292,10 +293,7 @@ def _on_links(interfaces: Iterable[Interface], server: str) -> bool:
 
 def _address(server: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     """None for whatever else the host's resolv.conf says: asking it will fail."""
-    try:
-        return ipaddress.ip_address(server.partition("%")[0])
-    except ValueError:
-        return None
+    return ip_or_none(server.partition("%")[0])
 
 
 def _residents(records: Iterable[SandboxRecord], network_id: str) -> list[Resident]:

@@ -1,9 +1,9 @@
 """Generates a container's /etc/resolv.conf and /etc/hosts."""
 
-import ipaddress
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from cluster.values.addresses import is_loopback
 from netplane.model import DNS
 
 NAME_SERVER = "127.0.0.11"
@@ -56,7 +56,7 @@ def host_dns() -> DNS:
             dns = _read(path)
         except OSError:
             continue
-        if any(not _loopback(server) for server in dns.servers):
+        if any(not is_loopback(server) for server in dns.servers):
             return dns
     return own_dns()
 
@@ -105,7 +105,7 @@ def resolv_conf(own: DNS, host: DNS, *, embedded: bool) -> str:
         if not any(option.startswith("ndots:") for option in options):
             options = (*options, "ndots:0")
     else:
-        servers = own.servers or [each for each in host.servers if not _loopback(each)] or _FALLBACK
+        servers = own.servers or [each for each in host.servers if not is_loopback(each)] or _FALLBACK
         options = own.options or host.options
     search = own.search or host.search
     lines = [f"nameserver {server}" for server in servers]
@@ -164,10 +164,3 @@ def _entries(hostname: str, addresses: Iterable[str], extra: Iterable[str], gate
         names = f"{hostname} {short}" if dot else hostname
         lines.extend(f"{address}\t{names}\n" for address in addresses)
     return "".join(lines)
-
-
-def _loopback(server: str) -> bool:
-    try:
-        return ipaddress.ip_address(server.partition("%")[0]).is_loopback
-    except ValueError:
-        return False

@@ -81,14 +81,6 @@ def listens(sockets: Collection[str], address: str) -> bool:
     return address in sockets or ("::" if ":" in address else "0.0.0.0") in sockets
 
 
-def within(address: str, subnet: str) -> bool:
-    """Return whether an address is in a subnet; False if either is invalid."""
-    try:
-        return ipaddress.ip_address(address) in ipaddress.ip_network(subnet, strict=False)
-    except ValueError:
-        return False
-
-
 class Kernel(Protocol):
     """This interface reads the kernel's state for a trace."""
 

@@ -5,13 +5,14 @@ from collections.abc import Mapping
 from msgspec.structs import astuple
 
 from cluster.protocol.dataplane import EndpointRecord
+from cluster.values.addresses import within
 from netplane.kernel.links import Link
 from netplane.model import Interface, LocalNetwork, SandboxRecord, default_interface, default_interface6
 from netplane.names.zones import served_networks
 from netplane.networks.devices import SYSCTLS, TUNNELS
 from netplane.networks.records import bare
 from netplane.trace import changed, firewalls, policy, wire
-from netplane.trace.model import Target, listens, within
+from netplane.trace.model import Target, listens
 from netplane.trace.progress import Walk
 from netplane.trace.source import Source
 

@@ -2,11 +2,12 @@
 
 from collections.abc import Collection, Mapping
 
+from cluster.values.addresses import within
 from netplane.kernel.links import Link
 from netplane.kernel.netlink import child
 from netplane.model import Interface, LocalNetwork, SandboxRecord, default_interface, default_interface6
 from netplane.networks.drivers import parents
-from netplane.trace.model import Scene, within
+from netplane.trace.model import Scene
 from netplane.trace.progress import Walk
 from netplane.trace.source import Source
 

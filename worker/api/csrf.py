@@ -5,13 +5,13 @@ be root. Browsers say whose page it is (MDN, "Sec-Fetch-Site" and "Origin"), and
 after these have agreed (MDN, "Simple requests"), so both are looked at.
 """
 
-import ipaddress
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from aiohttp import web
 
 from cluster.errors import Forbidden, InvalidArgument
+from cluster.values.addresses import ip_or_none
 from worker.api.http import Handler
 
 _FOREIGN = frozenset(("cross-site", "same-site"))
@@ -56,11 +56,7 @@ def is_browser(headers: Mapping[str, str]) -> bool:
 
 def _is_this_machine(host: str) -> bool:
     name = urlsplit(f"//{host}").hostname or ""
-    try:
-        ipaddress.ip_address(name)
-    except ValueError:
-        return name == "localhost" or name.endswith(".localhost")
-    return True
+    return ip_or_none(name) is not None or name == "localhost" or name.endswith(".localhost")
 
 
 def check_json(headers: Mapping[str, str], body: bytes) -> None:

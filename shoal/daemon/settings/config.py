@@ -1,7 +1,6 @@
 """Holds shoald's effective settings, from the command line and daemon.json, under dockerd's names."""
 
 import hashlib
-import ipaddress
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -13,6 +12,7 @@ from cluster.errors import InvalidArgument
 from cluster.objects import User
 from cluster.rbac import role_named
 from cluster.validation.user import check_user
+from cluster.values.addresses import ip_or_none
 from netplane.networks.pool import Pool
 from shoal.daemon.settings.values import GROUP
 from worker.containers.devices import cdi
@@ -210,7 +210,5 @@ def _role(host: str, query: str) -> dict[str, Any]:
 
 
 def _loopback(address: str) -> bool:
-    try:
-        return ipaddress.ip_address(address).is_loopback
-    except ValueError:
-        return address == "localhost"
+    ip = ip_or_none(address)
+    return address == "localhost" if ip is None else ip.is_loopback

@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from cluster.errors import InvalidArgument
+from cluster.values.addresses import ip_or_none
 from cluster.values.cluster_images import DOMAIN
 from cluster.values.reference import DEFAULT_DOMAIN, other_spelling
 
 _DOCKER_HUB = "registry-1.docker.io"
 _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-_Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Endpoints:
         host = host_of(domain)
         if {domain.lower(), other_spelling(domain.lower()), host.lower()} & self._hosts:
             return True
-        candidates = [address for text in (host.strip("[]"), *addresses) if (address := _address(text))]
+        candidates = [address for text in (host.strip("[]"), *addresses) if (address := ip_or_none(text))]
         return any(address in network for address in candidates for network in self._networks)
 
     @property
@@ -94,13 +94,6 @@ def host_of(domain: str) -> str:
     if domain.startswith("["):
         return domain.partition("]")[0] + "]"
     return domain.partition(":")[0]
-
-
-def _address(text: str) -> _Address | None:
-    try:
-        return ipaddress.ip_address(text)
-    except ValueError:
-        return None
 
 
 def _mirror(url: str) -> str:

@@ -7,6 +7,8 @@ import ipaddress
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
+from cluster.values.addresses import ip_or_none
+
 
 def proxy_for(url: str, environment: Mapping[str, str]) -> str | None:
     """Return the URL of the proxy for a request; None to connect directly."""
@@ -54,7 +56,4 @@ def _matches(
 
 
 def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    try:
-        return ipaddress.ip_address(text.strip("[]"))
-    except ValueError:
-        return None
+    return ip_or_none(text.strip("[]"))
