@@ -1,4 +1,4 @@
-"""Writes files so that they survive a power loss, and closes descriptors."""
+"""Reads, writes, closes and removes files where Python's library has no single call for it."""
 
 import os
 from collections.abc import Iterator
@@ -28,3 +28,11 @@ def closing_fd(descriptor: int) -> Iterator[int]:
         yield descriptor
     finally:
         os.close(descriptor)
+
+
+def text_or_empty(path: Path | str) -> str:
+    """Return the text of a file of the kernel's, or "" if it can't be read, as when its process has ended."""
+    try:
+        return Path(path).read_text(errors="surrogateescape")
+    except OSError:
+        return ""

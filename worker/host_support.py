@@ -5,6 +5,7 @@ import sys
 from collections.abc import Collection
 from pathlib import Path
 
+from cluster.files import text_or_empty
 from worker.runtime.defaults import ContainerDefaults
 from worker.runtime.security import apparmor
 
@@ -114,11 +115,4 @@ def backing_filesystem(path: Path) -> str:
 
 
 def _on(name: str) -> bool:
-    return _text(_SYSCTL / name) == "1"
-
-
-def _text(path: Path | str) -> str:
-    try:
-        return Path(path).read_text().strip()
-    except OSError:
-        return ""
+    return text_or_empty(_SYSCTL / name).strip() == "1"

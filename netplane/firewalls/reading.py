@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from cluster.files import text_or_empty
 from netplane.errors import NetworkError
 from netplane.firewalls.iptables import read_saved
 from netplane.firewalls.ruleset import Table, read_table
@@ -41,7 +42,7 @@ def read_rules() -> list[Table]:
     """Return the tables with chains that filter input or forwarded packets. Raises NetworkError."""
     tables = _rules_of_nftables()
     for family, names in LEGACY.items():
-        if _has(names) and (made := _saved(family, "legacy")) is not None:
+        if "filter" in text_or_empty(names).split() and (made := _saved(family, "legacy")) is not None:
             tables.append(made)
     return tables
 
@@ -72,25 +73,11 @@ def _rules_of_nftables() -> list[Table]:
 
 def uplink() -> str:
     """Return the link of the default route; if there is none, a name that matches no link."""
-    four = (line.split() for line in _lines("/proc/net/route")[1:])
-    six = (line.split() for line in _lines("/proc/net/ipv6_route"))
+    four = (line.split() for line in text_or_empty("/proc/net/route").splitlines()[1:])
+    six = (line.split() for line in text_or_empty("/proc/net/ipv6_route").splitlines())  # none without IPv6
     devices = [row[0] for row in four if row[1] == row[7] == "0" * 8]
     devices += [row[-1] for row in six if row[:2] == ["0" * 32, "00"] and row[-1] != "lo"]
     return devices[0] if devices else "no link"
-
-
-def _lines(path: str) -> list[str]:
-    try:
-        return Path(path).read_text().splitlines()
-    except OSError:  # without IPv6 there is no such file
-        return []
-
-
-def _has(names: Path) -> bool:
-    try:
-        return "filter" in names.read_text().split()
-    except OSError:
-        return False
 
 
 def _saved(family: str, kind: str) -> Table | None:

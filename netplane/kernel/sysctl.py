@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from cluster.files import text_or_empty
 from netplane.errors import NetworkError
 
 log = logging.getLogger("shoal.netplane")
@@ -15,10 +16,7 @@ _BRIDGED = ("bridge-nf-call-iptables", "bridge-nf-call-ip6tables", "bridge-nf-ca
 
 def read(name: str) -> str:
     """Return the value of `net.<name>`, for example `ipv4/ip_forward`; "" if the kernel lacks it."""
-    try:
-        return (_ROOT / name).read_text().strip()
-    except OSError:
-        return ""
+    return text_or_empty(_ROOT / name).strip()
 
 
 def write(name: str, value: str, *, optional: bool = False) -> None:

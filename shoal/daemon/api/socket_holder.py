@@ -10,6 +10,8 @@ import subprocess
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.files import text_or_empty
+
 _PROC = Path("/proc")
 _ACCEPTS = 1 << 16
 """__SO_ACCEPTCON of <linux/net.h>: the flag of a socket that listens."""
@@ -58,13 +60,13 @@ def holder(path: str, proc: Path = _PROC) -> Holder | None:
     service = _service(proc / str(pid))
     if service and service not in units:
         units = (*units, service)
-    return Holder(path, _text(proc / str(pid) / "comm").strip(), pid, units)
+    return Holder(path, text_or_empty(proc / str(pid) / "comm").strip(), pid, units)
 
 
 def _listening(proc: Path) -> list[tuple[str, str]]:
     """Inode and path of each listening socket that has a path."""
     sockets = []
-    for line in _text(proc / "net" / "unix").splitlines()[1:]:
+    for line in text_or_empty(proc / "net" / "unix").splitlines()[1:]:
         fields = line.split(maxsplit=7)
         if len(fields) == 8 and fields[7].startswith("/") and int(fields[3], 16) & _ACCEPTS:
             sockets.append((fields[6], fields[7]))
@@ -86,7 +88,7 @@ def processes(inodes: set[str], proc: Path) -> list[int]:
 
 def _service(process: Path) -> str:
     """The systemd service that a process is of, by its cgroup."""
-    for line in _text(process / "cgroup").splitlines():
+    for line in text_or_empty(process / "cgroup").splitlines():
         names = line.split("/")
         if "system.slice" in names:  # else a user's, which `systemctl` alone does not end
             return next((name for name in names if name.endswith(".service")), "")
@@ -107,10 +109,3 @@ def _socket_units(path: str) -> tuple[str, ...]:
         if len(fields) == 3 and os.path.realpath(fields[0].strip()) == path:
             return tuple(word for word in fields[1:] if word != "-")
     return ()
-
-
-def _text(path: Path) -> str:
-    try:
-        return path.read_text(errors="surrogateescape")
-    except OSError:
-        return ""

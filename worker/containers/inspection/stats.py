@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from cluster.files import text_or_empty
 from worker.runtime.resources.cgroups import Cgroups
 from worker.runtime.resources.controllers import ROOT
 
@@ -106,7 +107,7 @@ def _unified(path: str, cpus: int, total_memory: int) -> dict[str, Any]:
 
 def _io_unified(path: Path) -> list[dict[str, Any]]:
     entries = []
-    for line in _text(path).splitlines():
+    for line in text_or_empty(path).splitlines():
         device, *fields = line.split()
         major, _, minor = device.partition(":")
         values = dict(field.split("=", 1) for field in fields if "=" in field)
@@ -123,7 +124,7 @@ def _version_1(path: str, cpus: int, total_memory: int) -> dict[str, Any]:
     pids, block = _v1("pids", path), _v1("blkio", path)
     used = _pairs(accounting / "cpuacct.stat")
     throttled = _pairs(_v1("cpu", path) / "cpu.stat")
-    each = [int(text) for text in _text(accounting / "cpuacct.usage_percpu").split()]
+    each = [int(text) for text in text_or_empty(accounting / "cpuacct.usage_percpu").split()]
     return {
         "pids_stats": {"current": _number(pids / "pids.current"), "limit": _limit(pids / "pids.max", 0)},
         "blkio_stats": {name: [] for name in _BLKIO}
@@ -159,7 +160,7 @@ def _v1(controller: str, path: str) -> Path:
 
 def _io_v1(path: Path) -> list[dict[str, Any]]:
     entries = []
-    for line in _text(path).splitlines():
+    for line in text_or_empty(path).splitlines():
         fields = line.split()
         if len(fields) == 3:
             major, _, minor = fields[0].partition(":")
@@ -172,7 +173,7 @@ def _io_v1(path: Path) -> list[dict[str, Any]]:
 def _networks(pid: int) -> dict[str, dict[str, int]]:
     """The interfaces in a process's network, but for its loopback."""
     by_name: dict[str, dict[str, int]] = {}
-    for line in _text(Path(f"/proc/{pid}/net/dev")).splitlines()[2:]:
+    for line in text_or_empty(Path(f"/proc/{pid}/net/dev")).splitlines()[2:]:
         name, _, rest = line.partition(":")
         numbers = [int(text) for text in rest.split()]
         if name.strip() != "lo" and len(numbers) >= 16:
@@ -182,13 +183,13 @@ def _networks(pid: int) -> dict[str, dict[str, int]]:
 
 def _system_cpu() -> int:
     """All CPUs' time since the start of the machine, in ns; idle time too."""
-    fields = _text(Path("/proc/stat")).partition("\n")[0].split()[1:8]
+    fields = text_or_empty(Path("/proc/stat")).partition("\n")[0].split()[1:8]
     return sum(int(text) for text in fields) * _TICK
 
 
 def _pairs(path: Path) -> Mapping[str, int]:
     values = {}
-    for line in _text(path).splitlines():
+    for line in text_or_empty(path).splitlines():
         key, _, value = line.partition(" ")
         if value.isdigit():
             values[key] = int(value)
@@ -196,18 +197,11 @@ def _pairs(path: Path) -> Mapping[str, int]:
 
 
 def _number(path: Path) -> int:
-    text = _text(path).strip()
+    text = text_or_empty(path).strip()
     return int(text) if text.isdigit() else 0
 
 
 def _limit(path: Path, none: int) -> int:
-    text = _text(path).strip()
+    text = text_or_empty(path).strip()
     value = int(text) if text.isdigit() else _UNLIMITED
     return none if value >= _UNLIMITED or (none and value > none) else value
-
-
-def _text(path: Path) -> str:
-    try:
-        return path.read_text()
-    except OSError:
-        return ""  # the controller is not there, or the container has just ended

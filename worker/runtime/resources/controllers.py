@@ -16,6 +16,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
+from cluster.files import text_or_empty
+
 log = logging.getLogger("shoal.runtime")
 
 ROOT = Path("/sys/fs/cgroup")
@@ -179,10 +181,7 @@ def _names(tree: Hierarchy, group: str, file: str) -> frozenset[str]:
 
 
 def _group_of_init() -> str:
-    try:
-        lines = Path("/proc/1/cgroup").read_text().splitlines()
-    except OSError:
-        return "/"
+    lines = text_or_empty("/proc/1/cgroup").splitlines()
     return next((line[3:] for line in lines if line.startswith("0::")), "/")
 
 

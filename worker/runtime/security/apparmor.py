@@ -12,6 +12,7 @@ from functools import cache
 from pathlib import Path
 
 from cluster.errors import ShoalError
+from cluster.files import text_or_empty
 
 log = logging.getLogger("shoal.runtime")
 
@@ -72,10 +73,7 @@ def parser() -> str | None:
 
 def supported(enabled: Path = ENABLED) -> bool:
     """Return whether containers here are to be confined by AppArmor."""
-    try:
-        on = enabled.read_text().startswith("Y")
-    except OSError:
-        return False
+    on = text_or_empty(enabled).startswith("Y")
     if on and parser() is None:
         _warn_once()
         return False
