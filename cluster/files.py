@@ -1,7 +1,8 @@
 """Reads, writes, closes and removes files where Python's library has no single call for it."""
 
 import os
-from collections.abc import Iterator
+import shutil
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -36,3 +37,19 @@ def text_or_empty(path: Path | str) -> str:
         return Path(path).read_text(errors="surrogateescape")
     except OSError:
         return ""
+
+
+def exactly(read: Callable[[int], bytes], size: int) -> bytes:
+    """Read until there are so many bytes, or the end."""
+    data = read(size)
+    while len(data) < size and (more := read(size - len(data))):
+        data += more
+    return data
+
+
+def remove_path(path: Path) -> None:
+    """Remove a folder with its content, or a file or link, if there is one."""
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)

@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from cluster.errors import InvalidArgument, ShoalError, Unauthorized
+from cluster.files import exactly
 from cluster.objects import Cluster, Node, Secret, Service
 from cluster.seams import Random
 from manager.keys import sealing
@@ -119,13 +120,13 @@ def write_backup(
 
 def read_header(read: Callable[[int], bytes]) -> tuple[Header, bytes]:
     """Read a backup's header, and return it with its raw bytes. Raises DamagedBackup."""
-    if sealing.exactly(read, len(MAGIC)) != MAGIC:
+    if exactly(read, len(MAGIC)) != MAGIC:
         raise DamagedBackup("this is not a backup of a Shoal cluster, or its first bytes are damaged")
     try:
-        (length,) = _LENGTH.unpack(sealing.exactly(read, _LENGTH.size))
+        (length,) = _LENGTH.unpack(exactly(read, _LENGTH.size))
         if length > _MAX_HEADER:
             raise DamagedBackup("the backup's header is damaged")
-        encoded = sealing.exactly(read, length)
+        encoded = exactly(read, length)
         head = msgspec.json.decode(encoded, type=Header)
         bytes.fromhex(head.scrypt.salt)
     except (struct.error, msgspec.MsgspecError, ValueError) as error:
@@ -143,7 +144,7 @@ def read_backup(read: Callable[[int], bytes], secret: str) -> Contents:
     Raises Unauthorized (wrong passphrase), DamagedBackup, InvalidArgument (of a newer version).
     """
     head, encoded = read_header(read)
-    start = io.BytesIO(sealing.exactly(read, sealing.HEADER_SIZE))
+    start = io.BytesIO(exactly(read, sealing.HEADER_SIZE))
     key = _key(head.scrypt, secret, sealing.sealed_with(start.getvalue()))
     try:
         pieces = sealing.unseal(lambda size: start.read(size) or read(size), key, _context(encoded))

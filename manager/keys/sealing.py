@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from cluster.errors import ShoalError
+from cluster.files import exactly
 from cluster.seams import Random, system_random
 
 KEY_SIZE = 32
@@ -162,14 +163,6 @@ def sealed_with(head: bytes) -> str | None:
 
 HEADER_SIZE = _HEADER.size
 """`sealed_with` needs this many bytes."""
-
-
-def exactly(read: Callable[[int], bytes], size: int) -> bytes:
-    """Read until there are so many bytes, or the end."""
-    data = read(size)
-    while len(data) < size and (more := read(size - len(data))):
-        data += more
-    return data
 
 
 def _nonce(number: int) -> bytes:

@@ -8,10 +8,11 @@ import hashlib
 import logging
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
 import zstandard
 
+from cluster.files import exactly
 from worker.build.sources.redaction import redacted
 from worker.buildkit.messages import wire
 from worker.runtime.rootfs import private_directory
@@ -70,8 +71,8 @@ class History:
         kind = wire.HistoryRecord
         try:
             with place.open("rb") as file, zstandard.ZstdDecompressor().stream_reader(file) as compressed:
-                while header := _exactly(compressed, 4):
-                    yield kind.FromString(_exactly(compressed, int.from_bytes(header)))
+                while header := exactly(compressed.read, 4):
+                    yield kind.FromString(exactly(compressed.read, int.from_bytes(header)))
                     if only_record:
                         return
                     kind = wire.Status
@@ -79,13 +80,6 @@ class History:
             return
         except (OSError, ValueError, zstandard.ZstdError) as error:
             log.warning("a build's record can't be read", extra={"path": str(place), "reason": str(error)})
-
-
-def _exactly(source: IO[bytes], size: int) -> bytes:
-    data = b""
-    while len(data) < size and (more := source.read(size - len(data))):
-        data += more
-    return data
 
 
 def complete(record: Any, request: Any, said: Sequence[Any]) -> None:

@@ -16,7 +16,6 @@ import ctypes
 import logging
 import os
 import re
-import shutil
 import stat
 import tempfile
 import threading
@@ -26,7 +25,7 @@ from pathlib import Path
 
 import msgspec
 
-from cluster.files import closing_fd, replace_synced, sync_directory
+from cluster.files import closing_fd, remove_path, replace_synced, sync_directory
 from cluster.protocol.codec import UNREADABLE
 from worker.images.errors import InvalidImage
 from worker.images.oci.digest import hex_of
@@ -74,7 +73,7 @@ class LayerStore:
         for directory in (self._layers_dir, self._tmp):
             directory.mkdir(parents=True, exist_ok=True, mode=0o711)
         for leftover in list(self._tmp.iterdir()):
-            _remove(leftover)
+            remove_path(leftover)
         for directory in list(self._layers_dir.iterdir()):
             if not _KEY.fullmatch(directory.name):
                 continue  # it is not Shoal's
@@ -82,7 +81,7 @@ class LayerStore:
                 layer = msgspec.json.decode((directory / "layer.json").read_bytes(), type=Layer)
             except (OSError, *UNREADABLE) as error:
                 _log.warning("dropping a damaged layer", extra={"path": str(directory), "error": str(error)})
-                _remove(self._take_away(directory))
+                remove_path(self._take_away(directory))
                 continue
             if layer.key == directory.name:
                 self._layers[layer.diff_id] = layer
@@ -141,7 +140,7 @@ class LayerStore:
 
     def discard(self, staging: Path) -> None:
         """Remove a staging directory."""
-        _remove(staging)
+        remove_path(staging)
 
     def commit(self, staging: Path, layer: Layer) -> None:
         """Make a staged layer permanent: everything reaches the disk before its name does."""
@@ -157,7 +156,7 @@ class LayerStore:
                 sync_directory(self._layers_dir)
                 self._layers[layer.diff_id] = layer
         if known is not None:
-            _remove(staging)
+            remove_path(staging)
 
     def detach(self, diff_id: str) -> Path:
         """Move an unused layer out of the store with one rename; `discard` the returned path."""
@@ -220,13 +219,6 @@ def write_durably(path: Path, content: bytes) -> None:
         temporary.unlink(missing_ok=True)  # on a full disk every byte counts
         raise
     sync_directory(path.parent)
-
-
-def _remove(path: Path) -> None:
-    if path.is_dir() and not path.is_symlink():
-        shutil.rmtree(path)
-    else:
-        path.unlink(missing_ok=True)
 
 
 def sweep_documents(folder: Path, needed: Container[Path]) -> None:

@@ -4,8 +4,9 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from cluster.files import exactly
 from cluster.seams import Random
-from manager.keys.sealing import HEADER_SIZE, MAGIC, Damaged, Sealer, exactly, sealed_with, unseal
+from manager.keys.sealing import HEADER_SIZE, MAGIC, Damaged, Sealer, sealed_with, unseal
 from manager.raft.errors import RaftCorrupt
 from manager.raft.storage.disk import AppendFile, Disk, ReadFile
 from manager.raft.storage.keyring import DataKey, Keyring

@@ -10,16 +10,15 @@ before somebody pushes it.
 
 import hashlib
 import os
-import shutil
 import struct
 import tarfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO
 
 import zstandard
 
+from cluster.files import exactly, remove_path
 from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.tar.unpack import Limits, Unpacked
 from worker.images.tar.upper import members
@@ -38,7 +37,7 @@ def describe(folder: Path, places: Iterable[str], parts: Path, limits: Limits) -
         tar, entries, size = _Tar(compressed.write, limits.tar_bytes), 0, 0
         for member, path in members(folder, places):
             if member is None:
-                _remove(folder / path)
+                remove_path(folder / path)
                 continue
             entries += 1
             if entries > limits.entries:
@@ -48,7 +47,7 @@ def describe(folder: Path, places: Iterable[str], parts: Path, limits: Limits) -
                 tar.add_file(folder, path, member.size)
                 size += member.size
             elif member.type in (tarfile.CHRTYPE, tarfile.BLKTYPE) and path.startswith("dev/"):
-                _remove(folder / path)  # those are the runtime's
+                remove_path(folder / path)  # those are the runtime's
         tar.end()
     return Unpacked(f"sha256:{tar.state.hexdigest()}", tar.total, size)
 
@@ -56,11 +55,11 @@ def describe(folder: Path, places: Iterable[str], parts: Path, limits: Limits) -
 def whole(folder: Path, parts: Path) -> Iterator[bytes]:
     """Reassemble a layer's tar. Raises DigestMismatch if a file has shrunk."""
     with parts.open("rb") as file, zstandard.ZstdDecompressor().stream_reader(file) as compressed:
-        while header := _exactly(compressed, _HEADER.size):
+        while header := exactly(compressed.read, _HEADER.size):
             between, name, size = _HEADER.unpack(header)
-            yield _exactly(compressed, between)
+            yield exactly(compressed.read, between)
             if name:
-                yield from map(bytes, _content(folder, os.fsdecode(_exactly(compressed, name)), size))
+                yield from map(bytes, _content(folder, os.fsdecode(exactly(compressed.read, name)), size))
 
 
 @contextmanager
@@ -161,18 +160,3 @@ def _content(folder: Path, path: str, size: int) -> Iterator[memoryview]:
             yield buffer[:count]
     if left:
         raise DigestMismatch("stored layer", f"{path} of {size} bytes", f"{size - left} bytes")
-
-
-def _exactly(source: IO[bytes], size: int) -> bytes:
-    """So many bytes, or none at the end."""
-    data = b""
-    while len(data) < size and (more := source.read(size - len(data))):
-        data += more
-    return data
-
-
-def _remove(path: Path) -> None:
-    if path.is_dir() and not path.is_symlink():
-        shutil.rmtree(path)
-    else:
-        path.unlink()
