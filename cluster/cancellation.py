@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -29,6 +29,20 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> list[Any]:
     for task in tasks:
         task.cancel()
     return await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def race(*work: Awaitable[object]) -> int:
+    """Run all until one ends, and return its position or raise its error. The others are cancelled."""
+    running = [asyncio.ensure_future(each) for each in work]
+    try:
+        done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+        for each in done:
+            each.result()
+        return min(map(running.index, done))
+    finally:
+        for each in running:
+            each.cancel()
+        await asyncio.wait(running)
 
 
 def owning(

@@ -8,6 +8,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack
 
+from cluster.cancellation import race
 from cluster.errors import Unavailable
 from cluster.objects import Cluster
 from cluster.protocol.messages import LogChunk, LogRequest
@@ -150,28 +151,16 @@ class Core(Reader):
 
     async def lead_until(self, stop: asyncio.Event, post: Post) -> None:
         """Run the controllers whenever this manager leads, until told to stop or one of them fails."""
-        leadership = asyncio.create_task(self._leadership.run())
-        votes = asyncio.create_task(
-            VoteMonitor(self.known_leader, lambda: self._ask_for_vote(post), self.clock).run()
+        await race(
+            self._leadership.run(),
+            VoteMonitor(self.known_leader, lambda: self._ask_for_vote(post), self.clock).run(),
+            LockFollower(self.store, self.raft, self.key_store, self.clock).run(),
+            AddressAnnouncer(self._moved, lambda: self._announce_address(post), self.clock).run(),
+            stop.wait(),
+            SnapshotSettings(self.store, self.raft, self.clock).run(),
+            *([self._collector.run()] if self._collector else []),
+            self._relay.run(),
         )
-        follower = LockFollower(self.store, self.raft, self.key_store, self.clock)
-        locking = asyncio.create_task(follower.run())
-        announcer = AddressAnnouncer(self._moved, lambda: self._announce_address(post), self.clock)
-        address = asyncio.create_task(announcer.run())
-        stopping = asyncio.create_task(stop.wait())
-        settings = SnapshotSettings(self.store, self.raft, self.clock)
-        snapshots = asyncio.create_task(settings.run())
-        traces = [asyncio.create_task(self._collector.run())] if self._collector else []
-        relay = asyncio.create_task(self._relay.run())
-        running = (leadership, votes, locking, address, snapshots, relay, *traces, stopping)
-        try:
-            done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
-                task.result()
-        finally:
-            for task in running:
-                task.cancel()
-            await asyncio.wait(running)
 
     def _shares(self) -> bool:
         """Whether this manager takes a share of the agents' sessions."""

@@ -11,7 +11,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from cluster.cancellation import cancel_and_wait
+from cluster.cancellation import race
 from cluster.errors import ShoalError
 from cluster.objects import Node, Volume
 from cluster.protocol.csi import Order, Outcome, Verb
@@ -102,12 +102,7 @@ class Provisioner(ControlLoop):
 
     async def _pause(self, id: str, duration: int) -> None:
         """Until it is time, or something has changed."""
-        news = asyncio.ensure_future(self._news[id].wait())
-        time = asyncio.ensure_future(self.clock.sleep(duration))
-        try:
-            await asyncio.wait((news, time), return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            await cancel_and_wait(news, time)
+        await race(self._news[id].wait(), self.clock.sleep(duration))
 
     async def _do(self, id: str, what: Todo) -> bool:
         """Have it done, and write what came of it. False: it is to be tried again."""

@@ -7,6 +7,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 
+from cluster.cancellation import race
 from cluster.seams import SystemClock, system_random
 from cluster.telemetry.tracing import Tracer
 from manager.serving.guard import Bounds, Guard, log_accept_errors_once
@@ -89,7 +90,7 @@ class Daemon:
             self._systemd.ready()
             try:
                 loops = [*swarm.loops(), *(loop() for loop in api_loops), *self._loops(swarm)]
-                await _first(self._end(stop, swarm), *loops)
+                await race(self._end(stop, swarm), *loops)
             finally:
                 self._systemd.stopping()
             log.info("shoald stops" if self._machine_stops else "shoald stops; containers run on")
@@ -225,16 +226,3 @@ def _status(engine: Engine, node: SwarmNode) -> str:
     """Return the line that `systemctl status` shows."""
     running = sum(state.running for _, state in engine.runtime.list())
     return f"swarm {node.ping_state}; containers running: {running}"
-
-
-async def _first(*work: Awaitable[None]) -> None:
-    """Run until one part ends, which ends the daemon, with its error."""
-    running = [asyncio.ensure_future(part) for part in work]
-    try:
-        done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-        for part in done:
-            part.result()
-    finally:
-        for part in running:
-            part.cancel()
-        await asyncio.wait(running)

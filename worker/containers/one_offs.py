@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 
-from cluster.cancellation import cancel_and_wait
+from cluster.cancellation import cancel_and_wait, race
 from cluster.protocol.one_offs import RUN_TIMEOUT
 from cluster.seams import Clock
 from worker.containers.attach import Attached, Attachments
@@ -64,13 +64,7 @@ class OneOffs:
 
     async def comes(self, id: str) -> bool:
         """Wait for a client; return False if none has come within `RUN_TIMEOUT`."""
-        coming = asyncio.create_task(self._until(id, attended=True))
-        waited = asyncio.ensure_future(self._clock.sleep(RUN_TIMEOUT))
-        try:
-            await asyncio.wait((coming, waited), return_when=asyncio.FIRST_COMPLETED)
-            return coming.done()
-        finally:
-            await cancel_and_wait(coming, waited)
+        return await race(self._until(id, attended=True), self._clock.sleep(RUN_TIMEOUT)) == 0
 
     async def abandoned(self, id: str) -> None:
         """Return when the one-off has had no client for `RUN_TIMEOUT`."""

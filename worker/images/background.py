@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Hashable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
+from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
 
 _T = TypeVar("_T")
@@ -102,19 +103,11 @@ class SharedWork:
             if self._jobs.get(key) is job and (job.task.done() or not job.listeners):
                 del self._jobs[key]
             if not job.listeners and not job.task.done():
-                await _end(job.task)
+                await cancel_and_wait(job.task)
 
     async def close(self) -> None:
         """Cancel everything and wait for it."""
         for job in list(self._jobs.values()):
             if job.task is not None:
-                await _end(job.task)
+                await cancel_and_wait(job.task)
         self._jobs.clear()
-
-
-async def _end(task: asyncio.Task[None]) -> None:
-    """Cancel a task nobody waits for any more, and wait until it has cleaned up."""
-    task.cancel()
-    await asyncio.wait([task])
-    if not task.cancelled():
-        task.exception()

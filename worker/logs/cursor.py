@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from cluster.cancellation import race
 from cluster.seams import Clock
 from worker.inotify import IN_MODIFY, IN_MOVED_TO, Inotify
 from worker.logs.files import Tail
@@ -156,13 +157,8 @@ async def wait_for(event: asyncio.Event, clock: Clock, timeout: int | None) -> N
     """Wait until an event is set, at most for `timeout` ns."""
     if timeout is None:
         await event.wait()
-        return
-    tasks = asyncio.ensure_future(event.wait()), asyncio.ensure_future(clock.sleep(timeout))
-    try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
+    else:
+        await race(event.wait(), clock.sleep(timeout))
 
 
 def store(file: Path, value: msgspec.Struct) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from aiohttp import web
 
-from cluster.cancellation import cancel_and_wait
+from cluster.cancellation import race
 from cluster.errors import ShoalError
 from cluster.pki.identity import Peer
 from cluster.pki.tls import server_context
@@ -86,17 +86,10 @@ class NodePort:
                         self._changed()
                 for looked in waiting:
                     looked.set()
-                await self._pause()
+                await race(self._clock.sleep(_LOOK), self._hurry.wait())
         finally:
             self._close()
             await runner.cleanup()
-
-    async def _pause(self) -> None:
-        ends = [asyncio.ensure_future(self._clock.sleep(_LOOK)), asyncio.ensure_future(self._hurry.wait())]
-        try:
-            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            await cancel_and_wait(*ends)
 
     async def _serve(self, runner: web.AppRunner) -> str:
         """Listen; return why that is not possible."""
