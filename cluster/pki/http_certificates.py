@@ -2,7 +2,6 @@
 
 import re
 import ssl
-from datetime import datetime
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -61,11 +60,6 @@ def _check_with_openssl(key: bytes, pem: bytes) -> None:
             f"OpenSSL refuses it ({reason}): use a chain in PEM whose keys are RSA of 2048 bits or more, or "
             "ECDSA, and whose signatures are by SHA-256 or better"
         ) from error
-
-
-def expires(certificate: x509.Certificate) -> datetime:
-    """Return when the certificate expires."""
-    return certificate.not_valid_after_utc
 
 
 def time_fault(certificate: x509.Certificate, now: int) -> str:

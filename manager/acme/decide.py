@@ -68,11 +68,6 @@ def hosts_of(service: Service) -> tuple[str, ...]:
     return tuple(dict.fromkeys(host for route in routes for host in route.hosts))
 
 
-def wanted(view: View) -> list[str]:
-    """Return the host names for which the cluster should have certificates."""
-    return sorted({host for service in view.all(Service) for host in hosts_of(service)})
-
-
 def renewal(secret: Secret) -> int:
     """Return when a certificate is to be renewed: after two thirds of its time, in ns; 0 for none."""
     try:

@@ -254,11 +254,6 @@ def teams(view: View) -> tuple[str, ...]:
     return tuple(sorted(team_stacks(cluster.users))) if cluster is not None else ()
 
 
-def peers(view: View) -> dict[str, PeerRecord]:
-    """Return the records of all nodes that have an address."""
-    return {node.id: record for node in view.all(Node) if (record := peer_record(node)) is not None}
-
-
 def ingress_networks(view: View) -> frozenset[str]:
     """Return the ids of the ingress networks, which every node joins."""
     return frozenset(network.id for network in view.all(Network) if network.spec.ingress)

@@ -2,16 +2,8 @@
 
 from msgspec.structs import replace
 
-from cluster.rbac import UserRole
 from cluster.spec import ReplicatedMode, ServiceMode, ServiceSpec
 from cluster.spec.stored_form import with_defaults
-from manager.rbac.allowed import needs_of
-from manager.store import View
-
-
-def node_power(view: View, spec: ServiceSpec) -> list[str]:
-    """Name the settings that give the service privileges on its nodes."""
-    return [need.what for need in needs_of(view, spec) if need.power and need.role is UserRole.ADMIN]
 
 
 def only_scales_or_restarts(old: ServiceSpec, new: ServiceSpec) -> bool:

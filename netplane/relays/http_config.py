@@ -14,8 +14,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from cluster.objects.ingress import Edge
-from netplane.model import Routed
-from netplane.relays.http_backends import Backend, Options, backends, sections, usual_options
+from netplane.relays.http_backends import Backend, Options, sections
 from netplane.relays.http_edge import connection_lines, request_lines
 from netplane.relays.http_layout import AUTHORITY, UNAVAILABLE, Layout, map_text, place, with_spares
 
@@ -132,23 +131,6 @@ def frame(edge: Edge = _DIRECT) -> str:
     )
     own = sections(AUTHORITY, Options(_ANSWER + _INVALID_TOKEN)) + sections(UNAVAILABLE, Options())
     return "".join((_GLOBAL, binds, connection_lines(edge), _HANDOVER, request_lines(edge), _ROUTING, own))
-
-
-def configuration(
-    services: Mapping[str, Routed],
-    certificates: Sequence[str] = (),
-    acme_account: str = "",
-    https_port: int = 443,
-    hosts: Sequence[tuple[str, ...]] = (),
-) -> Configuration:
-    """Generate the proxy's configuration for `services`, which are keyed by their ingress virtual IPs.
-
-    Args: https_port: the port for redirects to HTTPS. hosts: for each certificate the host names that it is
-    served for; if not given, all that it lists.
-    """
-    state = flags(known=True, acme_account=acme_account)
-    text = assembled(frame(), backends(services, https_port), usual_options(https_port), state)
-    return text._replace(certificates=tuple(certificates), hosts=tuple(hosts))
 
 
 def assembled(

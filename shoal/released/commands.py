@@ -5,6 +5,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from nacl.secret import SecretBox
+
 from cluster.errors import InvalidArgument
 from cluster.template import Record
 from shoal.cli.formats import TABLE
@@ -75,3 +77,8 @@ def print_warnings(answer: Json | None) -> None:
 def unchanged_plan(sentences: list[str], services: list[PlannedJson]) -> list[str]:
     """Return the sentences of a plan that writes nothing, under a first one that agrees with them."""
     return [run.idle_heading(services), *(each for each in sentences if each != run.idle_heading([]))]
+
+
+def sealed(key: bytes, nonce: bytes, message: bytes) -> bytes:
+    """Encrypt a message, and return its authentication tag followed by the ciphertext."""
+    return SecretBox(key).encrypt(message, nonce).ciphertext

@@ -2,20 +2,24 @@
 
 from collections.abc import Callable, Iterable
 
-from cluster.objects import NodeDescription, Task
+from cluster.objects import Node, NodeDescription, Task
+from cluster.protocol.dataplane import PeerRecord
+from cluster.protocol.diagnosis import ClusterDiagnosis
 from cluster.protocol.messages import Hello
+from cluster.protocol.reachability import NodePath, losses
 from cluster.seams import Clock, Random, SystemClock
 from manager.controller.board import Board
 from manager.controller.retries import Retries
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.dataplane import DataplaneIndex, Delta
 from manager.dispatcher.dispatcher import Dispatcher
+from manager.dispatcher.records import peer_record
 from manager.dispatcher.rounds import Rounds
 from manager.dispatcher.session import Session
 from manager.dispatcher.sessions import Sessions
 from manager.dispatcher.term import WATCHED, Term
 from manager.dispatcher.withdrawals import Withdrawals
-from manager.store import Store
+from manager.store import Store, View
 
 
 def hello() -> Hello:
@@ -85,3 +89,13 @@ def tell(
         indexed.add(session)
         indexed._follow(session.node_id, (), session.told.uses)
     return rounds.tell(indexed, away, networks_of)
+
+
+def lost_ways(found: ClusterDiagnosis) -> frozenset[NodePath]:
+    """Return the paths on which no unencrypted probe arrived, although both nodes took part."""
+    return losses(found).plain
+
+
+def peers(view: View) -> dict[str, PeerRecord]:
+    """Return the records of all nodes that have an address."""
+    return {node.id: record for node in view.all(Node) if (record := peer_record(node)) is not None}

@@ -1,13 +1,16 @@
 """Adapters for the manager's API, store, admission and explanations."""
 
 from collections.abc import Callable, Set
+from datetime import datetime
 from typing import Any
 
+from cryptography import x509
 from msgspec.structs import replace
 
 from cluster.extensions.autoscaling import with_scaled_replicas
 from cluster.objects import AcmeAccount, Config, ReplicatedVolume, Secret, Service
 from cluster.protocol.diagnosis import ClusterDiagnosis
+from cluster.rbac import UserRole
 from cluster.spec import ServiceSpec
 from manager.acme import decide
 from manager.acme.controller import Authority, CertificateController
@@ -21,6 +24,7 @@ from manager.dispatcher.queries.observed import Observed
 from manager.explain import http
 from manager.explain import service as explaining
 from manager.overview.overview import Overviews
+from manager.rbac.allowed import needs_of
 from manager.replicated_volumes.nodes import Nodes, reached
 from manager.replicated_volumes.outage import newest_copy
 from manager.store import View
@@ -90,7 +94,7 @@ def trouble(controller: CertificateController, host: str) -> str:
 
 
 def due(view: View, renewals: dict[str, int], paused: Set[str], now: int) -> str:
-    return decide.due(view, renewals, [host for host in decide.wanted(view) if host not in paused], now)
+    return decide.due(view, renewals, [host for host in wanted_hosts(view) if host not in paused], now)
 
 
 # --- explanations -------------------------------------------------------------------------------------------
@@ -161,3 +165,18 @@ def fork(tx: Transaction) -> Transaction:
     for (kind, id), (new, _) in tx._changed.items():
         other._put(kind, id, new)
     return other
+
+
+def expires(certificate: x509.Certificate) -> datetime:
+    """Return when the certificate expires."""
+    return certificate.not_valid_after_utc
+
+
+def wanted_hosts(view: View) -> list[str]:
+    """Return the host names for which the cluster should have certificates."""
+    return sorted({host for service in view.all(Service) for host in decide.hosts_of(service)})
+
+
+def node_power(view: View, spec: ServiceSpec) -> list[str]:
+    """Name the settings that give the service privileges on its nodes."""
+    return [need.what for need in needs_of(view, spec) if need.power and need.role is UserRole.ADMIN]

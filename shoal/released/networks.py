@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 from msgspec.structs import replace
 
+from cluster.protocol.dataplane import EndpointRecord, ServiceRecord
 from cluster.seams import Clock, Random, SystemClock
 from cluster.spec import IPAM, IPAMConfig, NetworkSpec
 from netplane.balancing.balancers import Balancers
@@ -25,10 +26,19 @@ from netplane.kernel.netlink import nft_expressions, route
 from netplane.kernel.netlink.wire import attribute, message, nested, text, u32
 from netplane.kernel.shortcuts import Shortcuts
 from netplane.kernel.storage import Storage
-from netplane.model import DNS, Interface, LocalNetwork, Sandbox, SandboxRecord, SandboxSpec, Segment
+from netplane.model import DNS, Interface, LocalNetwork, Routed, Sandbox, SandboxRecord, SandboxSpec, Segment
 from netplane.names import zones
 from netplane.names.dns.server import ResolverConfig
 from netplane.names.dns.upstream import Servers
+from netplane.names.dns.zone import (
+    Resident,
+    Zone,
+    by_service,
+    containers_part,
+    merge,
+    prefix_of,
+    service_part,
+)
 from netplane.networks.drivers.driver import Draft
 from netplane.networks.local import DEFAULT_BRIDGE, LocalNetworks
 from netplane.networks.overlay import Overlays
@@ -36,6 +46,8 @@ from netplane.networks.pool import DOCKERS
 from netplane.networks.records import ClusterRecords
 from netplane.plane import NetPlane
 from netplane.relays import proxy_protocol
+from netplane.relays.http_backends import backends, usual_options
+from netplane.relays.http_config import Configuration, assembled, flags, frame
 from netplane.relays.redirected import TcpRelay, serve
 from netplane.relays.supervisor import RelaySupervisor
 from netplane.sandbox import resolv
@@ -257,3 +269,43 @@ def lets_in(walk: Walk, address: str, what: str) -> bool:
     """`what` names a port in words."""
     port = re.search(r"\d+", what)
     return firewalls.lets_in(walk, address, int(port[0]) if port else 0)
+
+
+def build_zone(
+    network: str,
+    services: Iterable[ServiceRecord],
+    endpoints: Iterable[EndpointRecord],
+    residents: Iterable[Resident],
+    serving: Callable[[str], tuple[str, ...]],
+    subnet6: str = "",
+) -> Zone:
+    """Build the whole zone of the network called `network`. `serving` returns the addresses of a service's
+    tasks that take connections."""
+    prefix6 = prefix_of(subnet6)
+    known = {service.service_id: service for service in services}
+    tasks = by_service(endpoints)
+    parts = [containers_part(network, tasks.pop("", ()), residents, prefix6)]
+    for service_id in known.keys() | tasks.keys():
+        parts.append(
+            service_part(
+                network, known.get(service_id), tasks.get(service_id, ()), serving(service_id), prefix6
+            )
+        )
+    return merge(parts)
+
+
+def http_configuration(
+    services: Mapping[str, Routed],
+    certificates: Sequence[str] = (),
+    acme_account: str = "",
+    https_port: int = 443,
+    hosts: Sequence[tuple[str, ...]] = (),
+) -> Configuration:
+    """Generate the proxy's configuration for `services`, which are keyed by their ingress virtual IPs.
+
+    Args: https_port: the port for redirects to HTTPS. hosts: for each certificate the host names that it is
+    served for; if not given, all that it lists.
+    """
+    state = flags(known=True, acme_account=acme_account)
+    text = assembled(frame(), backends(services, https_port), usual_options(https_port), state)
+    return text._replace(certificates=tuple(certificates), hosts=tuple(hosts))

@@ -2,8 +2,7 @@
 
 from collections.abc import Mapping
 
-from cluster.protocol.diagnosis import ClusterDiagnosis
-from cluster.protocol.reachability import Losses, NodePath, losses
+from cluster.protocol.reachability import Losses, losses
 from cluster.seams import SECOND, Clock
 from manager.dispatcher.queries.diagnoses import Diagnoses
 from manager.dispatcher.queries.on_demand import PolledValue
@@ -34,8 +33,3 @@ class Paths:
         """Twice, if some are lost: a packet may be, and a handshake may have to be repeated."""
         lost = losses(await self._diagnoses.exchange(store, sessions))
         return lost.also_in(losses(await self._diagnoses.exchange(store, sessions))) if any(lost) else lost
-
-
-def lost_ways(diagnosis: ClusterDiagnosis) -> frozenset[NodePath]:
-    """Return the paths on which no unencrypted probe arrived, although both nodes took part."""
-    return losses(diagnosis).plain

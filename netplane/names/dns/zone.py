@@ -6,7 +6,7 @@ costs only its own part and the merge.
 
 import ipaddress
 import socket
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.protocol.dataplane import EndpointRecord, ServiceRecord
@@ -178,29 +178,6 @@ def _join(whole: dict[bytes, tuple[bytes, ...]], part: Mapping[bytes, tuple[byte
     for name, listed in part.items():
         before = whole.get(name, ())
         whole[name] = (*before, *(address for address in listed if address not in before))
-
-
-def build_zone(
-    network: str,
-    services: Iterable[ServiceRecord],
-    endpoints: Iterable[EndpointRecord],
-    residents: Iterable[Resident],
-    serving: Callable[[str], tuple[str, ...]],
-    subnet6: str = "",
-) -> Zone:
-    """Build the whole zone of the network called `network`. `serving` returns the addresses of a service's
-    tasks that take connections."""
-    prefix6 = prefix_of(subnet6)
-    known = {service.service_id: service for service in services}
-    tasks = by_service(endpoints)
-    parts = [containers_part(network, tasks.pop("", ()), residents, prefix6)]
-    for service_id in known.keys() | tasks.keys():
-        parts.append(
-            service_part(
-                network, known.get(service_id), tasks.get(service_id, ()), serving(service_id), prefix6
-            )
-        )
-    return merge(parts)
 
 
 def by_service(endpoints: Iterable[EndpointRecord]) -> dict[str, list[EndpointRecord]]:

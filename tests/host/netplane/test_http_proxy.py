@@ -27,7 +27,7 @@ from grpclib.server import Server
 from cluster.extensions.http import HttpRoute
 from netplane.errors import NetworkError
 from netplane.model import Routed
-from netplane.relays.http_config import Configuration, configuration
+from netplane.relays.http_config import Configuration
 from netplane.relays.http_proxy import HttpProxy
 from netplane.relays.supervisor import end_all
 

@@ -33,8 +33,9 @@ from cluster.spec import (
 from cluster.states import NodeState, TaskState
 from manager.dispatcher.assignments import AssignmentTracker, decided, needs, tasks_of_node
 from manager.dispatcher.dataplane import DataplaneIndex, Delta
-from manager.dispatcher.records import peers, records
+from manager.dispatcher.records import records
 from manager.store import Event, Transaction, View
+from shoal.released.dispatcher import peers
 from tests.fakes.agent import Knowledge
 
 NODES = ("n1", "n2", "n3")

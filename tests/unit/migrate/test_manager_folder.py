@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
+from shoal.released.commands import sealed
 from shoal.tools.migrate.manager_folder import secretbox
 from shoal.tools.migrate.manager_folder.journal import entries
 from shoal.tools.migrate.manager_folder.reading import read
@@ -104,13 +105,13 @@ def test_secretbox_is_nacls() -> None:
         "6cdc3c01233561f41db66cce314adb310e3be8250c46f06dceea3a7fa1348057e2f6556ad6b1318a024a838f21af1fde"
         "048977eb48f59ffd4924ca1c60902e52f0a089bc76897040e082f937763848645e0705"
     )
-    box = secretbox.sealed(*(bytes.fromhex(text) for text in (key, nonce, message)))
+    box = sealed(*(bytes.fromhex(text) for text in (key, nonce, message)))
     assert box.hex().startswith("f3ffc7703f9400e52a7dfb4b3d3305d98e993b9f48681273c29650ba32fc76ce")
 
 
 @given(st.binary(max_size=300), st.binary(min_size=32, max_size=32), st.binary(min_size=24, max_size=24))
 def test_a_box_opens_with_its_key_only(message: bytes, key: bytes, nonce: bytes) -> None:
-    box = secretbox.sealed(key, nonce, message)
+    box = sealed(key, nonce, message)
     assert secretbox.opened(key, nonce, box) == message
     assert secretbox.opened(bytes(byte ^ 1 for byte in key), nonce, box) is None
     assert secretbox.opened(key, nonce, bytes([box[0] ^ 1]) + box[1:]) is None

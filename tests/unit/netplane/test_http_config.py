@@ -10,8 +10,9 @@ from cluster.extensions.http import HttpRoute, http_route
 from cluster.spec import ServiceSpec
 from cluster.validation.combinations import check_extensions
 from netplane.model import Routed
-from netplane.relays.http_config import Configuration, blamed, certificate_list, configuration
+from netplane.relays.http_config import Configuration, blamed, certificate_list
 from netplane.rules import routes
+from shoal.released.networks import http_configuration as configuration
 
 
 def sections_of(found: Configuration, name: str) -> list[str]:

@@ -13,8 +13,9 @@ from cluster.protocol.dataplane import (
 )
 from cluster.values.ports import Protocol
 from netplane.model import Published
-from netplane.names.dns.zone import Resident, build_zone
+from netplane.names.dns.zone import Resident
 from netplane.networks.records import ClusterRecords
+from shoal.released.networks import build_zone
 
 _NETWORK = NetworkRecord(id="n", name="app", driver="overlay", ingress=True)
 _SERVICE = ServiceRecord(

@@ -18,10 +18,10 @@ from cluster.values.ports import Protocol
 from netplane.firewalls.ruleset import Chain, Table, Verdict
 from netplane.kernel.links import Link
 from netplane.model import Attachment, HostPort, Interface, Mode, Sandbox, SandboxRecord, SandboxSpec, Segment
-from netplane.names.dns.zone import build_zone
 from netplane.networks.records import ClusterRecords
 from netplane.trace.model import Scene, Trace, parse_target
 from netplane.trace.walk import trace
+from shoal.released.networks import build_zone
 
 FORWARD = Table("inet", "other", {"f": Chain("f", (), "forward", Verdict.DROP)})
 VIP, HERE, THERE = "10.0.1.2", "10.0.1.10", "10.0.1.11"

@@ -10,8 +10,3 @@ def opened(key: bytes, nonce: bytes, box: bytes) -> bytes | None:
         return SecretBox(key).decrypt(box, nonce)
     except CryptoError:
         return None
-
-
-def sealed(key: bytes, nonce: bytes, message: bytes) -> bytes:
-    """Encrypt a message, and return its authentication tag followed by the ciphertext."""
-    return SecretBox(key).encrypt(message, nonce).ciphertext
