@@ -9,8 +9,6 @@ out (SwarmKit's global orchestrator deletes them on `EventDeleteNode`, manager/o
 The task of a job's latest failure stays until a run succeeds, whatever the limit.
 """
 
-import logging
-
 from cluster.objects import Cluster, Node, Service, Task
 from cluster.spec import ClusterSpec
 from cluster.spec.effective import task_history_limit
@@ -25,8 +23,6 @@ from manager.orchestrator.plan import Delete, Desire
 from manager.orchestrator.replicated import is_replicated, replicas
 from manager.orchestrator.snapshot import Slot, age
 from manager.store import Event, View
-
-log = logging.getLogger("shoal.orchestrator.reaper")
 
 
 def reap(view: View, service_id: str) -> Plan:

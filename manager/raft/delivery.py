@@ -1,7 +1,6 @@
 """Passes everything from the Raft loop to the state machine's loop, in order, by one queue."""
 
 import asyncio
-import logging
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -11,8 +10,6 @@ from typing import NoReturn, Protocol
 from cluster.errors import ShoalError
 from cluster.seams import MILLISECOND, Clock
 from manager.raft.errors import FailStop
-
-log = logging.getLogger("shoal.raft")
 
 SLICE = 2 * MILLISECOND
 """One call may occupy the owner's loop for this long; the rest follows in the next iteration."""

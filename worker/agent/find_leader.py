@@ -5,7 +5,6 @@ first may still answer. The leader welcomes; the others say who leads.
 """
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from typing import NamedTuple, Protocol
@@ -21,8 +20,6 @@ from cluster.protocol.messages import (
     Welcome,
 )
 from cluster.seams import MILLISECOND, SECOND, Clock
-
-log = logging.getLogger("shoal.agent.seek")
 
 NEXT_MANAGER_DELAY = 250 * MILLISECOND
 """The agent waits this long for one manager before it also asks the next."""

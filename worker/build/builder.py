@@ -1,7 +1,6 @@
 """The builder runs the stages that a Dockerfile's target needs, independent ones in parallel."""
 
 import asyncio
-import logging
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, suppress
@@ -41,8 +40,6 @@ from worker.images.model import Image, ImageUser
 from worker.images.oci.config import ImageConfig
 from worker.images.oci.manifest import Platform
 from worker.images.tar.upper import Upper
-
-log = logging.getLogger("shoal.build")
 
 CACHE_DISK_SHARE = 0.1
 """The build cache may take this share of its disk; the excess is pruned after each build."""

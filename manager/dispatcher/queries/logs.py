@@ -2,7 +2,6 @@
 
 import asyncio
 import itertools
-import logging
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, aclosing
 from dataclasses import dataclass, field
@@ -14,8 +13,6 @@ from cluster.protocol.log_merge import merged
 from cluster.protocol.log_search import WINDOW, weight
 from cluster.protocol.messages import LogCancel, LogChunk, LogEnd, LogRead, LogRequest
 from manager.dispatcher.session import Session
-
-log = logging.getLogger("shoal.dispatcher.logs")
 
 INCOMPLETE = "warning: incomplete log stream. some logs could not be retrieved for the following reasons: "
 """This message copies SwarmKit's."""

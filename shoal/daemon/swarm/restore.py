@@ -5,7 +5,6 @@ new membership written beside the present one, before anything is replaced.
 """
 
 import asyncio
-import logging
 import os
 import shutil
 import socket
@@ -25,8 +24,6 @@ from manager.keys.locks import lock_of
 from manager.raft.storage.disk import SystemDisk
 from shoal.daemon.membership import Membership, MembershipStore
 from shoal.daemon.swarm.requests import Addresses
-
-log = logging.getLogger("shoal.daemon.swarm.restore")
 
 _MAX_OPTIONS = 1 << 16
 Prepare = Callable[[Contents], Contents]

@@ -2,7 +2,6 @@
 
 import asyncio
 import http.client
-import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -13,8 +12,6 @@ from cluster.objects import Task
 from cluster.seams import SECOND, Clock
 from netplane.kernel import netns
 from worker.runtime.runtime import Runtime
-
-log = logging.getLogger("shoal.agent.readiness")
 
 _GOOD = range(200, 400)
 _SHELL = ("/bin/sh", "-c")
