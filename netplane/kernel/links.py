@@ -49,7 +49,8 @@ class KernelRefused(NetworkError):
 
 
 @contextmanager
-def _route(what: str) -> Iterator[Any]:
+def rtnetlink(what: str) -> Iterator[Any]:
+    """Give pyroute2's socket, and turn its errors into KernelRefused, which begins with `what`."""
     try:
         with open_routes() as route:
             yield route
@@ -75,7 +76,7 @@ def own_mac(*parts: str) -> str:
 def list_links() -> dict[str, Link]:
     """Return all links by name."""
     links: dict[str, Link] = {}
-    with _route("listing links") as route:
+    with rtnetlink("listing links") as route:
         for each in route.get_links():
             name = each.get_attr("IFLA_IFNAME")
             info = each.get_attr("IFLA_LINKINFO")
@@ -95,7 +96,7 @@ def list_links() -> dict[str, Link]:
 
 def delete_links(names: list[str]) -> None:
     """Delete links; those that are gone already are no error."""
-    with _route("deleting links") as route:
+    with rtnetlink("deleting links") as route:
         for name in names:
             for index in route.link_lookup(ifname=name):
                 try:
@@ -107,13 +108,13 @@ def delete_links(names: list[str]) -> None:
 
 def add_link(name: str, kind: str, **settings: object) -> None:
     """Create a link that is down; `settings` have pyroute2's names. Raises KernelRefused."""
-    with _route(f"making {kind} device {name}") as route:
+    with rtnetlink(f"making {kind} device {name}") as route:
         route.link("add", ifname=name, kind=kind, **settings)
 
 
 def rename(name: str, final: str, *, alias: str) -> None:
     """Give a link that is down its name and its alias, both or none. Raises KernelRefused."""
-    with _route(f"naming {final}") as route:
+    with rtnetlink(f"naming {final}") as route:
         for index in route.link_lookup(ifname=name):
             route.link("set", index=index, ifname=final, ifalias=alias)
 
@@ -121,7 +122,7 @@ def rename(name: str, final: str, *, alias: str) -> None:
 def set_up(name: str) -> None:
     """Bring up a parent link that has no addresses of its own. Raises KernelRefused."""
     sysctl.write(f"ipv6/conf/{name}/disable_ipv6", "1", optional=True)
-    with _route(f"setting {name} up") as route:
+    with rtnetlink(f"setting {name} up") as route:
         for index in route.link_lookup(ifname=name):
             route.link("set", index=index, state="up")
 
@@ -135,7 +136,7 @@ def set_local_route(subnet: str, there: bool) -> None:
         "type": "local",
         "oif": _LOOPBACK,
     }
-    with _route(f"setting the local route for {subnet}") as route:
+    with rtnetlink(f"setting the local route for {subnet}") as route:
         try:
             route.route("replace" if there else "del", **local)
         except RouteError:
@@ -145,7 +146,7 @@ def set_local_route(subnet: str, there: bool) -> None:
 
 def clear_addresses(name: str) -> None:
     """Remove every address from a link, if the link exists."""
-    with _route(f"taking the addresses of {name}") as route:
+    with rtnetlink(f"taking the addresses of {name}") as route:
         for index in route.link_lookup(ifname=name):
             route.flush_addr(index=index, family=2)
             route.flush_addr(index=index, family=10)
@@ -168,7 +169,7 @@ def ensure_bridge(
     the caller's to make, and an address that it has narrowed to a /32 stays so.
     """
     flags = 0 if routed else _NO_ROUTE
-    with _route(f"making bridge {name}") as route:
+    with rtnetlink(f"making bridge {name}") as route:
         indexes = route.link_lookup(ifname=name)
         new = not indexes
         if new:
@@ -237,7 +238,7 @@ def _single(address: str) -> str:
 
 def held_addresses(index: int, wanted: Iterable[str]) -> set[str]:
     """Return those of the `wanted` addresses that a link has, with that prefix or narrowed to a /32."""
-    with _route("listing addresses") as route:
+    with rtnetlink("listing addresses") as route:
         held = {f"{each.get_attr('IFA_ADDRESS')}/{each['prefixlen']}" for each in route.get_addr(index=index)}
     return {each for each in wanted if each in held or _single(each) in held}
 
@@ -277,7 +278,7 @@ def _family(address: str) -> int:
 
 def connected_addresses(index: int) -> set[str]:
     """Return those of a link's addresses, with prefixes, whose subnets are routed over the link."""
-    with _route("listing addresses") as route:
+    with rtnetlink("listing addresses") as route:
         held = {f"{each.get_attr('IFA_ADDRESS')}/{each['prefixlen']}" for each in route.get_addr(index=index)}
         return held.difference(_unrouted(route, index, held))
 
@@ -305,7 +306,7 @@ def _bring_in_line(route: Any, index: int, *, mac: str, **others: int) -> None:
 
 def isolate_ports(names: Sequence[str]) -> None:
     """Let these ports of a bridge reach the bridge itself only, not each other."""
-    with _route("isolating ports") as route:
+    with rtnetlink("isolating ports") as route:
         for name in names:
             for index in route.link_lookup(ifname=name):
                 route.brport("set", index=index, isolated=1)
@@ -319,7 +320,7 @@ def ensure_vxlan(
     A device with another VNI, local address or port is replaced; any other is updated and may lose its
     neighbours. With `ipv6` it can have IPv6 neighbours and answers for them; it has no address of its own.
     """
-    with _route(f"making VXLAN device {name}") as route:
+    with rtnetlink(f"making VXLAN device {name}") as route:
         for index in route.link_lookup(ifname=name):
             info = route.get_links(index)[0].get_attr("IFLA_LINKINFO")
             data = info.get_attr("IFLA_INFO_DATA")
@@ -360,7 +361,7 @@ def add_vxlan_elsewhere(name: str, namespace: int, *, vni: int, local: str, port
 
     Raises KernelRefused, also when the port is taken by anything but VXLAN of the same kind.
     """
-    with _route(f"taking VXLAN on UDP port {port}") as route:
+    with rtnetlink(f"taking VXLAN on UDP port {port}") as route:
         settings = {"vxlan_id": vni, "vxlan_port": port, "vxlan_learning": 0, **_vxlan_end(local)}
         route.link("add", ifname=name, kind="vxlan", net_ns_fd=namespace, **settings)
 
@@ -411,7 +412,7 @@ def ethernet_link_of(address: str) -> int:
 
 
 def _holder(address: str) -> Any:
-    with _route("looking for an address") as route:
+    with rtnetlink("looking for an address") as route:
         for each in route.get_addr(family=2):
             if each.get_attr("IFA_LOCAL") == address or each.get_attr("IFA_ADDRESS") == address:
                 return route.get_links(each["index"])[0]
@@ -426,7 +427,7 @@ def address_at(places: Sequence[str]) -> str:
 def addresses_at(places: Sequence[str]) -> list[str]:
     """Return the host's addresses that match the places (addresses, subnets, interfaces), in their order.
     IPv6 link-local addresses are left out."""
-    with _route("looking for an address") as route:
+    with rtnetlink("looking for an address") as route:
         held = [
             (ipaddress.ip_address(each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")), each["index"])
             for each in route.get_addr()
@@ -444,14 +445,14 @@ def addresses_at(places: Sequence[str]) -> list[str]:
 
 def own_addresses() -> set[str]:
     """Return all IPv4 and IPv6 addresses of this host."""
-    with _route("listing addresses") as route:
+    with rtnetlink("listing addresses") as route:
         return {str(each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")) for each in route.get_addr()}
 
 
 def routed_subnets(ignore: set[str]) -> list[ipaddress.IPv4Network]:
     """Return the subnets that the host has routes to, except through the links named in `ignore`."""
     subnets: list[ipaddress.IPv4Network] = []
-    with _route("listing routes") as route:
+    with rtnetlink("listing routes") as route:
         for each in _subnet_routes(route, socket.AF_INET):
             destination = each.get_attr("RTA_DST")
             if destination and name_of(each.get_attr("RTA_OIF")) not in ignore:
@@ -462,7 +463,7 @@ def routed_subnets(ignore: set[str]) -> list[ipaddress.IPv4Network]:
 def connected_subnets(version: int) -> list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]]:
     """Return the host's directly connected subnets of an IP version, with their links' names."""
     subnets: list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]] = []
-    with _route("listing routes") as route:
+    with rtnetlink("listing routes") as route:
         for each in _subnet_routes(route, socket.AF_INET if version == 4 else socket.AF_INET6):
             destination, link = each.get_attr("RTA_DST"), name_of(each.get_attr("RTA_OIF"))
             on_link = each["scope"] == _SCOPE_LINK if version == 4 else not each.get_attr("RTA_GATEWAY")
@@ -488,7 +489,7 @@ def _broadcast(address: str) -> str:
 def tunnel_entries(index: int) -> dict[str, str]:
     """Return a VXLAN device's existing forwarding entries: address in the network → node's address."""
     entries: dict[str, str] = {}
-    with _route("listing tunnel entries") as route:
+    with rtnetlink("listing tunnel entries") as route:
         for each in route.get_neighbours(family=7, ifindex=index):
             mac, node = each.get_attr("NDA_LLADDR"), each.get_attr("NDA_DST")
             if node and mac and mac.startswith("02:42:"):
@@ -499,7 +500,7 @@ def tunnel_entries(index: int) -> dict[str, str]:
 
 def neighbours(index: int) -> dict[str, str]:
     """Return the permanent neighbours on a link: address → MAC."""
-    with _route("listing neighbours") as route:
+    with rtnetlink("listing neighbours") as route:
         return {
             str(each.get_attr("NDA_DST")): str(each.get_attr("NDA_LLADDR"))
             for family in (socket.AF_INET, socket.AF_INET6)

@@ -8,16 +8,13 @@ import errno
 import ipaddress
 import re
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Any
 
 from pyroute2.netlink.exceptions import NetlinkError as RouteError
 
 from cluster.networks.encryption import TUNNELS
 from netplane.errors import NetworkError
 from netplane.kernel import sysctl
-from netplane.kernel.netlink.routes import open_routes
+from netplane.kernel.links import rtnetlink
 
 PREFIX = "shs"
 _OWN = re.compile(PREFIX + r"[0-9a-f]{6}e[0-9]{1,5}")  # netplane.encryption.tunnels.device_name
@@ -27,24 +24,15 @@ _LAST = 4096  # the metric of the route that refuses: any other is better
 _EXISTS, _NO_ROUTE, _NO_DEVICE = errno.EEXIST, errno.ESRCH, errno.ENODEV
 
 
-@contextmanager
-def _route(what: str) -> Iterator[Any]:
-    try:
-        with open_routes() as route:
-            yield route
-    except RouteError as error:
-        raise NetworkError(f"{what}: {error.args[1] if len(error.args) > 1 else error}") from error
-
-
 def add(name: str, kind: str) -> None:
     """Make a link of a kind, down. Raises NetworkError, also when the kernel has none of that kind."""
-    with _route(f"making {kind} device {name}") as route:
+    with rtnetlink(f"making {kind} device {name}") as route:
         route.link("add", ifname=name, kind=kind)
 
 
 def delete(name: str) -> None:
     """Delete a link; a missing link is no error."""
-    with _route(f"deleting {name}") as route:
+    with rtnetlink(f"deleting {name}") as route:
         for index in route.link_lookup(ifname=name):
             try:
                 route.link("del", index=index)
@@ -56,7 +44,7 @@ def delete(name: str) -> None:
 def present(names: re.Pattern[str] = _OWN) -> dict[str, tuple[int, str]]:
     """Return Shoal's WireGuard links by name, with index and kind. A user's similar names do not match."""
     tunnels = {}
-    with _route("listing links") as route:
+    with rtnetlink("listing links") as route:
         for each in route.get_links():
             name = each.get_attr("IFLA_IFNAME")
             info = each.get_attr("IFLA_LINKINFO") if names.fullmatch(name) else None
@@ -67,7 +55,7 @@ def present(names: re.Pattern[str] = _OWN) -> dict[str, tuple[int, str]]:
 
 def kind_of(name: str) -> str:
     """Return a link's kind; "" if it has none, or is missing."""
-    with _route(f"looking for {name}") as route:
+    with rtnetlink(f"looking for {name}") as route:
         try:
             (link,) = route.link("get", ifname=name)
         except RouteError as error:
@@ -79,7 +67,7 @@ def kind_of(name: str) -> str:
 
 def bring_up(name: str, address: str, mtu: int) -> int:
     """Give a link its address within the tunnels and set it up; returns its index."""
-    with _route(f"setting up {name}") as route:
+    with rtnetlink(f"setting up {name}") as route:
         (index,) = route.link_lookup(ifname=name) or (0,)
         route.link("set", index=index, mtu=mtu)  # first: below 1280 a link has no IPv6, nor its sysctls
         sysctl.write(f"ipv6/conf/{name}/disable_ipv6", "0")
@@ -92,7 +80,7 @@ def bring_up(name: str, address: str, mtu: int) -> int:
 
 def delete_address(name: str, address: str) -> None:
     """Take an address from a link; a missing one is no error."""
-    with _route(f"deleting {address} from {name}") as route:
+    with rtnetlink(f"deleting {address} from {name}") as route:
         for index in route.link_lookup(ifname=name):
             try:
                 route.addr("del", index=index, family=socket.AF_INET6, address=address, prefixlen=128)
@@ -104,7 +92,7 @@ def delete_address(name: str, address: str) -> None:
 def routes(subnet: ipaddress.IPv6Network = TUNNELS) -> dict[str, int]:
     """Return the host's routes to peers: tunnel address → link index."""
     by_subnet = {}
-    with _route("listing the tunnels' routes") as route:
+    with rtnetlink("listing the tunnels' routes") as route:
         for each in route.get_routes(family=socket.AF_INET6, table=254):
             address, link = each.get_attr("RTA_DST"), each.get_attr("RTA_OIF")
             if each["dst_len"] == 128 and link and _inside(address, subnet):
@@ -114,13 +102,13 @@ def routes(subnet: ipaddress.IPv6Network = TUNNELS) -> dict[str, int]:
 
 def set_route(address: str, link: int) -> None:
     """Route a peer's address over this link; the replacement is atomic and loses no packet."""
-    with _route(f"adding a route to {address}") as route:
+    with rtnetlink(f"adding a route to {address}") as route:
         route.route("replace", family=socket.AF_INET6, dst=f"{address}/128", oif=link)
 
 
 def delete_route(address: str) -> None:
     """Delete the route to a peer."""
-    with _route(f"deleting the route to {address}") as route:
+    with rtnetlink(f"deleting the route to {address}") as route:
         try:
             route.route("del", family=socket.AF_INET6, dst=f"{address}/128")
         except RouteError as error:
@@ -130,7 +118,7 @@ def delete_route(address: str) -> None:
 
 def refuse_rest(*, refuse: bool, subnet: ipaddress.IPv6Network = TUNNELS) -> None:
     """Add or delete the unreachable route that covers tunnel addresses without a route of their own."""
-    with _route("setting the tunnels' unreachable route") as route:
+    with rtnetlink("setting the tunnels' unreachable route") as route:
         try:
             route.route(
                 "add" if refuse else "del",
@@ -146,7 +134,7 @@ def refuse_rest(*, refuse: bool, subnet: ipaddress.IPv6Network = TUNNELS) -> Non
 
 def refuses_rest() -> bool:
     """Return whether the unreachable route for the tunnels' subnet exists."""
-    with _route("listing the tunnels' routes") as route:
+    with rtnetlink("listing the tunnels' routes") as route:
         return any(
             each.get_attr("RTA_DST") == str(TUNNELS.network_address) and each["dst_len"] == TUNNELS.prefixlen
             for each in route.get_routes(family=socket.AF_INET6, table=254)

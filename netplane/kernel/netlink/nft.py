@@ -17,6 +17,7 @@ from netplane.kernel.netlink.wire import (
     attribute,
     attributes,
     message,
+    n32,
     nested,
     text,
 )
@@ -36,11 +37,8 @@ _MAX_ELEMENTS = 600  # of one message: an attribute is at most 64 KiB
 _TYPES = {"ipv4_addr": (7, 4), "ipv6_addr": (8, 16), "mark": (19, 4)}
 
 
-def _n32(kind: int, value: int) -> bytes:
-    return attribute(kind, struct.pack(">I", value & 0xFFFFFFFF))
-
-
-def _message(kind: int, flags: int, family: int, *body: bytes) -> bytes:
+def nft_message(kind: int, flags: int, family: int, *body: bytes) -> bytes:
+    """Encode one message of a transaction."""
     return message((_SUBSYSTEM << 8) | kind, flags, struct.pack(">BBH", family, 0, 0) + b"".join(body))
 
 
@@ -58,34 +56,34 @@ def commit(sock: NetlinkSocket, messages: Sequence[bytes]) -> None:
 
 def table(name: str, family: int = IP) -> bytes:
     """Make a table, or keep the one there is."""
-    return _message(_NEWTABLE, CREATE, family, text(1, name))
+    return nft_message(_NEWTABLE, CREATE, family, text(1, name))
 
 
 def delete_table(name: str, family: int = IP) -> bytes:
     """Delete a table with all it holds."""
-    return _message(_DELTABLE, 0, family, text(1, name))
+    return nft_message(_DELTABLE, 0, family, text(1, name))
 
 
 def chain(table_name: str, name: str, family: int = IP) -> bytes:
     """Build the message that creates a regular chain, a target for jumps."""
-    return _message(_NEWCHAIN, CREATE, family, text(1, table_name), text(3, name))
+    return nft_message(_NEWCHAIN, CREATE, family, text(1, table_name), text(3, name))
 
 
 def base_chain(
     table_name: str, name: str, kind: str, hook: int, priority: int, *, family: int = IP, device: str = ""
 ) -> bytes:
     """Build the message that creates a base chain at a hook."""
-    at = [_n32(1, hook), _n32(2, priority)]
+    at = [n32(1, hook), n32(2, priority)]
     if device:
         at.append(text(3, device))
-    return _message(
+    return nft_message(
         _NEWCHAIN, CREATE, family, text(1, table_name), text(3, name), nested(4, *at), text(7, kind)
     )
 
 
 def rule(table_name: str, chain_name: str, *expressions: bytes, family: int = IP) -> bytes:
     """Append a rule."""
-    return _message(
+    return nft_message(
         _NEWRULE, CREATE | APPEND, family, text(1, table_name), text(2, chain_name), nested(4, *expressions)
     )
 
@@ -103,8 +101,8 @@ def _kind(types: Sequence[str]) -> tuple[int, int]:
 
 
 def _set(table_name: str, name: str, flags: int, number: int, family: int, *more: bytes) -> bytes:
-    return _message(
-        _NEWSET, CREATE, family, text(1, table_name), text(2, name), _n32(3, flags), _n32(10, number), *more
+    return nft_message(
+        _NEWSET, CREATE, family, text(1, table_name), text(2, name), n32(3, flags), n32(10, number), *more
     )
 
 
@@ -115,7 +113,7 @@ def value_map(
     kind, length = _kind(key)
     to, width = _TYPES[value]
     return _set(
-        table_name, name, _MAP, number, family, _n32(4, kind), _n32(5, length), _n32(6, to), _n32(7, width)
+        table_name, name, _MAP, number, family, n32(4, kind), n32(5, length), n32(6, to), n32(7, width)
     )
 
 
@@ -128,10 +126,10 @@ def verdict_map(table_name: str, name: str, key: str, number: int, family: int =
         _MAP,
         number,
         family,
-        _n32(4, kind),
-        _n32(5, length),
-        _n32(6, _VERDICT_TYPE),
-        _n32(7, 0),
+        n32(4, kind),
+        n32(5, length),
+        n32(6, _VERDICT_TYPE),
+        n32(7, 0),
     )
 
 
@@ -144,16 +142,16 @@ def address_set(table_name: str, name: str, size: int, number: int, family: int 
         _DYNAMIC,
         number,
         family,
-        _n32(4, kind),
-        _n32(5, length),
-        nested(9, _n32(1, size)),
+        n32(4, kind),
+        n32(5, length),
+        nested(9, n32(1, size)),
     )
 
 
 def plain_set(table_name: str, name: str, number: int, family: int = IP) -> bytes:
     """Build the message that creates an unbounded address set. `number` is its unique id in the batch."""
     kind, length = _TYPES["ipv4_addr" if family == IP else "ipv6_addr"]
-    return _set(table_name, name, 0, number, family, _n32(4, kind), _n32(5, length))
+    return _set(table_name, name, 0, number, family, n32(4, kind), n32(5, length))
 
 
 def members(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -> set[str]:
@@ -165,7 +163,7 @@ def members(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -
 def keys(sock: NetlinkSocket, table_name: str, name: str, family: int = IP) -> list[bytes]:
     """Return a set's keys as raw bytes."""
     listed = []
-    for body in sock.dump(_message(_GETSETELEM, 0, family, text(1, table_name), text(2, name))):
+    for body in sock.dump(nft_message(_GETSETELEM, 0, family, text(1, table_name), text(2, name))):
         elements = attributes(body[4:]).get(3, b"")
         while len(elements) >= 4:
             length = struct.unpack_from("=H", elements)[0]
@@ -216,7 +214,7 @@ def put_goto(table_name: str, map_name: str, targets: Mapping[bytes, str], famil
         map_name,
         family,
         [
-            nested(1, nested(1, attribute(1, key)), nested(2, nested(2, _n32(1, _GOTO), text(2, target))))
+            nested(1, nested(1, attribute(1, key)), nested(2, nested(2, n32(1, _GOTO), text(2, target))))
             for key, target in targets.items()
         ],
     )
@@ -232,7 +230,7 @@ def _elements(
     kind: int, flags: int, table_name: str, map_name: str, family: int, elements: Sequence[bytes]
 ) -> list[bytes]:
     return [
-        _message(
+        nft_message(
             kind,
             flags,
             family,

@@ -10,12 +10,11 @@ import struct
 from collections.abc import Sequence
 
 from netplane.kernel.netlink import nft_expressions as ex
-from netplane.kernel.netlink.nft import IP, IP6, rule
-from netplane.kernel.netlink.wire import CREATE, attribute, message, nested, text
+from netplane.kernel.netlink.nft import IP, IP6, nft_message, rule
+from netplane.kernel.netlink.wire import CREATE, attribute, n32, nested, text
 
 FAMILIES = {"ip": IP, "ip6": IP6}
 
-_SUBSYSTEM = 10
 _DELRULE, _NEWSET, _NEWSETELEM = 8, 9, 12
 _ANONYMOUS, _CONSTANT, _MAP = 1, 2, 8
 # Types that the kernel only hands on to nft(8): whole numbers, and an address with a port.
@@ -35,7 +34,7 @@ def rebalance(
     Args: protocol: the IP protocol number; set_id: the set's unique id in the batch.
     """
     head = text(1, table)
-    messages = [_message(_DELRULE, 0, family, head, text(2, chain))]
+    messages = [nft_message(_DELRULE, 0, family, head, text(2, chain))]
     if not backends:
         if protocol == socket.IPPROTO_TCP:
             refusal = ex.match_protocol(protocol) + ex.reject_reset()
@@ -45,19 +44,19 @@ def rebalance(
     ways = [_way(address, port) for address, port in backends]
     name = text(2, "__map%d")
     messages.append(
-        _message(
+        nft_message(
             _NEWSET,
             CREATE,
             family,
             head,
             name,
-            _n32(3, _ANONYMOUS | _CONSTANT | _MAP),
-            _n32(4, _INTEGER),
-            _n32(5, 4),
-            _n32(6, _ADDRESS_TYPE[family] << _BITS | _SERVICE),
-            _n32(7, _ADDRESS_LENGTH[family] + 4),
-            nested(9, _n32(1, len(ways))),
-            _n32(10, set_id),
+            n32(3, _ANONYMOUS | _CONSTANT | _MAP),
+            n32(4, _INTEGER),
+            n32(5, 4),
+            n32(6, _ADDRESS_TYPE[family] << _BITS | _SERVICE),
+            n32(7, _ADDRESS_LENGTH[family] + 4),
+            nested(9, n32(1, len(ways))),
+            n32(10, set_id),
             attribute(13, _HOST_ORDER),
         )
     )
@@ -67,11 +66,11 @@ def rebalance(
             for i, way in enumerate(ways[start : start + _MAX_ELEMENTS])
         ]
         messages.append(
-            _message(_NEWSETELEM, CREATE, family, head, name, _n32(4, set_id), nested(3, *elements))
+            nft_message(_NEWSETELEM, CREATE, family, head, name, n32(4, set_id), nested(3, *elements))
         )
     only = ex.match_protocol(protocol)
-    draw = _expression("numgen", _n32(1, _REG), _n32(2, len(ways)), _n32(3, 0), _n32(4, 0))
-    find = _expression("lookup", text(1, "__map%d"), _n32(2, _REG), _n32(3, _REG), _n32(4, set_id))
+    draw = _expression("numgen", n32(1, _REG), n32(2, len(ways)), n32(3, 0), n32(4, 0))
+    find = _expression("lookup", text(1, "__map%d"), n32(2, _REG), n32(3, _REG), n32(4, set_id))
     # For a packet that meets the rule above while its map is not in force.
     address, port = ways[0][:-4], ways[0][-4:-2]
     first = _immediate(_REG, address) + _immediate(_port_register(family), port)
@@ -93,21 +92,13 @@ def _port_register(family: int) -> int:
 def _nat(family: int) -> bytes:
     destination = 1
     return _expression(
-        "nat", _n32(1, destination), _n32(2, family), _n32(3, _REG), _n32(5, _port_register(family))
+        "nat", n32(1, destination), n32(2, family), n32(3, _REG), n32(5, _port_register(family))
     )
 
 
 def _immediate(register: int, value: bytes) -> bytes:
-    return _expression("immediate", _n32(1, register), nested(2, attribute(1, value)))
+    return _expression("immediate", n32(1, register), nested(2, attribute(1, value)))
 
 
 def _expression(name: str, *data: bytes) -> bytes:
     return nested(1, text(1, name), nested(2, *data))
-
-
-def _n32(kind: int, value: int) -> bytes:
-    return attribute(kind, struct.pack(">I", value & 0xFFFFFFFF))
-
-
-def _message(kind: int, flags: int, family: int, *body: bytes) -> bytes:
-    return message((_SUBSYSTEM << 8) | kind, flags, struct.pack(">BBH", family, 0, 0) + b"".join(body))

@@ -8,7 +8,7 @@ import socket
 import struct
 
 from netplane.kernel.netlink.nft import IP
-from netplane.kernel.netlink.wire import attribute, nested, text
+from netplane.kernel.netlink.wire import attribute, n32, nested, text
 
 DNS_PORT = 53
 _REG = 8  # the first 32-bit register
@@ -22,25 +22,21 @@ _CMP_LTE, _CMP_GTE = 3, 5
 _ESTABLISHED, _RELATED = 2, 4  # bits of a connection's state
 
 
-def _n32(kind: int, value: int) -> bytes:
-    return attribute(kind, struct.pack(">I", value & 0xFFFFFFFF))
-
-
 def _expression(name: str, *data: bytes) -> bytes:
     return nested(1, text(1, name), nested(2, *data))
 
 
 def _load(base: int, offset: int, length: int) -> bytes:
-    return _expression("payload", _n32(1, _REG), _n32(2, base), _n32(3, offset), _n32(4, length))
+    return _expression("payload", n32(1, _REG), n32(2, base), n32(3, offset), n32(4, length))
 
 
 def _compare(value: bytes, *, equal: bool = True) -> bytes:
-    return _expression("cmp", _n32(1, _REG), _n32(2, 0 if equal else 1), nested(3, attribute(1, value)))
+    return _expression("cmp", n32(1, _REG), n32(2, 0 if equal else 1), nested(3, attribute(1, value)))
 
 
 def _between(first: bytes, last: bytes) -> bytes:
     return b"".join(
-        _expression("cmp", _n32(1, _REG), _n32(2, how), nested(3, attribute(1, value)))
+        _expression("cmp", n32(1, _REG), n32(2, how), nested(3, attribute(1, value)))
         for how, value in ((_CMP_GTE, first), (_CMP_LTE, last))
     )
 
@@ -51,12 +47,12 @@ def _source(family: int) -> bytes:
 
 def match_input(index: int) -> bytes:
     """Match packets that came in through link `index`."""
-    return _expression("meta", _n32(1, _REG), _n32(2, _META_IIF)) + _compare(struct.pack("=I", index))
+    return _expression("meta", n32(1, _REG), n32(2, _META_IIF)) + _compare(struct.pack("=I", index))
 
 
 def match_output(index: int) -> bytes:
     """Match packets that leave through link `index`."""
-    return _expression("meta", _n32(1, _REG), _n32(2, _META_OIF)) + _compare(struct.pack("=I", index))
+    return _expression("meta", n32(1, _REG), n32(2, _META_OIF)) + _compare(struct.pack("=I", index))
 
 
 def match_destination(ip: str) -> bytes:
@@ -71,7 +67,7 @@ def match_source(ip: str) -> bytes:
 
 def match_protocol(number: int) -> bytes:
     """Match the IP protocol."""
-    return _expression("meta", _n32(1, _REG), _n32(2, _META_L4PROTO)) + _compare(bytes([number]))
+    return _expression("meta", n32(1, _REG), n32(2, _META_L4PROTO)) + _compare(bytes([number]))
 
 
 def match_destination_port(port: int) -> bytes:
@@ -88,7 +84,7 @@ def match_destination_ports(first: int, last: int) -> bytes:
 
 def match_source_in(set_name: str, family: int = IP) -> bytes:
     """Match source addresses that are in a set."""
-    return _source(family) + _expression("lookup", text(1, set_name), _n32(2, _REG))
+    return _source(family) + _expression("lookup", text(1, set_name), n32(2, _REG))
 
 
 def match_source_between(first: bytes, last: bytes, family: int = IP) -> bytes:
@@ -100,9 +96,9 @@ def match_established() -> bytes:
     """Match packets in the conntrack state established or related."""
     mask = nested(4, attribute(1, struct.pack("=I", _ESTABLISHED | _RELATED)))
     bits = _expression(
-        "bitwise", _n32(1, _REG), _n32(2, _REG), _n32(3, 4), mask, nested(5, attribute(1, bytes(4)))
+        "bitwise", n32(1, _REG), n32(2, _REG), n32(3, 4), mask, nested(5, attribute(1, bytes(4)))
     )
-    return _expression("ct", _n32(1, _REG), _n32(2, _CT_STATE)) + bits + _compare(bytes(4), equal=False)
+    return _expression("ct", n32(1, _REG), n32(2, _CT_STATE)) + bits + _compare(bytes(4), equal=False)
 
 
 def match_port_unreachable() -> bytes:
@@ -112,17 +108,17 @@ def match_port_unreachable() -> bytes:
 
 def match_reply() -> bytes:
     """Match packets in a connection's reply direction."""
-    return _expression("ct", _n32(1, _REG), _n32(2, _CT_DIRECTION)) + _compare(b"\x01")
+    return _expression("ct", n32(1, _REG), n32(2, _CT_DIRECTION)) + _compare(b"\x01")
 
 
 def load_connection_mark() -> bytes:
     """Load the connection's mark, and go on only if it is set."""
-    return _expression("ct", _n32(1, _REG), _n32(2, _CT_MARK)) + _compare(bytes(4), equal=False)
+    return _expression("ct", n32(1, _REG), n32(2, _CT_MARK)) + _compare(bytes(4), equal=False)
 
 
 def load_packet_mark() -> bytes:
     """Load the packet's mark, and go on only if it is set."""
-    return _expression("meta", _n32(1, _REG), _n32(2, _META_MARK)) + _compare(bytes(4), equal=False)
+    return _expression("meta", n32(1, _REG), n32(2, _META_MARK)) + _compare(bytes(4), equal=False)
 
 
 def load_frame(offset: int, length: int) -> bytes:
@@ -132,29 +128,29 @@ def load_frame(offset: int, length: int) -> bytes:
 
 def set_connection_mark() -> bytes:
     """Set the connection's mark to the loaded value."""
-    return _expression("ct", _n32(2, _CT_MARK), _n32(4, _REG))
+    return _expression("ct", n32(2, _CT_MARK), n32(4, _REG))
 
 
 def set_original_zone() -> bytes:
     """Set the conntrack zone of the original direction to the loaded value."""
-    return _expression("ct", _n32(2, _CT_ZONE), attribute(3, b"\x00"), _n32(4, _REG))
+    return _expression("ct", n32(2, _CT_ZONE), attribute(3, b"\x00"), n32(4, _REG))
 
 
 def set_packet_mark() -> bytes:
     """Set the packet's mark to the loaded value."""
-    return _expression("meta", _n32(2, _META_MARK), _n32(3, _REG))
+    return _expression("meta", n32(2, _META_MARK), n32(3, _REG))
 
 
 def write_frame(offset: int, length: int) -> bytes:
     """Write what was loaded into the Ethernet header. nft(8) refuses this, the kernel does not."""
     return _expression(
         "payload",
-        _n32(2, _LINK),
-        _n32(3, offset),
-        _n32(4, length),
-        _n32(5, _REG),
-        _n32(6, 0),
-        _n32(7, 0),
+        n32(2, _LINK),
+        n32(3, offset),
+        n32(4, length),
+        n32(5, _REG),
+        n32(6, 0),
+        n32(7, 0),
     )
 
 
@@ -172,7 +168,7 @@ def destination_value(map_name: str, family: int = IP) -> bytes:
 
 def match_destination_in(set_name: str, family: int = IP) -> bytes:
     """Match destination addresses that are in a set."""
-    return _destination(family)[0] + _expression("lookup", text(1, set_name), _n32(2, _REG))
+    return _destination(family)[0] + _expression("lookup", text(1, set_name), n32(2, _REG))
 
 
 def go_by_value(map_name: str) -> bytes:
@@ -183,63 +179,63 @@ def go_by_value(map_name: str) -> bytes:
 def pick(modulus: int, map_name: str, family: int = IP) -> bytes:
     """Load what a map has for the packet's destination with a random number below `modulus`."""
     load, after = _destination(family)
-    number = _expression("numgen", _n32(1, after), _n32(2, modulus), _n32(3, _RANDOM), _n32(4, 0))
+    number = _expression("numgen", n32(1, after), n32(2, modulus), n32(3, _RANDOM), n32(4, 0))
     return load + number + _find(map_name, _REG)
 
 
 def pick_first(map_name: str, family: int = IP) -> bytes:
     """Load what a map has for the packet's destination with the number 0."""
     load, after = _destination(family)
-    zero = _expression("immediate", _n32(1, after), nested(2, attribute(1, bytes(4))))
+    zero = _expression("immediate", n32(1, after), nested(2, attribute(1, bytes(4))))
     return load + zero + _find(map_name, _REG)
 
 
 def _find(map_name: str, to: int) -> bytes:
-    return _expression("lookup", text(1, map_name), _n32(2, _REG), _n32(3, to))
+    return _expression("lookup", text(1, map_name), n32(2, _REG), n32(3, to))
 
 
 def nat_to_loaded(family: int = IP) -> bytes:
     """DNAT the connection to the loaded address, at the same port."""
-    return _expression("nat", _n32(1, 1), _n32(2, family), _n32(3, _REG))
+    return _expression("nat", n32(1, 1), n32(2, family), n32(3, _REG))
 
 
 def note_destination(set_name: str, family: int = IP) -> bytes:
     """Add the packet's destination to a set."""
-    return _destination(family)[0] + _expression("dynset", text(1, set_name), _n32(3, 0), _n32(4, _REG))
+    return _destination(family)[0] + _expression("dynset", text(1, set_name), n32(3, 0), n32(4, _REG))
 
 
 def drop() -> bytes:
     """Drop the packet."""
-    return _expression("immediate", _n32(1, _VERDICT), nested(2, nested(2, _n32(1, _DROP))))
+    return _expression("immediate", n32(1, _VERDICT), nested(2, nested(2, n32(1, _DROP))))
 
 
 def accept() -> bytes:
     """Accept the packet in this hook's chain."""
-    return _expression("immediate", _n32(1, _VERDICT), nested(2, nested(2, _n32(1, _ACCEPT))))
+    return _expression("immediate", n32(1, _VERDICT), nested(2, nested(2, n32(1, _ACCEPT))))
 
 
 def go_to(chain_name: str) -> bytes:
     """Go to a chain."""
     goto = -4
-    verdict = nested(2, nested(2, _n32(1, goto), text(2, chain_name)))
-    return _expression("immediate", _n32(1, _VERDICT), verdict)
+    verdict = nested(2, nested(2, n32(1, goto), text(2, chain_name)))
+    return _expression("immediate", n32(1, _VERDICT), verdict)
 
 
 def destination_nat(ip: str, port: int) -> bytes:
     """DNAT the connection to an address and port."""
     port_register = _REG + 1
     return (
-        _expression("immediate", _n32(1, _REG), nested(2, attribute(1, socket.inet_aton(ip))))
-        + _expression("immediate", _n32(1, port_register), nested(2, attribute(1, struct.pack(">H", port))))
-        + _expression("nat", _n32(1, 1), _n32(2, IP), _n32(3, _REG), _n32(5, port_register))
+        _expression("immediate", n32(1, _REG), nested(2, attribute(1, socket.inet_aton(ip))))
+        + _expression("immediate", n32(1, port_register), nested(2, attribute(1, struct.pack(">H", port))))
+        + _expression("nat", n32(1, 1), n32(2, IP), n32(3, _REG), n32(5, port_register))
     )
 
 
 def reject_reset() -> bytes:
     """Answer with a TCP reset."""
-    return _expression("reject", _n32(1, 1), attribute(2, b"\x00"))
+    return _expression("reject", n32(1, 1), attribute(2, b"\x00"))
 
 
 def reject_unreachable(family: int = IP) -> bytes:
     """Answer with ICMP port unreachable."""
-    return _expression("reject", _n32(1, 0), attribute(2, b"\x03" if family == IP else b"\x04"))
+    return _expression("reject", n32(1, 0), attribute(2, b"\x03" if family == IP else b"\x04"))

@@ -54,6 +54,11 @@ def u32(kind: int, value: int) -> bytes:
     return attribute(kind, struct.pack("=I", value))
 
 
+def n32(kind: int, value: int) -> bytes:
+    """Encode an attribute of 32 bits in network order, as netfilter has them."""
+    return attribute(kind, struct.pack(">I", value & 0xFFFFFFFF))
+
+
 def text(kind: int, value: str) -> bytes:
     """Encode a zero-terminated string attribute."""
     return attribute(kind, value.encode() + b"\0")
