@@ -29,6 +29,7 @@ from shoal.tools.doctor.host_traffic import traffic_obstacles
 from shoal.tools.doctor.kernel import TRIALS
 from shoal.tools.doctor.machine import CAPABILITIES, Machine, ManagerProcess, Obstacle, Place
 from worker import host_support
+from worker.runtime.mounts import mountinfo
 from worker.runtime.resources import cgroups, controllers
 from worker.sync_volumes.needs import lacking
 
@@ -137,11 +138,8 @@ def _imports() -> str:
 
 
 def _cgroups() -> str:
-    kinds = set()
-    for line in Path("/proc/self/mountinfo").read_text(errors="surrogateescape").splitlines():
-        kind = line.partition(" - ")[2].split()[0]
-        if kind in ("cgroup", "cgroup2"):
-            kinds.add(kind)
+    mounts = mountinfo.parse(Path("/proc/self/mountinfo").read_text(errors="surrogateescape"))
+    kinds = {each.kind for each in mounts} & {"cgroup", "cgroup2"}
     names = {"cgroup": "v1", "cgroup2": "v2"}
     return "hybrid" if len(kinds) > 1 else names.get(next(iter(kinds), ""), "none")
 

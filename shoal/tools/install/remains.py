@@ -24,6 +24,7 @@ from shoal.tools.playground import cgroups
 from worker import syscalls
 from worker.docker_root import DockerRoot
 from worker.runtime.mounts.copy_up import MIRROR
+from worker.runtime.mounts.mountinfo import parse
 
 _LINKS = re.compile(r"sh[bdopvwx][0-9a-f]{10}[0-9a-fp]*|shs[0-9a-f]{6}(?:e[0-9]{1,5}|v)")
 """Names that netplane makes up: the kind, and a digest of the network or sandbox."""
@@ -97,10 +98,5 @@ def unmount_below(folder: Path) -> None:
 
 def mounts_below(mountinfo: str, folder: Path) -> list[str]:
     """Return the mount points at or below a folder, in the order of mountinfo (proc(5))."""
-    points = [_unescape(line.split()[4]) for line in mountinfo.splitlines()]
+    points = [each.point for each in parse(mountinfo)]
     return [target for target in points if Path(target).is_relative_to(folder)]
-
-
-def _unescape(text: str) -> str:
-    """Blanks and the like stand there as octal numbers."""
-    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text)
