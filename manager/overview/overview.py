@@ -132,6 +132,7 @@ class Overviews:
             tasks=tuple(_tasks(view, service, rates, measured)) if seen.get(Service, service) else (),
             note=" ".join(map(sentence, (*reminders(view), *log_hints(view)))),
             floating_addresses=tuple(addresses),
+            problem_keys=tuple(problem.key for problem in self.problems),
         )
 
     async def _reasons(

@@ -32,13 +32,7 @@ def leaves(command: click.Command, *path: str) -> Iterator[tuple[str, ...]]:
         if parameter.required:
             words += [parameter.opts[0]] if isinstance(parameter, click.Option) else []
             choices = getattr(parameter.type, "choices", None)
-            named = path[0] in ("stack", "volume") and path[-1] in (
-                "ps",
-                "rm",
-                "services",
-                "inspect",
-                "failover",
-            )
+            named = path[0] == "volume" or (path[0] == "stack" and path[-1] in ("ps", "rm", "services"))
             word = "x=1" if "scale" in path else "name" if named else __file__
             word = "node.invalid" if path == ("node", "add") else word
             words.append(next(iter(choices)) if choices else word)
