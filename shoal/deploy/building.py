@@ -1,6 +1,7 @@
 """Have a project's images built on the manager that the client talks to (`cluster.api.builds`)."""
 
-from collections.abc import Callable, Mapping, Sequence
+import os
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -10,11 +11,13 @@ from msgspec.structs import replace
 from cluster.api.builds import MAIN, MAX_ORDER, Line, Order
 from cluster.errors import InvalidArgument, ShoalError, Unavailable
 from cluster.values import text_file
+from shoal.client.answers import ImageJson
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, json_lines
+from shoal.client.observing import nodes_by_id
 from shoal.compose.builds import Build
 from shoal.compose.syntax.node import ComposeError
-from shoal.deploy.context import Listing, ignored_in
+from shoal.deploy.context import IGNORE, Listing, ignored_in
 from shoal.deploy.context_upload import Upload
 
 Tell = Callable[[str], None]
@@ -173,3 +176,23 @@ class _Exchange:
         self._tell(f"sending {upload.count} file{'' if upload.count == 1 else 's'} ({upload.size:,} bytes)")
         headers = {"Content-Type": "application/octet-stream", "Content-Length": str(upload.length)}
         self._engine.request("POST", f"{self._path}/files", body=upload, headers=headers)
+
+
+def taken_secrets(services: str, listing: Listing, private: Collection[Path]) -> Iterator[str]:
+    """Yield a warning for each listed file that is one of the `private` ones, or is named `.env`."""
+    folder = os.path.realpath(listing.folder)
+    known = {os.path.realpath(each) for each in (*private, listing.folder / ".env")}
+    for entry in listing.entries:
+        path = os.path.normpath(os.path.join(folder, entry.path))
+        if entry.kind == "file" and (path in known or os.path.basename(path) == ".env"):
+            yield (
+                f"the build of {services} takes {entry.path}, an env file or a secret's source, so whoever "
+                f"gets the image may read it: add it to {IGNORE} in {listing.folder}"
+            )
+
+
+def missing_copies(engine: Engine, references: Collection[str]) -> list[str]:
+    """Return the managers' warnings about these images' copies; a cluster of one node gets none."""
+    images: list[ImageJson] = engine.get("/shoal/images")
+    problems = [each["Problem"] for each in images if each["Reference"] in references and each["Problem"]]
+    return problems if problems and len(nodes_by_id(engine)) > 1 else []

@@ -29,9 +29,7 @@ from shoal.client.stacks.state import name_of
 from shoal.client.task_ends import PAUSED_UPDATES, update_state
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
-from shoal.deploy.base_changes import base_changes
-from shoal.deploy.build_warnings import missing_copies, taken_secrets
-from shoal.deploy.building import build_images
+from shoal.deploy.building import build_images, missing_copies, taken_secrets
 from shoal.deploy.context import Listing
 from shoal.deploy.identity import Record, origin_of
 from shoal.deploy.image_volumes import ImageVolumes
@@ -39,13 +37,12 @@ from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_s
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
 from shoal.deploy.left_volumes import hidden_data, hidden_files, left_volumes, moved_volumes
-from shoal.deploy.paused import with_paused_kept
+from shoal.deploy.plan_additions import base_changes, task_sentences, with_paused_kept
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.refusals import check_hidden, check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.rollout import Rollout, standings
-from shoal.deploy.task_sentences import task_sentences
 from shoal.earlier.older_managers import check_groups, warn_of_ignored_options
 from shoal.stack.deploy import ALWAYS, NEVER, Deployment, Options
 from shoal.stack.failovers import failover_warnings
@@ -211,12 +208,8 @@ class Run:
         covered = list(hidden_files(stack, deployed))
         spared = set(map(self._namespace.scope, self._project.inactive))
         warnings = [*self._project.warnings, *left_volumes(stack, deployed, spared), *self._exposed(stack)]
-        warnings += [
-            *self._unkept(),
-            *(warning for _, warning in hidden),
-            *(each.warning for each in covered),
-        ]
-        warnings += moved_volumes(stack, deployed)
+        warnings += [*self._unkept(), *(warning for _, warning in hidden)]
+        warnings += [*(each.warning for each in covered), *moved_volumes(stack, deployed)]
         self._warned = warnings
         result.plan += [f"Warning: {warning}." for warning in warnings]
         hidden += [(each.service, each.warning) for each in covered if each.first]

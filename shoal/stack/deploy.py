@@ -163,15 +163,13 @@ class Deployment:
     def check(self) -> None:
         """Ask the managers what they would refuse, before anything is made. Raises ComposeError."""
         proposal = self.proposal()
-        services = proposal["Services"]
+        specs = proposal["Services"]
         refused: list[RefusalJson] = []
         empty: list[RefusalJson] = []
-        for first in range(0, max(len(services), 1), CHECKED_AT_ONCE):
-            part = {**proposal, "Services": services[first : first + CHECKED_AT_ONCE]}
+        for first in range(0, max(len(specs), 1), CHECKED_AT_ONCE):
+            part = {**proposal, "Services": specs[first : first + CHECKED_AT_ONCE]}
             try:
-                answer: PlanJson = self.engine.request(
-                    "POST", "/shoal/plan", body=part, query={"check": "true"}
-                )
+                answer: PlanJson = self.engine.post("/shoal/plan", part, check=True)
             except EngineError as error:
                 if error.status not in _NOT_CHECKED:
                     raise
@@ -184,16 +182,11 @@ class Deployment:
             **{("config", payload.name): payload.node for payload in self.stack.configs},
             **{("service", service.spec.name): service.node for service in self.stack.services},
         }
-        wrong = [
-            ComposeError(
-                place,
-                explained(
-                    self.stack.services, each["Name"], each["Message"], each.get("Code"), each.get("Cause")
-                ),
-            )
-            for each in refused
-            if (place := places.get((each["Kind"], each["Name"])))  # what is to go may be gone already
-        ]
+        wrong, services = [], self.stack.services
+        for each in refused:
+            if place := places.get((each["Kind"], each["Name"])):  # what is to go may be gone already
+                why = explained(services, each["Name"], each["Message"], each.get("Code"), each.get("Cause"))
+                wrong.append(ComposeError(place, why))
         if wrong:
             raise ComposeError.of(wrong)
         if empty and not self.options.allow_empty_volumes:
@@ -216,16 +209,15 @@ class Deployment:
         stored = {s.name: there[s.spec.name] for s in self.stack.services if s.spec.name in there}
         for service in self.stack.services:
             spec: SpecJson = spec_json(service.spec)
-            if existing := there.get(spec["Name"]):
-                self._keep_image(service, spec, existing["Spec"], "", resolve)
+            existing = there.get(spec["Name"])
+            self._set_image(service, spec, existing, "", resolve)
+            if existing:
                 failed = self.options.restart_failed
                 spec = with_restart(self.engine, service, spec, existing, stored, failed=failed)
                 if service.is_step:
                     spec = step_spec(self.engine, service, spec, existing)
                     self._check_lost_run(service, spec, existing, payloads)
                 remove += [existing["ID"]] if is_replaced(service, spec, existing, present.services) else []
-            elif NEVER not in (resolve, service.resolve):
-                self.options.pin(self.engine, spec, "", "")
             services.append(spec)
         networks = spec_json(list(self.stack.networks.values()))
         proposal: ProposalJson = {"Networks": networks, **payloads, "Services": services}
@@ -330,24 +322,17 @@ class Deployment:
 
     def _deploy_together(self, services: Sequence[Service], there: Mapping[str, ServiceJson]) -> None:
         """Create or update independent services in one request."""
-        now: dict[str, ServiceJson] = {}
-        if any(service.spec.name in there for service in services):  # they may have been written since
-            listed = list_services(self.engine, self.stack.namespace.filter)
-            now = {each["ID"]: each for each in listed}
-        writes = []
+        updates = any(service.spec.name in there for service in services)  # they may have been written since
+        listed = list_services(self.engine, self.stack.namespace.filter) if updates else []
+        now, writes = {each["ID"]: each for each in listed}, []
         secrets, configs = self._contents.ids("secret"), self._contents.ids("config")
         for service in services:
             spec, auth = with_ids(spec_json(service.spec), secrets, configs), self.options.auth(service.image)
-            if (existing := there.get(spec["Name"])) is None:
-                if NEVER not in (self.options.resolve, service.resolve):
-                    self.options.pin(self.engine, spec, auth, "")
-                writes.append(self._creation(service, spec, auth))
-            else:
+            if existing := there.get(spec["Name"]):
                 existing = now.get(existing["ID"]) or get_service(self.engine, existing["ID"])
-                self._keep_image(service, spec, existing["Spec"], auth, self.options.resolve)
-                writes.append(
-                    self._change(service, with_stored_labels(spec, existing["Spec"]), existing, auth)
-                )
+                spec = with_stored_labels(spec, existing["Spec"])
+            self._set_image(service, spec, existing, auth, self.options.resolve)
+            writes.append(self._write(service, spec, existing, auth))
         send(self.engine, writes, self._headers(""), self._read_back)
 
     def _read_back(self, outcomes: Sequence[Outcome]) -> None:
@@ -357,23 +342,14 @@ class Deployment:
             listed = list_services(self.engine, self.stack.namespace.filter)
             self.written |= {each["ID"]: each["Spec"] for each in listed if each["ID"] in ids}
 
-    def _creation(self, service: Service, spec: SpecJson, auth: str) -> Write:
+    def _write(self, service: Service, spec: SpecJson, existing: ServiceJson | None, auth: str) -> Write:
         def alone() -> None:
-            self.services[service.name] = self._create(service, spec, self._headers(auth))
+            self.services[service.name] = (
+                self._update(service, spec, existing, auth) if existing else self._create(service, spec, auth)
+            )
 
-        return Write({"Spec": spec, "RegistryAuth": auth}, partial(self._written, service), alone)
-
-    def _change(self, service: Service, spec: SpecJson, existing: ServiceJson, auth: str) -> Write:
-        def alone() -> None:
-            self.services[service.name] = self._update(service, spec, existing, self._headers(auth))
-
-        body = {
-            "ID": existing["ID"],
-            "Version": existing["Version"]["Index"],
-            "Spec": spec,
-            "RegistryAuth": auth,
-        }
-        return Write(body, partial(self._written, service), alone)
+        target = {"ID": existing["ID"], "Version": existing["Version"]["Index"]} if existing else {}
+        return Write({**target, "Spec": spec, "RegistryAuth": auth}, partial(self._written, service), alone)
 
     def _written(self, service: Service, outcome: Outcome) -> None:
         self.services[service.name] = outcome["ID"]
@@ -393,18 +369,16 @@ class Deployment:
 
     def _service(self, service: Service, spec: SpecJson, there: Mapping[str, ServiceJson]) -> str:
         auth = self.options.auth(service.image)
-        headers = self._headers(auth)
         if (existing := there.get(spec["Name"])) is None:
-            if NEVER not in (self.options.resolve, service.resolve):
-                self.options.pin(self.engine, spec, auth, "")
-            return self._create(service, spec, headers)
+            self._set_image(service, spec, None, auth, self.options.resolve)
+            return self._create(service, spec, auth)
         # A handover, or an older manager with a secret's new version, may just have written it.
         existing = get_service(self.engine, existing["ID"])
         if spec["Name"] in self.options.paused:
             self._stored[service.name] = existing
             self.written[existing["ID"]] = existing["Spec"]
             return existing["ID"]
-        self._keep_image(service, spec, existing["Spec"], auth, self.options.resolve)
+        self._set_image(service, spec, existing, auth, self.options.resolve)
         failed = self.options.restart_failed
         spec = with_restart(self.engine, service, spec, existing, self._stored, self._changed, failed=failed)
         if service.is_step:
@@ -421,34 +395,29 @@ class Deployment:
             self.engine.delete(f"/services/{existing['ID']}")
             self._tell(f"service {spec['Name']}: removed, to be created in another mode{stops}")
             self._changed.add(service.name)
-            return self._create(service, spec, headers)
-        return self._update(service, spec, existing, headers, stops)
+            return self._create(service, spec, auth)
+        return self._update(service, spec, existing, auth, stops)
 
     def _update(
-        self,
-        service: Service,
-        spec: SpecJson,
-        existing: ServiceJson,
-        headers: Mapping[str, str],
-        stops: str = "",
+        self, service: Service, spec: SpecJson, existing: ServiceJson, auth: str, stops: str = ""
     ) -> str:
-        update_service(self.engine, existing, spec, headers)
+        update_service(self.engine, existing, spec, self._headers(auth))
         now = self._stored[service.name] = get_service(self.engine, existing["ID"])
         self.written[existing["ID"]] = now["Spec"]
         same = same_spec(now["Spec"], existing["Spec"])
         if not same:
             self._changed.add(service.name)
         untouched = same and spec["Name"] not in self._contents.rolled
-        self._tell(
-            f"service {spec['Name']}: {'unchanged' if untouched else 'updated' + stops}", unchanged=untouched
-        )
+        result = "unchanged" if untouched else f"updated{stops}"
+        self._tell(f"service {spec['Name']}: {result}", unchanged=untouched)
         return existing["ID"]
 
-    def _create(self, service: Service, spec: SpecJson, headers: Mapping[str, str]) -> str:
+    def _create(self, service: Service, spec: SpecJson, auth: str) -> str:
         if service.is_step:
             wait_for_predecessor(self.engine, self._waiter, spec["Name"])
         names = (name for name, each in service.depends_on.items() if each.restart and name in self._stored)
         spec = with_seen(spec, {name: self._stored[name]["Spec"] for name in names})
+        headers = self._headers(auth)
         made: ObjectJson = self.engine.request("POST", "/services/create", body=spec, headers=headers)
         self._stored[service.name] = {"ID": made["ID"], "Spec": spec}
         if self.options.read_back:
@@ -457,8 +426,15 @@ class Deployment:
         self._tell(f"service {spec['Name']}: created")
         return made["ID"]
 
-    def _keep_image(self, service: Service, spec: SpecJson, old: SpecJson, auth: str, resolve: str) -> None:
+    def _set_image(
+        self, service: Service, spec: SpecJson, existing: ServiceJson | None, auth: str, resolve: str
+    ) -> None:
         """Pin the image as asked for; else keep the one that the same name was pinned to before."""
+        if existing is None:
+            if NEVER not in (resolve, service.resolve):
+                self.options.pin(self.engine, spec, auth, "")
+            return
+        old = existing["Spec"]
         spec["TaskTemplate"]["ForceUpdate"] = old["TaskTemplate"].get("ForceUpdate", 0)
         same = (old.get("Labels") or {}).get(IMAGE) == service.image
         resolve = resolve if resolve == NEVER else service.resolve or resolve

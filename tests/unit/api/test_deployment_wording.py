@@ -23,7 +23,7 @@ from shoal.client.engine.requests import Engine
 from shoal.commands.stacks.rollback import rollback
 from shoal.compose.project.loading import load_project
 from shoal.compose.syntax.node import ComposeError
-from shoal.deploy.paused import with_paused_kept
+from shoal.deploy.plan_additions import with_paused_kept
 from shoal.deploy.result import Result
 from shoal.deploy.rollout import Standing, verdict
 from shoal.deploy.run import Choices, Run

@@ -16,7 +16,7 @@ from shoal.compose.project.loading import load_project
 from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.left_volumes import moved_volumes
-from shoal.deploy.paused import with_paused_kept
+from shoal.deploy.plan_additions import with_paused_kept
 from shoal.deploy.refusals import check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result, Status

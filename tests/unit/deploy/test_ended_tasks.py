@@ -9,8 +9,8 @@ from cluster.api.spec_json import spec_json
 from manager.planning.outcome import Move, Place, ServiceOutcome
 from manager.planning.sentences import _service
 from shoal.client.convergence import combined
+from shoal.deploy.plan_additions import task_sentences
 from shoal.deploy.rollout import Standing
-from shoal.deploy.task_sentences import task_sentences
 from shoal.stack.deploy import Deployment, Options
 from tests.unit.stack.compose import stack
 from tests.unit.stack.steps import deployment

@@ -9,8 +9,8 @@ import pytest
 
 from cluster.values.cluster_images import reference_of
 from shoal.commands.engine.image import holders
-from shoal.deploy.base_changes import base_changes
 from shoal.deploy.command import deploy
+from shoal.deploy.plan_additions import base_changes
 
 OLD, NEW = (reference_of("shop", "web", "sha256:" + digit * 64) for digit in "12")
 
