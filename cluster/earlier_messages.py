@@ -13,7 +13,6 @@ from typing import Any
 
 from cluster.errors import ErrorCode
 from cluster.states import TaskReason
-from cluster.values.stack_label import REVISION, SEEN
 
 _RPC_ERROR = re.compile(r"^rpc error: code = \w+ desc = ")
 _ERRORS = {
@@ -69,7 +68,7 @@ def topic(sentence: str) -> tuple[str, str]:
 
 def notable(differences: list[str]) -> list[str]:
     """Return a revision's differences without those in the records of restarts."""
-    return [line for line in differences if REVISION not in line and SEEN not in line]
+    return [line for line in differences if not re.search(r"io\.shoal\.stack\.(revision|seen\.)", line)]
 
 
 def without_rpc_prefix(message: str) -> str:

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
+from cluster.earlier_messages import notable
 from cluster.errors import ErrorCode, InvalidArgument
 from cluster.states import TaskReason
-from cluster.values.stack_label import REVISION
+from cluster.values.stack_label import REVISION, SEEN
 from manager.api.workloads import history, plan
 from manager.orchestrator.start_first import NoRoom
 from manager.planning import proposal
@@ -155,3 +156,8 @@ def test_a_rollbacks_cause_is_told_whole() -> None:
     update = {"State": "rollback_completed", "Message": "because of this: <message>", "Cause": "<cause>"}
     _, told = verdict({"a": Standing(SERVICE | {"UpdateStatus": update}, [], {})})
     assert told == "service a is back at its previous version: <cause>"
+
+
+def test_an_older_managers_records_of_restarts_are_known_by_their_labels() -> None:
+    lines = [f"Labels.{label}: 1 → 2" for label in (REVISION, f"{SEEN}db", "own")]
+    assert notable(lines) == lines[2:]
