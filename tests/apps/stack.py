@@ -64,7 +64,7 @@ class Shop:
             finally:
                 process.kill()
         if process.returncode:
-            raise CommandFailed(f"shoal {' '.join(words)}: {(errors + out[-2000:]).decode(errors='replace')}")
+            raise CommandFailed(f"shoal {' '.join(words)}: {(errors + out[-9000:]).decode(errors='replace')}")
         return out
 
     def shoal(self, *words: str) -> str:

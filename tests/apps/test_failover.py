@@ -13,6 +13,9 @@ pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(600)
 
 
 def prepare(shop: Shop, delay: str) -> str:
+    for store in STORES:  # what earlier tests have set aside would crowd the lists of problems
+        for each in shop.volume(store)["SetAside"]:
+            shop.shoal("volume", "rm", store.full_name, "--set-aside", each["ID"])
     copied_amid_writes(shop)
     set_delay(shop, delay)
     return shop.host(DB)
