@@ -42,21 +42,16 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Where modules run beside each other, start the longest first, so that none is left alone at the end.
-
-    Those that use the session's cluster come last, since it takes processor time from its start to the end.
-    """
+    """Where modules run beside each other, put them in the order in which they should start."""
     if hasattr(config, "workerinput"):
-        tests, groups = Counter(item.path for item in items), config.getoption("groups", None) or ""
+        groups = config.getoption("groups", None) or ""
         tiers = {Group.parse(group).tier for group in groups.split(",") if group}
-        seconds: dict[str, float] = {}
+        recorded: Counter[str] = Counter()
         for (tier, module), duration in durations.read().items():
             if tier in tiers or not tiers:
-                seconds[module] = seconds.get(module, 0.0) + duration.seconds
-        sharing = {item.path for item in items if "session_cluster" in getattr(item, "fixturenames", ())}
-
-        def rank(item: pytest.Item) -> tuple[bool, float]:
-            module = item.nodeid.partition("::")[0]
-            return item.path in sharing, -seconds.get(module, tests[item.path])
-
-        items.sort(key=rank)
+                recorded[module] += round(duration.seconds)
+        modules = {item: item.nodeid.partition("::")[0] for item in items}
+        seconds = {module: recorded.get(module, tests) for module, tests in Counter(modules.values()).items()}
+        sharing = {modules[item] for item in items if "session_cluster" in getattr(item, "fixturenames", ())}
+        places = {module: place for place, module in enumerate(durations.starting_order(seconds, sharing))}
+        items.sort(key=lambda item: places[modules[item]])

@@ -4,7 +4,7 @@
 """
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,6 +13,10 @@ MEASURED = Path("build/durations")
 _HEADER = (
     "# Seconds, processor seconds, tier, module. The longest start first. See tests/suite/durations.py.\n"
 )
+
+
+DATABASES_APART = 4
+"""Of so many modules that start in a row, one is of tests/apps: its databases need much processor time."""
 
 
 class Duration(NamedTuple):
@@ -30,6 +34,19 @@ def read(path: Path = DURATIONS) -> dict[tuple[int, str], Duration]:
     """Return what `write` has written."""
     lines = (line.split() for line in path.read_text().splitlines() if not line.startswith("#"))
     return {(int(tier), module): Duration(float(wall), float(used)) for wall, used, tier, module in lines}
+
+
+def starting_order(seconds: Mapping[str, float], sharing: Collection[str]) -> list[str]:
+    """Return the modules with the longest first, so that none is left alone at the end.
+
+    Those that share the session's cluster come last, since it takes processor time from its start to the end.
+    """
+    ranked = sorted(seconds, key=lambda module: (module in sharing, -seconds[module]))
+    databases = [module for module in ranked if module.startswith("tests/apps/")]
+    order = [module for module in ranked if module not in databases]
+    for number, module in enumerate(databases):
+        order.insert(number * DATABASES_APART, module)
+    return order
 
 
 def table(durations: Durations, count: int | None = None) -> str:

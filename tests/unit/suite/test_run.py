@@ -185,6 +185,12 @@ def test_durations_are_renewed_for_the_modules_that_ran(tmp_path: Path) -> None:
     ]
 
 
+def test_long_modules_start_first_databases_apart_and_the_shared_cluster_last() -> None:
+    seconds = {"shared": 99, "tests/apps/b": 80, "tests/apps/a": 90, "w": 1, "x": 2, "y": 3, "z": 4}
+    order = ["tests/apps/a", "z", "y", "x", "tests/apps/b", "w", "shared"]
+    assert durations.starting_order(seconds, {"shared"}) == order
+
+
 def test_no_module_of_real_tests_imports_from_another() -> None:
     folders = ("apps", "chaos", "guarantees", "host", "manual", "playground", "support")
     imports = re.compile(rf"^\s*from tests\.({'|'.join(folders)})\b\S*\.test_\w+ import", re.MULTILINE)
