@@ -18,7 +18,7 @@ from cluster.seams import SECOND
 from cluster.states import NodeState
 from cluster.volumes.leases import Held
 from cluster.volumes.replicated import CopyAssignment, CopyAssignments, Disown, Folder, Replace, Verdict
-from manager.backup.restore import _doubt_nodes
+from manager.backup.restore import _mark_nodes_unknown
 from manager.replicated_volumes import decide, failover, operations, outage
 from manager.replicated_volumes.leases import renewed
 from manager.replicated_volumes.problems import problems
@@ -303,7 +303,7 @@ async def test_the_copy_on_the_restored_manager_s_machine_stays_and_can_take_ove
     leader = await Leader().begin()
 
     def restored(tx: Any) -> None:
-        _doubt_nodes(tx)
+        _mark_nodes_unknown(tx)
         for name, state in (("b", tx.get(ClusterNode, "b").status.state), ("c", NodeState.READY)):
             node = tx.get(ClusterNode, name)
             tx.update(replace(node, status=replace(node.status, state=state, address="192.0.2.99")))
