@@ -39,8 +39,8 @@ def warn_of_ignored_options(engine: Engine, labels: Iterable[str]) -> None:
     if max(needed.values(), default=Format.FIRST) is Format.FIRST:
         return
     with suppress(ShoalError):  # the write goes on without the warning, and reports its own errors
-        for who, found in _managers(engine):
-            if ignored := [label for label, since in needed.items() if since > found]:
+        for who, known in _managers(engine):
+            if ignored := [label for label, since in needed.items() if since > known]:
                 say(
                     f"warning: {who} is too old for {', '.join(ignored)}, which has no effect while it "
                     "leads: upgrade the managers with `shoal upgrade FILE`"
@@ -60,7 +60,7 @@ def check_groups(engine: Engine, stack: Stack) -> None:
 def too_old_for(engine: Engine, label: str) -> list[str]:
     """Name the managers that would ignore an option; none if the user may not ask."""
     with suppress(ShoalError):
-        return [who for who, found in _managers(engine) if introduced(label) > found]
+        return [who for who, known in _managers(engine) if introduced(label) > known]
     return []
 
 

@@ -1,5 +1,6 @@
 """mypy refuses a misspelt key of the engine's JSON, and the declared keys are those that Shoal sends."""
 
+from typing import TypedDict
 import re
 import subprocess
 import sys
@@ -24,6 +25,8 @@ def look(engine: Engine, untyped: dict[str, Any]) -> None:
     print(task["Slto"])  # refused
     print(task.get("Slto"))  # refused
     print("Slto" in task)  # refused
+    print([task.get(key) for key in ("Slot", "Slto")])  # refused
+    print(sum(task.get(key, 0) + task.pop(key, 0) for key in ("Slot", "Slot")))
     print(engine.get("/task")["Slot"])  # refused
     print(untyped["Slot"])  # refused
     print(untyped.get("Slot"))  # refused
