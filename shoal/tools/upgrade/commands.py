@@ -18,12 +18,12 @@ from shoal.cli.output import print_line, say, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine, Json, OlderEngine
 from shoal.client.typed import typed
-from shoal.earlier.hasty_successor import successor_warning
+from shoal.earlier.upgrade.changes import Stored, changes
+from shoal.earlier.upgrade.hasty_successor import successor_warning
+from shoal.earlier.upgrade.releases import Release, gone_back_to
+from shoal.earlier.upgrade.unprotected import unprotected
 from shoal.tools.upgrade import machine
-from shoal.tools.upgrade.changes import Stored, changes
 from shoal.tools.upgrade.order import Machine, Wait, machines, next_step, of_managers
-from shoal.tools.upgrade.releases import Release, gone_back_to
-from shoal.tools.upgrade.unprotected import unprotected
 
 TIMEOUT_SECONDS = 120.0
 """A machine may take this long to be healthy again after its upgrade."""

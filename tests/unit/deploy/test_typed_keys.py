@@ -1,11 +1,10 @@
 """mypy refuses a misspelt key of the engine's JSON, and the declared keys are those that Shoal sends."""
 
-from typing import TypedDict
 import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import is_typeddict
+from typing import TypedDict, is_typeddict
 
 from shoal.client import answers
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from cluster.objects.formats import Format
 from shoal.earlier.older_managers import introduced
-from shoal.tools.upgrade.releases import KNOWN
+from shoal.earlier.upgrade.releases import KNOWN
 from tests.support.releases import CACHE, FIRST, RELEASES, SECOND, THIRD, VERSIONS, code_of
 
 _DECLARED = """

@@ -6,7 +6,7 @@ from cluster.extensions.registry import OPTIONS
 from cluster.objects.formats import NEWEST_FORMAT, Format
 from cluster.spec import ServiceSpec
 from shoal.client.typed import typed
-from shoal.tools.upgrade.changes import Stored, changes
+from shoal.earlier.upgrade.changes import Stored, changes
 
 
 def said(labels: dict[str, str], release: Format = Format.FIRST, **fields: object) -> list[str]:

@@ -14,9 +14,9 @@ from cluster.objects.notifications import Channel
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from manager.backup.file import read_backup, write_backup
+from shoal.earlier.upgrade.releases import KNOWN, gone_back_to, releases
+from shoal.earlier.upgrade.unprotected import BOOKKEEPING, EFFECTS, unprotected
 from shoal.tools.upgrade import machine
-from shoal.tools.upgrade.releases import KNOWN, gone_back_to, releases
-from shoal.tools.upgrade.unprotected import BOOKKEEPING, EFFECTS, unprotected
 from tests.fakes.engine_api import FakeEngine
 from tests.support import releases as released
 from tests.support.released_state import PASSPHRASE

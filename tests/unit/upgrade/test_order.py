@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from shoal.earlier.hasty_successor import hasty_successor
+from shoal.earlier.upgrade.hasty_successor import hasty_successor
 from shoal.tools.upgrade.order import Machine, Wait, machines, next_step, of_managers
 
 

@@ -11,7 +11,7 @@ import msgspec
 
 from cluster.extensions import registry
 from cluster.objects import Cluster, Service, StoreObject
-from shoal.tools.upgrade.releases import Release
+from shoal.earlier.upgrade.releases import Release
 
 BOOKKEEPING = {
     "AuditRecord": "*",
