@@ -4,7 +4,7 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import TypedDict, is_typeddict
+from typing import is_typeddict
 
 from shoal.client import answers
 
