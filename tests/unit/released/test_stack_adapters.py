@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from shoal.client.api import Client
 from shoal.client.stacks.namespace import Namespace
 from shoal.commands.listing.tasks import show_tasks
 from shoal.commands.networks import network
@@ -126,6 +127,7 @@ def test_tasks_and_logs_are_asked_for_as_before(capsys: pytest.CaptureFixture[st
     from shoal.commands.logs import stream_service_logs
 
     session = Mock()
+    session.client = Client(engine=session.engine)
     session.engine.get.return_value = []
     show_tasks(session, {"service": ["web"]}, "table", False)
     session.engine.get.assert_called_once_with("/tasks", filters={"service": ["web"]})
