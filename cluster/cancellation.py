@@ -45,6 +45,18 @@ async def race(*work: Awaitable[object]) -> int:
         await asyncio.wait(running)
 
 
+async def until_ready(descriptor: int | socket.socket, *, writing: bool = False) -> None:
+    """Wait until a descriptor can be read, or written. The loop watches it no longer than that."""
+    loop = asyncio.get_running_loop()
+    add, remove = (loop.add_writer, loop.remove_writer) if writing else (loop.add_reader, loop.remove_reader)
+    ready: asyncio.Future[None] = loop.create_future()
+    add(descriptor, lambda: None if ready.done() else ready.set_result(None))
+    try:
+        await ready
+    finally:
+        remove(descriptor)
+
+
 def owning(
     sock: socket.socket, work: Callable[[socket.socket], Coroutine[Any, Any, None]]
 ) -> asyncio.Task[None]:

@@ -9,7 +9,7 @@ import logging
 import socket
 from collections.abc import Callable
 
-from cluster.cancellation import cancel_and_wait, owning
+from cluster.cancellation import cancel_and_wait, owning, until_ready
 from manager.raft.peers.wire import ALPN
 from manager.serving.rate_limit import Sources
 
@@ -134,7 +134,7 @@ async def _offered_protocols(sock: socket.socket) -> list[str]:
     """The ALPN names of the ClientHello that waits in the socket, which stays unread."""
     seen = 0
     while True:
-        await _readable(sock)
+        await until_ready(sock)
         data = sock.recv(_PEEK, socket.MSG_PEEK)
         if not data:
             raise ConnectionResetError("closed before saying anything")
@@ -145,21 +145,6 @@ async def _offered_protocols(sock: socket.socket) -> list[str]:
             # What is there stays readable, so waiting for readability would spin.
             await asyncio.sleep(_PARTIAL_PAUSE_SECONDS)
         seen = len(data)
-
-
-async def _readable(sock: socket.socket) -> None:
-    loop = asyncio.get_running_loop()
-    ready: asyncio.Future[None] = loop.create_future()
-
-    def wake() -> None:
-        if not ready.done():
-            ready.set_result(None)
-
-    loop.add_reader(sock, wake)
-    try:
-        await ready
-    finally:
-        loop.remove_reader(sock)
 
 
 def client_hello_protocols(data: bytes) -> list[str] | None:

@@ -12,6 +12,7 @@ import signal
 import socket
 import tempfile
 
+from cluster.cancellation import until_ready
 from cluster.validation.acme import MAX_DNS_COMMAND_BYTES
 
 log = logging.getLogger("shoal.daemon.manager")
@@ -26,18 +27,13 @@ _REQUEST = re.compile(
 
 async def serve_dns_command(ours: socket.socket) -> None:
     """Serve one manager process until it closes its end."""
-    loop, readable, turns = asyncio.get_running_loop(), asyncio.Event(), asyncio.Semaphore(_MAX_RUNNING)
+    turns = asyncio.Semaphore(_MAX_RUNNING)
     with ours:
         ours.setblocking(False)
         async with asyncio.TaskGroup() as running:
             while True:
                 await turns.acquire()
-                readable.clear()
-                loop.add_reader(ours, readable.set)
-                try:
-                    await readable.wait()
-                finally:
-                    loop.remove_reader(ours)
+                await until_ready(ours)
                 request, descriptors, _, _ = socket.recv_fds(ours, 1024 + MAX_DNS_COMMAND_BYTES, 1)
                 if not descriptors:
                     return

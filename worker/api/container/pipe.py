@@ -1,10 +1,10 @@
 """A pipe connects a request to the thread that writes or reads its body, without a thread per chunk."""
 
-import asyncio
 import contextlib
 import fcntl
 import os
-from collections.abc import Callable
+
+from cluster.cancellation import until_ready
 
 _SIZE = 1 << 20
 """Each time that one side has to wait for the other costs more than copying much."""
@@ -20,30 +20,18 @@ def open_pipe() -> tuple[int, int]:
 
 async def write(end: int, data: bytes) -> None:
     """Write all data to a non-blocking end. Raises BrokenPipeError if the reader has closed."""
-    loop, view = asyncio.get_running_loop(), memoryview(data)
+    view = memoryview(data)
     while view:
         try:
             view = view[os.write(end, view) :]
         except BlockingIOError:
-            await _until(end, loop.add_writer, loop.remove_writer)
+            await until_ready(end, writing=True)
 
 
 async def read(end: int, size: int) -> bytes:
     """Read at most `size` bytes from a non-blocking end; b"" at EOF."""
-    loop = asyncio.get_running_loop()
     while True:
         try:
             return os.read(end, size)
         except BlockingIOError:
-            await _until(end, loop.add_reader, loop.remove_reader)
-
-
-async def _until(
-    end: int, add: Callable[[int, Callable[[], None]], object], remove: Callable[[int], object]
-) -> None:
-    ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-    add(end, lambda: None if ready.done() else ready.set_result(None))
-    try:
-        await ready
-    finally:
-        remove(end)
+            await until_ready(end)

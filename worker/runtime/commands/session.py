@@ -11,11 +11,11 @@ import os
 import socket
 import struct
 import termios
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from cluster.cancellation import cancel_and_wait
+from cluster.cancellation import cancel_and_wait, until_ready
 from worker.runtime.commands import relayed_pipes
 from worker.runtime.process import send_signal
 from worker.runtime.sealed import runnable
@@ -167,7 +167,7 @@ class Session:
             try:
                 return os.read(descriptor, _CHUNK)
             except BlockingIOError:
-                await self._ready(descriptor, self._loop.add_reader, self._loop.remove_reader)
+                await until_ready(descriptor)
             except OSError:  # EIO: nobody has the terminal any more
                 return b""
 
@@ -201,18 +201,9 @@ class Session:
             try:
                 data = data[os.write(self._input, data) :]
             except BlockingIOError:
-                await self._ready(self._input, self._loop.add_writer, self._loop.remove_writer)
+                await until_ready(self._input, writing=True)
             except OSError:
                 return
-
-    @staticmethod
-    async def _ready(descriptor: int, add: Callable[..., object], remove: Callable[[int], object]) -> None:
-        ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        add(descriptor, _settle, ready)
-        try:
-            await ready
-        finally:
-            remove(descriptor)
 
     async def close_input(self) -> None:
         """Close the command's stdin. A terminal stays open."""
@@ -290,11 +281,6 @@ class Session:
             said = ""
         self.failure = said or "the OCI runtime gave no reason"
         return start_exit_code(self.failure)
-
-
-def _settle(ready: "asyncio.Future[None]") -> None:
-    if not ready.done():
-        ready.set_result(None)
 
 
 def _listen(path: Path) -> socket.socket:
