@@ -102,11 +102,7 @@ def open_files() -> int:
 def backing_filesystem(path: Path) -> str:
     """Return the type of the file system that holds a path, as Linux names it; "" if unknown."""
     best, kind = "", ""
-    try:
-        text = Path("/proc/self/mountinfo").read_text(errors="surrogateescape")
-    except OSError:
-        return ""
-    for line in text.splitlines():
+    for line in text_or_empty("/proc/self/mountinfo").splitlines():
         before, _, after = line.partition(" - ")
         place = before.split()[4]
         if len(place) >= len(best) and path.is_relative_to(place):

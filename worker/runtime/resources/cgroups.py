@@ -18,6 +18,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from cluster.files import text_or_empty
 from worker.runtime.resources.controllers import LIMITS, ROOT, Controllers, Hierarchy, delegate
 
 log = logging.getLogger("shoal.runtime")
@@ -68,10 +69,7 @@ class Cgroups:
         """Return whether the OOM killer killed a process in the cgroup."""
         name = "memory.events" if self.unified else "memory.oom_control"
         base = ROOT if self.unified else ROOT / "memory"
-        try:
-            text = (base / path.lstrip("/") / name).read_text()
-        except OSError:
-            return False
+        text = text_or_empty(base / path.lstrip("/") / name)
         return any(line.startswith("oom_kill ") and line.split()[1] != "0" for line in text.splitlines())
 
     def remove(self, path: str) -> None:

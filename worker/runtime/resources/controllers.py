@@ -38,10 +38,7 @@ class Hierarchy:
 
     def read(self, group: str, file: str) -> str:
         """Return the content of a group's file; "" if the group does not have it."""
-        try:
-            return (self.mount / group / file).read_text()
-        except OSError:
-            return ""
+        return text_or_empty(self.mount / group / file)
 
     def write(self, group: str, file: str, text: str) -> OSError | None:
         """Write to one of a group's files; returns the kernel's refusal."""
