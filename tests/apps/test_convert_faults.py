@@ -1,8 +1,8 @@
 """A shop on local volumes gets replicated ones, with a fault amid each store's conversion."""
 
 import pytest
-from shoal.demo.base_images import POSTGRES
 
+from shoal.tools.demo.base_images import POSTGRES
 from tests.apps.events import drain
 from tests.apps.faults import MIB, daemon_killed, full_disk, load_table, slow_link, used
 from tests.apps.sites import ON_WORKERS, Site, volumes

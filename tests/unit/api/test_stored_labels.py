@@ -18,7 +18,7 @@ from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, ReplicatedJobMode, ReplicatedMode, ServiceMode, ServiceSpec, TaskSpec
 from cluster.states import TaskState
-from manager.acme.decide import wanted
+from manager.acme.decide import hosts_of
 from manager.dispatcher.records import service_records
 from tests.fakes.world import World
 from tests.unit.api.manager import Api
@@ -74,7 +74,7 @@ def test_tasks_are_made_updated_and_told_of(family: str) -> None:
                 service = world.service(spec(labels, mode, image))
                 world.work()
             service_records(world.view, replace(service, endpoint=Endpoint()))
-            wanted(world.view)
+            hosts_of(service)
             assert world.tasks() or schedule(labels) is not None, labels
 
 
