@@ -23,7 +23,7 @@ from netplane.firewalls.ruleset import Chain, Rule, Table, Verdict
 from netplane.kernel import privileges
 from netplane.kernel.fast_path import FastPath
 from netplane.kernel.netlink import nft_expressions, route
-from netplane.kernel.netlink.wire import attribute, message, nested, text, u32
+from netplane.kernel.netlink.wire import attribute, message, n32, nested, text, u32
 from netplane.kernel.shortcuts import Shortcuts
 from netplane.kernel.storage import Storage
 from netplane.model import DNS, Interface, LocalNetwork, Routed, Sandbox, SandboxRecord, SandboxSpec, Segment
@@ -209,9 +209,9 @@ def to_group(name: str, group: int) -> bytes:
 def match_new() -> bytes:
     nft = nft_expressions
     mask = nested(4, attribute(1, struct.pack("=I", _STATE_NEW)))
-    registers = nft._n32(1, nft._REG), nft._n32(2, nft._REG), nft._n32(3, 4)
+    registers = n32(1, nft._REG), n32(2, nft._REG), n32(3, 4)
     bits = nft._expression("bitwise", *registers, mask, nested(5, attribute(1, bytes(4))))
-    state = nft._expression("ct", nft._n32(1, nft._REG), nft._n32(2, nft._CT_STATE))
+    state = nft._expression("ct", n32(1, nft._REG), n32(2, nft._CT_STATE))
     return state + bits + nft._compare(bytes(4), equal=False)
 
 
