@@ -50,16 +50,16 @@ def inspect_option(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def show_list(
-    form: str, columns: Columns, rows: Sequence[Record], found: object, *, quiet: bool = False
+    form: str, columns: Columns, rows: Sequence[Record], objects: object, *, quiet: bool = False
 ) -> None:
-    """Print rows, each with the columns' fields; `found` is what JSON shows.
+    """Print rows, each with the columns' fields; `objects` is what JSON shows.
 
     `quiet`: ids in place of a table.
     """
     if quiet and form == TABLE:
         form = "{{.ID}}"
     if form == "json":
-        print_json(found)
+        print_json(objects)
         return
     tabular = form == TABLE or form.startswith(f"{TABLE} ")
     template = (columns.usual if form == TABLE else form.removeprefix(TABLE) if tabular else form).strip(" ")

@@ -24,7 +24,7 @@ _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 
 
 def show_objects(
-    form: str, found: Sequence[Json], spec: type[msgspec.Struct] | None = None, *, pretty: bool = False
+    form: str, objects: Sequence[Json], spec: type[msgspec.Struct] | None = None, *, pretty: bool = False
 ) -> None:
     """Print objects in full, or what a template makes of each; `pretty`: in words.
 
@@ -32,14 +32,16 @@ def show_objects(
         spec: of what kind their `Spec` is: fields that are left out there are empty, not unknown.
     """
     if pretty:
-        texts = (yaml.safe_dump(_without_empty(each), allow_unicode=True, sort_keys=False) for each in found)
+        texts = (
+            yaml.safe_dump(_without_empty(each), allow_unicode=True, sort_keys=False) for each in objects
+        )
         print_line(*"\n".join(texts).split("\n")[:-1])
     elif not form:
-        print_json(found)
+        print_json(objects)
     elif form == "json":
-        print_json(found, compact=True)
+        print_json(objects, compact=True)
     else:
-        for each in found:
+        for each in objects:
             record = _object(each, spec)  # scripts take values out this way, so a pipe gets them exactly
             print_data((fill(form, record) if to_terminal() else render(form, record, FUNCTIONS)) + "\n")
 

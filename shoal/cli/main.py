@@ -10,7 +10,7 @@ import click
 
 from cluster.errors import InvalidArgument, ShoalError
 from shoal.cli import systems
-from shoal.cli.output import drop_unwritable_output, say, say_lines
+from shoal.cli.output import drop_unwritable_output, eprint, eprint_lines
 from shoal.cli.session import Session
 from shoal.version import version_option
 
@@ -183,7 +183,7 @@ def shoal(
     session = Session(host, tlsverify, None, tlscacert, tlscert, tlskey, stale)
     session.context = docker_context
     context.obj = session
-    context.call_on_close(session.say_how_old)
+    context.call_on_close(session.print_staleness)
 
 
 def main(arguments: list[str] | None = None) -> NoReturn:
@@ -198,7 +198,7 @@ def main(arguments: list[str] | None = None) -> NoReturn:
         shown = io.StringIO()
         error.show(shown)
         for line in shown.getvalue().removesuffix("\n").split("\n"):
-            say(line.expandtabs())
+            eprint(line.expandtabs())
         sys.exit(error.exit_code)
     except (click.Abort, KeyboardInterrupt):
         sys.exit(130)
@@ -206,7 +206,7 @@ def main(arguments: list[str] | None = None) -> NoReturn:
         sys.stderr.close()  # the reader, such as `head`, has seen enough
         sys.exit(0)
     except ShoalError as error:
-        say_lines(f"shoal: {error}")
+        eprint_lines(f"shoal: {error}")
         drop_unwritable_output()
         sys.exit(2 if isinstance(error, InvalidArgument) else 1)
     sys.exit(status if isinstance(status, int) else 0)

@@ -31,17 +31,17 @@ def print_marked(before: str, mark: str, after: str = "", *, colour: str | None 
     click.echo(f"{plain(before)}{styled}{plain(after)}".rstrip())
 
 
-def say(sentence: str) -> None:
+def eprint(sentence: str) -> None:
     """Print a remark for the user on standard error, apart from the command's output."""
     click.echo(plain(sentence), err=True)
 
 
-def say_lines(message: str) -> None:
-    """Say a message that may have several lines. The later ones are indented, so none passes for another."""
+def eprint_lines(message: str) -> None:
+    """Print a remark that may have several lines. The later ones are indented, so none passes for another."""
     first, *rest = message.split("\n")
-    say(first)
+    eprint(first)
     for line in rest:
-        say(f"  {line}")
+        eprint(f"  {line}")
 
 
 def print_json(value: object, *, compact: bool = False) -> None:

@@ -12,7 +12,7 @@ import click
 from cluster.api.consistency import CONFIRMED, parse
 from cluster.errors import InvalidArgument, NotFound, Unavailable
 from cluster.volumes.empty_volumes import FLAG
-from shoal.cli.output import FORMATS, say
+from shoal.cli.output import FORMATS, eprint
 from shoal.client.engine.endpoint import (
     Endpoint,
     choose,
@@ -71,7 +71,7 @@ class Session:
         """
         return connect(
             self.endpoint,
-            on_warning=say,
+            on_warning=eprint,
             tls=self.tls_verify,
             folder=self.tls_folder,
             ca=self.tls_ca,
@@ -88,7 +88,7 @@ class Session:
 
         return Client(engine=self.engine)
 
-    def say_how_old(self) -> None:
+    def print_staleness(self) -> None:
         """Print how stale the answers were, if any read was not confirmed by the leader."""
         if not self.stale or "engine" not in vars(self):
             return
@@ -100,7 +100,7 @@ class Session:
         age = "unknown" if "unknown" in ages else f"{max(float(age.rstrip('s')) for age in ages):.3f} s"
         lost = any(fields.get("leader") == "none" for fields in unconfirmed)
         remark = f"not confirmed by the leader; age at most: {age}"
-        say(remark + ("; this manager knows of no leader at present" if lost else ""))
+        eprint(remark + ("; this manager knows of no leader at present" if lost else ""))
 
     def service(self, name: str) -> Json:
         """Return the service of that name or id (or its unambiguous beginning).

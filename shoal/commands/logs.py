@@ -16,7 +16,7 @@ from cluster.seams import SECOND
 from cluster.values.quantities import whole
 from cluster.values.timestamps import log_time, parse_spoken
 from shoal.cli.forms import value
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.cli.session import Session
 from shoal.cli.text import plain
 from shoal.client.engine.requests import EngineError, Json, OlderEngine, json_lines, log_frames
@@ -208,7 +208,7 @@ def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
             printer.write(line.stream, line.task, f"{stamp}{head}".encode(), line.data)
     for note in notes:
         if note.warning:
-            say(f"warning: {note.warning}")
+            eprint(f"warning: {note.warning}")
         elif note.error:
             raise EngineError(500, note.error)
     return any_line

@@ -14,7 +14,7 @@ from cluster.spec import ConfigSpec, DriverConfig, SecretSpec
 from shoal.cli.formats import inspect_option
 from shoal.cli.forms import Command, Group
 from shoal.cli.inspecting import show_objects
-from shoal.cli.output import print_data, print_line, say
+from shoal.cli.output import eprint, print_data, print_line
 from shoal.cli.progress import wait_for_services
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
@@ -109,7 +109,7 @@ def _group(kind: str, summary: str) -> click.Group:
         made = session.engine.post(f"/shoal/{kind}s/{name}/versions", spec, catch_up="true")
         print_line(made["ID"])
         rolled = made["Services"]
-        say(
+        eprint(
             f"{name} has version {made['Version']}"
             + (f"; rolled to it: {', '.join(rolled)}" if rolled else "")
         )

@@ -12,7 +12,7 @@ from shoal.cli.archive_files import archive_source, archive_target, download
 from shoal.cli.formats import Columns, format_option, inspect_option, show_list
 from shoal.cli.forms import Group, flag, many
 from shoal.cli.inspecting import show_objects
-from shoal.cli.output import print_line, say, size
+from shoal.cli.output import eprint, print_line, size
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json, segment
@@ -53,14 +53,14 @@ def _post(session: Session, name: str, action: str, body: object, **query: objec
 
 def _tell_result(name: str, answer: Json) -> None:
     print_line(name)
-    say(f"its data is on {answer['Node']}")
+    eprint(f"its data is on {answer['Node']}")
     if kept := answer.get("SetAside"):
-        say(
+        eprint(
             f"the data before is set aside: `shoal restore set-aside {name} {kept}` brings it back, "
             f"`shoal volume rm {name} --set-aside {kept}` deletes it"
         )
     for warning in answer.get("Warnings", ()):
-        say(f"warning: {warning}")
+        eprint(f"warning: {warning}")
 
 
 def _node(session: Session, node: str) -> str:
@@ -77,7 +77,7 @@ def list_volumes(session: Session, form: str, quiet: bool) -> None:
     show_list(form, _COLUMNS, [_row(each) for each in volumes], volumes, quiet=quiet)
     if form == "table" and not quiet:
         for problem in (problem for each in volumes for problem in each["Problems"]):
-            say(f"warning: {problem_text(problem)}")
+            eprint(f"warning: {problem_text(problem)}")
 
 
 def problem_text(problem: Json) -> str:
@@ -212,7 +212,7 @@ def failover(session: Session, name: str, node: str, force: bool) -> None:
     done = session.engine.post(_path(name, "failover"), {"Node": _node(session, node), "Force": force})
     print_line(f"Volume {name} {done['Message']}.")
     if not done.get("Lossless"):
-        say(f"it counts as a problem until `shoal volume acknowledge {name}`")
+        eprint(f"it counts as a problem until `shoal volume acknowledge {name}`")
 
 
 @volume.command()
@@ -224,9 +224,9 @@ def acknowledge(session: Session, names: tuple[str, ...]) -> None:
     def one(name: str) -> None:
         failovers = session.engine.post(_path(name, "acknowledge"))["Failovers"]
         for each in failovers:
-            say(f"acknowledged: volume {name} {each['Message']}")
+            eprint(f"acknowledged: volume {name} {each['Message']}")
         if not failovers:
-            say(f"volume {name} has no failover to acknowledge")
+            eprint(f"volume {name} has no failover to acknowledge")
 
     remove_each(names, one)
 
@@ -239,7 +239,7 @@ def resize(session: Session, name: str, wanted: str) -> None:
     """Grow the sync volume VOLUME to SIZE, such as 20g, while it is in use."""
     answer = session.engine.post(_path(name, "resize"), {"Size": wanted})
     print_line(name)
-    say(f"it grows to {size(answer['Size'])} once both nodes have room: see `shoal volume inspect {name}`")
+    eprint(f"it grows to {size(answer['Size'])} once both nodes have room: see `shoal volume inspect {name}`")
 
 
 @volume.command()
@@ -249,7 +249,7 @@ def verify(session: Session, name: str) -> None:
     """Compare the two copies of the sync volume VOLUME block by block, while it is in use."""
     session.engine.post(_path(name, "verify"))
     print_line(name)
-    say(f"its copies are being compared: `shoal volume inspect {name}` shows the result")
+    eprint(f"its copies are being compared: `shoal volume inspect {name}` shows the result")
 
 
 @volume.command()
@@ -259,7 +259,7 @@ def repair(session: Session, name: str) -> None:
     """Make the differing copies of the sync volume VOLUME equal: the secondary's is set aside and rebuilt."""
     answer = session.engine.post(_path(name, "repair"))
     print_line(name)
-    say(f"{answer['Secondary']} sets its copy aside and gets a new one: see `shoal volume inspect {name}`")
+    eprint(f"{answer['Secondary']} sets its copy aside and gets a new one: see `shoal volume inspect {name}`")
 
 
 @volume.command(hidden=True)

@@ -10,7 +10,7 @@ import click
 import msgspec
 
 from cluster.errors import InvalidArgument, ShoalError
-from shoal.cli.output import print_json, print_line, say, say_lines
+from shoal.cli.output import eprint, eprint_lines, print_json, print_line
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
@@ -88,12 +88,12 @@ def deploy(
     command or the files, 3 after a rollback, and 4 when a canary waits for its promotion.
     """
     choices = Choices(allow_empty_volumes=session.allow_empty_volumes, **chosen)
-    result, show = Result(), say if as_json else print_line
+    result, show = Result(), eprint if as_json else print_line
     warned: set[str] = set()
 
     def warn(message: str) -> None:
         warned.add(message)
-        say(f"warning: {message}")
+        eprint(f"warning: {message}")
 
     try:
         with exit_on_signals():
@@ -113,7 +113,7 @@ def deploy(
     except BrokenPipeError:
         raise
     except Exception as error:  # noqa: BLE001 (a script gets its object whatever has happened)
-        say_lines(traceback.format_exc().rstrip())
+        eprint_lines(traceback.format_exc().rstrip())
         result.status, result.error = Status.FAILED, f"unexpected {type(error).__name__}: {error}"
         code = 1
     try:
@@ -133,10 +133,10 @@ def _report(result: Result, show: Callable[[str], None], warned: set[str]) -> No
         show(f"  {each['Service']:<{width}}   {each['URL']}{others}")
     for warning in result.warnings:
         if warning not in warned:
-            say(f"warning: {warning}")
+            eprint(f"warning: {warning}")
     if result.error:
-        say_lines(result.error if result.status is Status.CANARY else f"shoal: {result.error}")
+        eprint_lines(result.error if result.status is Status.CANARY else f"shoal: {result.error}")
     for failure in result.failures:
         where = f" on {failure.node}" if failure.node else ""
         line = f"A task of {failure.service} failed{where}: {failure.error}"
-        say_lines("\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line)
+        eprint_lines("\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line)

@@ -10,7 +10,7 @@ import click
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.values.cluster_images import reference_of
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.client.answers import (
     AddressesJson,
     ObjectJson,
@@ -83,13 +83,13 @@ class Run:
         choices: Choices,
         result: Result,
         show: Callable[[str], None],
-        warn: Callable[[str], None] = say,
+        warn: Callable[[str], None] = eprint,
     ) -> None:
         self._engine, self._project, self._choices = engine, project, choices
         self._result, self._show, self._warn = result, show, warn
         self._namespace = Namespace(project.name)
         self._record = Record(engine, self._namespace, origin_of(project.folder))
-        self._lease = Lease(engine, project.name, say)
+        self._lease = Lease(engine, project.name, eprint)
         self._registries = Registries(engine, Credentials.usual(), ask=choices.resolve != NEVER)
         self._image_volumes = ImageVolumes(engine, self._namespace, self._registries)
         self._planned: list[SpecJson] = []
@@ -105,7 +105,7 @@ class Run:
             pin=self._registries.pin,
             timeout=choices.timeout,
             allow_empty_volumes=choices.allow_empty_volumes,
-            tell=say,
+            tell=eprint,
             warn=lambda warning: None,  # the plan has them
         )
 
@@ -160,7 +160,9 @@ class Run:
             _again(lambda: self._record.check(wanted, self._services()))
         if not project.builds:
             return outline
-        images = _again(lambda: build_images(self._engine, project.name, project.builds, say, self._listed))
+        images = _again(
+            lambda: build_images(self._engine, project.name, project.builds, eprint, self._listed)
+        )
         self._result.warnings += _again(lambda: missing_copies(self._engine, images.values()))
         return replace(project.stack(images), secrets=outline.secrets)
 
@@ -347,4 +349,4 @@ def _action(planned: PlannedJson) -> str:
 
 
 def _again(step: Callable[[], T]) -> T:
-    return reconnecting(step, say)
+    return reconnecting(step, eprint)

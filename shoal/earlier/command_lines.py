@@ -8,13 +8,13 @@ from typing import Any
 from cluster.errors import InvalidArgument
 from cluster.spec import ServiceSpec
 from cluster.values import pairs
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.compose.syntax import command_words
 
 
 def warn(sentence: str) -> None:
     """Print a warning on standard error."""
-    say(f"warning: {sentence}")
+    eprint(f"warning: {sentence}")
 
 
 def labels(items: Iterable[str], flag: str) -> dict[str, str]:

@@ -6,7 +6,7 @@ import sys
 import click
 
 from cluster.errors import Conflict
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.client.engine.requests import Engine
 from shoal.compose.stack import Stack
 from shoal.earlier.compose.risks import FLAG
@@ -35,6 +35,6 @@ def confirm(engine: Engine, stack: Stack, allowed: bool) -> None:
     if dangers and not allowed and not sys.stdin.isatty():
         raise Conflict("\n".join([*dangers, f"nothing was changed: {CAUSE}. Correct them, or add {FLAG}"]))
     for sentence in dangers:
-        say(f"warning: {sentence}")
+        eprint(f"warning: {sentence}")
     if dangers and not allowed:
         click.confirm(f"{CAUSE.capitalize()}. Deploy them as they are read now?", abort=True, err=True)

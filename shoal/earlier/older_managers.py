@@ -10,7 +10,7 @@ from cluster.extensions.affinity import affinity
 from cluster.extensions.options import NAMESPACE
 from cluster.extensions.registry import option_of
 from cluster.objects.formats import NEWEST_FORMAT, Format
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.client.engine.requests import Engine, OlderEngine
 from shoal.compose.stack import Stack
 
@@ -41,7 +41,7 @@ def warn_of_ignored_options(engine: Engine, labels: Iterable[str]) -> None:
     with suppress(ShoalError):  # the write goes on without the warning, and reports its own errors
         for who, known in _managers(engine):
             if ignored := [label for label, since in needed.items() if since > known]:
-                say(
+                eprint(
                     f"warning: {who} is too old for {', '.join(ignored)}, which has no effect while it "
                     "leads: upgrade the managers with `shoal upgrade FILE`"
                 )

@@ -10,7 +10,7 @@ from nacl.secret import SecretBox
 from cluster.errors import InvalidArgument
 from cluster.template import Record
 from shoal.cli.formats import TABLE
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.cli.session import Session
 from shoal.client import api
 from shoal.client.answers import PlannedJson
@@ -30,7 +30,7 @@ def read_stack(files: tuple[str, ...], arguments: tuple[str, ...]) -> Stack:
     paths, name = stack.files_and_name(files, arguments)
     loaded = load(read_files(paths, os.environ, sys.stdin.buffer.read() if "-" in paths else b""), name)
     for warning in loaded.warnings:
-        say(f"warning: {warning}")
+        eprint(f"warning: {warning}")
     return loaded
 
 
@@ -71,7 +71,7 @@ def write_headers(session: Session, auth: str) -> dict[str, str]:
 def print_warnings(answer: Json | None) -> None:
     """Print the warnings of the answer to a write."""
     for warning in (answer or {}).get("Warnings") or ():
-        say(f"warning: {warning}")
+        eprint(f"warning: {warning}")
 
 
 def unchanged_plan(sentences: list[str], services: list[PlannedJson]) -> list[str]:

@@ -16,7 +16,7 @@ import click
 import msgspec
 
 from cluster.errors import Conflict, InvalidArgument
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.compose.project.origin import Origin
 from shoal.compose.sections.payloads import Payload
 from shoal.compose.stack import Stack
@@ -48,7 +48,7 @@ def with_values(stack: Stack, folder: Path, *, allowed: bool, flag: str = FLAG) 
         _check_values(node)
     for secret, node in commands:
         where = "" if (own := _folder(secret, folder)) == folder else f" (in {own})"
-        say(f"secret {secret.name}: its value comes from: {_shown(node)}{where}")
+        eprint(f"secret {secret.name}: its value comes from: {_shown(node)}{where}")
     if not allowed:
         if not sys.stdin.isatty():
             raise Conflict(f"nothing was run or changed: to run these commands on this machine, add {flag}")
@@ -64,7 +64,7 @@ def _warn_of_copies(secret: Payload, configs: Iterable[Payload]) -> None:
     value = base64.b64decode(secret.spec.data).strip() if secret.spec else b""
     for config in configs if len(value) >= _MIN_TELLING_BYTES else ():
         if config.spec and value in base64.b64decode(config.spec.data):
-            say(
+            eprint(
                 f"warning: config {config.name} holds the value of secret {secret.name}, and deployers can "
                 "read configs: make it a secret, which `chmod o-r` does for a bound file"
             )

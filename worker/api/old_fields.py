@@ -35,10 +35,10 @@ def container_without(shown: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def image_without(found: Mapping[str, Any]) -> dict[str, Any]:
+def image_without(image: Mapping[str, Any]) -> dict[str, Any]:
     """Return the body of GET /images/{name}/json without legacy and unset fields, as in an OCI config."""
-    config = {name: value for name, value in found["Config"].items() if value}
-    shown = {name: value for name, value in found.items() if name not in _IMAGE or value}
+    config = {name: value for name, value in image["Config"].items() if value}
+    shown = {name: value for name, value in image.items() if name not in _IMAGE or value}
     return {**_without(shown, ("VirtualSize",)), "Config": _without(config, _NEVER_OF_AN_IMAGE)}
 
 

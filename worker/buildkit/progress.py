@@ -33,7 +33,7 @@ class Progress:
         self._over = False
         self._serial = 0
 
-    def say(self, **parts: Any) -> None:
+    def add(self, **parts: Any) -> None:
         """Add vertexes, statuses or logs."""
         self._said.append(wire.Status(**parts))
         self._more.set()
@@ -84,7 +84,7 @@ class Progress:
     def warn(self, text: str) -> None:
         """Report a warning about the whole build, which clients repeat at its end."""
         vertex = self.vertex("[internal] check the build's options")
-        self.say(warnings=[wire.Warning(vertex=vertex.digest, level=1, short=text.encode())])
+        self.add(warnings=[wire.Warning(vertex=vertex.digest, level=1, short=text.encode())])
         vertex.done()
 
 
@@ -99,7 +99,7 @@ class Vertex:
 
     def _tell(self, **end: Any) -> None:
         vertex = wire.Vertex(digest=self.digest, name=self._name, started=self._begun, **end)
-        self._progress.say(vertexes=[vertex])
+        self._progress.add(vertexes=[vertex])
 
     def done(self, *, cached: bool = False, error: str = "") -> None:
         """Report that the step has ended."""
@@ -113,7 +113,7 @@ class Vertex:
         if self._left <= 0:
             data += f"\n[output clipped, log limit {MAX_LOG >> 20}MiB reached]\n".encode()
         message = wire.Log(vertex=self.digest, timestamp=at(self._clock.now()), stream=stream, message=data)
-        self._progress.say(logs=[message])
+        self._progress.add(logs=[message])
 
     def warn(self, finding: Finding) -> None:
         """Report a build check's finding as a warning."""
@@ -124,7 +124,7 @@ class Vertex:
             detail=[RULES[finding.rule].encode()],
             url=finding.address,
         )
-        self._progress.say(warnings=[warning])
+        self._progress.add(warnings=[warning])
 
     def pulling(self, message: Mapping[str, Any]) -> None:
         """Report the progress of a pull, given in the Engine API's format."""
@@ -142,7 +142,7 @@ class Vertex:
         )
         if done:
             part.completed.CopyFrom(now)
-        self._progress.say(statuses=[part])
+        self._progress.add(statuses=[part])
 
 
 class StageProgress:

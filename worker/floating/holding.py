@@ -42,26 +42,26 @@ class Holding:
         unable = self._unable or (reason if routing.resting else "")
         return Claim(self.held, serving, unable, self._waiting or reason or runs, output)
 
-    def apply(self, found: Sequence[HostAddress], own: str, seconds: int, *, leaderless: bool) -> None:
+    def apply(self, present: Sequence[HostAddress], own: str, seconds: int, *, leaderless: bool) -> None:
         """Take, renew or release the address. `own` is the node's advertised address, and `seconds` what is
         left of the lease. Without a leader an address is only kept, never taken."""
         lease, wanted = self.lease, self.lease.wanted
         was_held, self._waiting = self.held, ""
-        self.held = any(each.leased and str(each.address.ip) == wanted.address for each in found)
+        self.held = any(each.leased and str(each.address.ip) == wanted.address for each in present)
         try:
             if self.network:
                 raise NetworkError(f"the address is in its container network {self.network}")
             beside = own if wanted.command else ""
-            index = leased_addresses.link_for(wanted.address, found, wanted.interface, beside)
+            index = leased_addresses.link_for(wanted.address, present, wanted.interface, beside)
             if self._clock.monotonic() >= self._refused_until:
                 self._unable = ""
         except NetworkError as error:
             self._unable = str(error)
         try:
             if self._unable or not (lease.granted or lease.lingers) or (leaderless and not self.held):
-                self.release(found)
+                self.release(present)
             elif seconds > 0:
-                self._hold(index, seconds, found, probe=leaderless or not self.held)
+                self._hold(index, seconds, present, probe=leaderless or not self.held)
         except NetworkError as error:
             self._unable, self._refused_until = str(error), self._clock.monotonic() + REST
             log.warning("this node can't hold floating address %s: %s", wanted.address, error)
@@ -84,9 +84,9 @@ class Holding:
             announcing.announce(address, index)
             self._announced = now
 
-    def release(self, found: Sequence[HostAddress]) -> None:
+    def release(self, present: Sequence[HostAddress]) -> None:
         """Remove the address from the kernel. Raises NetworkError."""
-        leased_addresses.release(self.lease.wanted.address, found)
+        leased_addresses.release(self.lease.wanted.address, present)
         self.held = False
         self._redirect_flows()
 

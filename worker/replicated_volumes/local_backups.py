@@ -27,7 +27,7 @@ class LocalBackups:
         """Send the list of the named local volumes."""
         named = [each for each in self._store.all() if each.driver == "local" and not each.anonymous]
         used = frozenset(each.name for each in named if each.used_at)
-        await link.say(Held(tuple(map(_source, named)), used))
+        await link.send_message(Held(tuple(map(_source, named)), used))
         return Done()
 
     async def read(self, link: Link, name: str, order: Order) -> Done:
@@ -53,7 +53,7 @@ class LocalBackups:
             try:
                 (staged := home / "_data").mkdir(mode=0o755)
                 link.watch = minding_room(Contents(staged))
-                await link.say(Done())  # only now is the archive sent
+                await link.send_message(Done())  # only now is the archive sent
                 warnings = await archive.read(link, staged)
                 await blocking(sync_file_system, str(staged))
                 await self._check_idle(name)

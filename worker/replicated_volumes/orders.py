@@ -54,7 +54,7 @@ class Orders:
                     await self._local.try_image(name)
                 staged = await blocking(contents.stage)
                 link.watch = minding_room(contents)
-                await link.say(Done())  # only now is the archive sent
+                await link.send_message(Done())  # only now is the archive sent
                 warnings = await archive.read(link, staged)
             except BaseException:
                 await (self._local.remove(name) if new else blocking(contents.unstage))

@@ -114,7 +114,7 @@ class CopyReceiver:
             if first != HELLO:
                 return await self._from_older(stream, first, contents, order, state)
             async with linked(stream, frames) as link:
-                await link.say(order)
+                await link.send_message(order)
                 offer = await link.hear(Offer)
                 link.watch = minding_room(contents)
                 received = await (_receive if offer.snapshot else _rsync)(link, contents, offer)

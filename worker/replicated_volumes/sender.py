@@ -87,14 +87,14 @@ class CopySender:
             if label != base and label.endswith(f"-{peer}"):
                 await blocking(contents.drop_snapshot, label)
         async with self._moments.snapshot(name, contents, peer) as path:
-            await link.say(Offer(whole=True, snapshot=path.name))
+            await link.send_message(Offer(whole=True, snapshot=path.name))
             parent = ("-p", str(path.with_name(base))) if base else ()
             await pipe((find_program("btrfs"), "send", "--quiet", *parent, str(path)), link)
             await blocking(contents.mark_whole, path.name)
 
 
 async def _rsync(link: Link, moment: PointInTime, *, whole: bool) -> None:
-    await link.say(Offer(whole))
+    await link.send_message(Offer(whole))
     encoded = msgspec.msgpack.encode(moment.stamps)
     for at in range(0, len(encoded), PIECE):
         await link.send(encoded[at : at + PIECE])

@@ -374,7 +374,7 @@ class ReplicatedVolumes:
         if order.action not in ("export", "list-local", "read-local"):
             with suppress(ShoalError):
                 await self._fetch()  # the managers list what was set aside before the user looks
-            await link.say(done)
+            await link.send_message(done)
         return False
 
     def _for_sync(self) -> UserOrders:

@@ -66,7 +66,7 @@ class SyncOrders:
             try:
                 async with folders.staged(contents.data.parent, source) as folder:
                     link.watch = minding_room(contents)
-                    await link.say(Done())  # only now is the archive sent
+                    await link.send_message(Done())  # only now is the archive sent
                     warnings = await archive.read(link, folder)
                     await _check_fits(name, folder, said.size)
             except BaseException:

@@ -40,9 +40,9 @@ class DumpLoader:
     """
 
     def __init__(
-        self, swarm: ThisNode, has_data: Callable[[str], Awaitable[bool]], say: Callable[[str], None]
+        self, swarm: ThisNode, has_data: Callable[[str], Awaitable[bool]], report: Callable[[str], None]
     ) -> None:
-        self._swarm, self._proxy, self._has_data, self._say = swarm, swarm.proxy, has_data, say
+        self._swarm, self._proxy, self._has_data, self._report = swarm, swarm.proxy, has_data, report
         self._found: dict[str, _Empty | NotLoaded] = {}
 
     async def take(self, step: RestoreStep, manifest: Manifest, repository: Repository) -> None:
@@ -64,7 +64,7 @@ class DumpLoader:
                 f"the restore was interrupted, so it may not be loaded, or only in part. {by_hand}"
             )
         if isinstance(target, NotLoaded):
-            self._say(f"the dump of {name} was not loaded: {target}. {by_hand}")
+            self._report(f"the dump of {name} was not loaded: {target}. {by_hand}")
             return
         stored = next(part.stored for part in manifest.dumps if part.service == name)
         try:
@@ -100,7 +100,7 @@ class DumpLoader:
         return _Empty(service, frozenset(held), await self._run())
 
     async def _load(self, name: str, empty: _Empty, repository: Repository, stored: Stored) -> None:
-        self._say(f"loading the dump of {name}")
+        self._report(f"loading the dump of {name}")
         async for _ in repository.verified(stored):  # a command can't take back what it has read
             pass
         task = await self._running_task(empty.service["ID"])
@@ -118,7 +118,7 @@ class DumpLoader:
                 await write_dump(self._proxy, task["ID"], command, chunks)
         except TimeoutError:
             raise Unavailable(f"its command did not end within {LOAD_SECONDS / 3600:.0f} h") from None
-        self._say(f"the dump of {name} is loaded")
+        self._report(f"the dump of {name} is loaded")
 
     async def _run(self) -> str:
         restore = await read_restore(self._proxy)

@@ -32,14 +32,14 @@ async def restore_image(
     reference: str,
     manifest: Manifest,
     state: View,
-    say: Callable[[str], None],
+    report: Callable[[str], None],
 ) -> None:
     """Hand a backup's image to the cluster, unless a node has it. Raises ShoalError, OSError."""
     if await has_image(swarm, reference):
         return
     if (record := state.get(ClusterImage, reference)) is None:
         raise NotFound(f"it was built while backup {manifest.id} was made: run `shoal deploy`")
-    say(f"restoring image {short(reference)}")
+    report(f"restoring image {short(reference)}")
     part = next(each for each in manifest.images if each.id == reference)
     async with contextlib.aclosing(repository.verified(part.stored)) as chunks:
         await write_image(swarm, record, chunks)
@@ -51,7 +51,7 @@ async def restore_volume(
     part: VolumePart,
     name: str,
     node: Json | None,
-    say: Callable[[str], None],
+    report: Callable[[str], None],
     *,
     force: bool,
 ) -> str:
@@ -59,7 +59,7 @@ async def restore_volume(
     local, hostname = part.driver != DRIVER, node["Description"]["Hostname"] if node else ""
     if local and node is None:
         raise AbsentNode(part.node)
-    say(f"restoring volume {name}" + (f" on {hostname}" if local else ""))
+    report(f"restoring volume {name}" + (f" on {hostname}" if local else ""))
     target = VolumeTarget(
         name=name,
         driver=part.driver,
@@ -71,11 +71,11 @@ async def restore_volume(
     async with contextlib.aclosing(repository.verified(part.stored)) as chunks:
         done = await write_volume(swarm, target, chunks)
     for warning in done.warnings:
-        say(f"warning: {warning}")
+        report(f"warning: {warning}")
     if (aside := done.set_aside) and local:
-        say(f"its previous data is in the volume {aside} on {hostname}, until you remove that")
+        report(f"its previous data is in the volume {aside} on {hostname}, until you remove that")
     elif aside:
-        say(f"its previous data is set aside as {aside}: see `shoal volume inspect {name}`")
+        report(f"its previous data is set aside as {aside}: see `shoal volume inspect {name}`")
     if node is None or not local:
         return ""
     await asyncio.sleep(VOLUMES_INTERVAL_SECONDS + 0.5)  # until the node has reported it, for new tasks

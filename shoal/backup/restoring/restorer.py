@@ -48,14 +48,14 @@ READY_SECONDS = 60.0
 class Restorer:
     """A restorer serves one request. Its methods raise ShoalError, and return what is left to do."""
 
-    def __init__(self, swarm: ThisNode, say: Callable[[str], None]) -> None:
-        self._swarm, self._proxy, self._say = swarm, swarm.proxy, say
+    def __init__(self, swarm: ThisNode, report: Callable[[str], None]) -> None:
+        self._swarm, self._proxy, self._report = swarm, swarm.proxy, report
         self._manifests: dict[str, Manifest] = {}
         self._states: dict[str, View] = {}
         self._repository: Repository
         self._passphrase = ""
         self._force = False
-        self._dumps = DumpLoader(swarm, self._has_data, say)
+        self._dumps = DumpLoader(swarm, self._has_data, report)
 
     async def volume(self, name: str, asked: VolumeRequest) -> Json:
         """Restore one volume, in its place or beside it."""
@@ -124,10 +124,10 @@ class Restorer:
             await asyncio.to_thread(file.write_bytes, await self._sealed(backups[0]))
             prepare = None if asked.state_only else lambda found: on_new_machines(found, plan, time.time_ns())
             restored = await self._swarm.node.restore(options, file, prepare)
-        self._say(f"cluster {restored.cluster_id} is restored, with this node as its only manager")
+        self._report(f"cluster {restored.cluster_id} is restored, with this node as its only manager")
         encryption = cluster.spec.encryption_config if (cluster := state.cluster()) else None
         if encryption and encryption.auto_lock_managers:
-            self._say("the cluster is locked at each restart: keep the key from `docker swarm unlock-key`")
+            self._report("the cluster is locked at each restart: keep the key from `docker swarm unlock-key`")
         if asked.state_only:
             return {"AbsentNodes": [], "Errors": [], "Warnings": list(of_managers(local, state.all(Node)))}
         await self._await_own_node()
@@ -177,7 +177,7 @@ class Restorer:
         return [step for step in steps if volume_of(step, await self._manifest(step.backup)).driver != DRIVER]
 
     async def _run(self, restore: Restore, expected: str) -> Json:
-        run = Run(self._proxy, restore, self._take, self._say)
+        run = Run(self._proxy, restore, self._take, self._report)
         await run.run(expected)
         return {"AbsentNodes": sorted(run.absent), "Errors": run.errors, "Warnings": await run.warnings()}
 
@@ -189,22 +189,22 @@ class Restorer:
             await self._proxy.call(
                 "POST", f"/nodes/{node['ID']}/update?version={node['Version']['Index']}", spec
             )
-            self._say(f"{node['Description']['Hostname']} has the labels of the former node {step.host}")
+            self._report(f"{node['Description']['Hostname']} has the labels of the former node {step.host}")
             return ""
         manifest = await self._manifest(step.backup)
         if step.kind is StepKind.STACK:
-            await restore_stack(self._proxy, await self._state(manifest), step.name, self._say)
+            await restore_stack(self._proxy, await self._state(manifest), step.name, self._report)
             return ""
         if step.kind in (StepKind.EMPTY, StepKind.DUMP):
             await self._dumps.take(step, manifest, self._repository)
             return ""
         if step.kind is StepKind.IMAGE:
             state = await self._state(manifest)
-            await restore_image(self._swarm, self._repository, step.name, manifest, state, self._say)
+            await restore_image(self._swarm, self._repository, step.name, manifest, state, self._report)
             return ""
         part, name = volume_of(step, manifest), step.target or step.name
         return await restore_volume(
-            self._swarm, self._repository, part, name, node, self._say, force=self._force
+            self._swarm, self._repository, part, name, node, self._report, force=self._force
         )
 
     async def _open(self, asked: ResumeRequest) -> None:
@@ -247,14 +247,14 @@ class Restorer:
                 self._manifests[each.id] = each
         if not manifests:
             raise NotFound(f"the repository has no backup {asked.backup or ''}".strip())
-        self._say(f"restoring from backup {manifests[0].id}")
+        self._report(f"restoring from backup {manifests[0].id}")
         for missing in manifests[0].failed:
             instead = "no backup has it" if missing.key in lacking else "an earlier one has it"
             if any(part.key == missing.key for part in manifests[0].volumes):
                 instead = "that of another node with this hostname stands for it"
-            self._say(f"{missing.what} failed in this backup, and {instead}")
+            self._report(f"{missing.what} failed in this backup, and {instead}")
         for missing in manifests[0].left_out:
-            self._say(f"{missing.what} is not in the backup: {missing.reason}")
+            self._report(f"{missing.what} is not in the backup: {missing.reason}")
         return manifests
 
     async def _manifest(self, backup: str) -> Manifest:

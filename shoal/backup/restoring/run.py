@@ -49,11 +49,11 @@ async def ready_nodes(proxy: Manager) -> dict[str, Json]:
 class Run:
     """A run takes all steps that can be taken now. One that fails keeps only its own services waiting."""
 
-    def __init__(self, proxy: Manager, restore: Restore, take: Take, say: Callable[[str], None]) -> None:
+    def __init__(self, proxy: Manager, restore: Restore, take: Take, report: Callable[[str], None]) -> None:
         self._proxy = proxy
         self._restore = restore
         self._take = take
-        self._say = say
+        self._report = report
         self.absent: set[str] = set()
         """Steps wait for the nodes with these hostnames."""
         self.errors: list[str] = []
@@ -109,7 +109,7 @@ class Run:
     async def _await_stop(self) -> None:
         if not (running := await self._write()):
             return
-        self._say(f"stopping {', '.join(running)}")
+        self._report(f"stopping {', '.join(running)}")
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(STOP_SECONDS):
                 while running := await self._write():  # noqa: ASYNC110 - the manager has to be asked

@@ -18,7 +18,7 @@ from shoal.backup.node import Manager
 _PATHS: dict[Any, str] = {Network: "/networks", Secret: "/secrets", Config: "/configs"}
 
 
-async def restore_stack(proxy: Manager, state: View, stack: str, say: Callable[[str], None]) -> None:
+async def restore_stack(proxy: Manager, state: View, stack: str, report: Callable[[str], None]) -> None:
     """Give the stack's services the specs in `state`, and create what they lack. Raises ShoalError.
 
     Networks, secrets and configs that exist stay as they are.
@@ -38,9 +38,9 @@ async def restore_stack(proxy: Manager, state: View, stack: str, say: Callable[[
             if name not in present:
                 created = await proxy.call("POST", f"{path}/create", spec_json(old.spec))
                 present[name] = created.get("ID") or created["Id"]
-                say(f"created {old.kind} {name}")
+                report(f"created {old.kind} {name}")
             elif kind is not Network:
-                say(f"{old.kind} {name} was replaced since the backup, and keeps its present content")
+                report(f"{old.kind} {name} was replaced since the backup, and keeps its present content")
             ids[old.id] = present[name]
     running = {each["Spec"]["Name"]: each for each in await proxy.call("GET", "/services")}
     for service in services:
@@ -61,4 +61,4 @@ async def restore_stack(proxy: Manager, state: View, stack: str, say: Callable[[
         )
         headers = {"X-Registry-Auth": login} if login else {}
         await proxy.ask("POST", path, wanted, headers=headers)
-        say(f"{'updated' if now else 'created'} service {name}")
+        report(f"{'updated' if now else 'created'} service {name}")

@@ -118,12 +118,12 @@ class Login:
         lines = self._quietly("-G", *options).stdout.decode(errors="replace").splitlines()
         return {name: value for name, _, value in (line.partition(" ") for line in lines)}
 
-    def start(self, words: list[str], errors: IO[bytes] | int) -> "subprocess.Popen[bytes]":
+    def start(self, arguments: list[str], errors: IO[bytes] | int) -> "subprocess.Popen[bytes]":
         """Start a program on the machine, with unbuffered pipes for input and output. Raises LoginFailed."""
         with self._lock:
             sharing = self._share()
         return subprocess.Popen(
-            self._command(sharing, shlex.join(words)),
+            self._command(sharing, shlex.join(arguments)),
             bufsize=0,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -22,7 +22,7 @@ from cluster.template import Record
 from cluster.values.quantities import nano_cpus, size, whole
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group, Option, one, value
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
@@ -138,4 +138,4 @@ def _warn(quota: Json) -> None:
     over = [each for each in MEASURES if each.key in bounds and used[each.key] > bounds[each.key]]
     if over:
         shares = ", ".join(f"{each.noun} {_share(quota, each)}" for each in over)
-        say(f"stack {quota['Stack']} is over its quota ({shares}): what runs goes on, and it gets no more")
+        eprint(f"stack {quota['Stack']} is over its quota ({shares}): what runs goes on, and it gets no more")

@@ -14,7 +14,7 @@ from cluster.values.quantities import duration
 from cluster.values.timestamps import parse_timestamp
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
@@ -97,9 +97,9 @@ def _print_token(answer: Json, wanted: Json) -> None:
         )
     if answer["Token"]:
         click.echo(answer["Token"])
-        say("this is shown only once: SHOAL_TOKEN=… shoal, or the header `Authorization: Bearer …`")
+        eprint("this is shown only once: SHOAL_TOKEN=… shoal, or the header `Authorization: Bearer …`")
     if answer.get("ExpiresAt"):
-        say(f"it expires at {answer['ExpiresAt']}")
+        eprint(f"it expires at {answer['ExpiresAt']}")
 
 
 @user.command()
@@ -194,6 +194,6 @@ def remove(session: Session, names: tuple[str, ...]) -> None:
     """Remove users. Their tokens and certificates are refused, and their open streams end."""
     remove_each(names, lambda name: session.engine.delete(f"/shoal/users/{name}"))
     if EVERYBODY in names:
-        say(
+        eprint(
             "client certificates that name no user may do everything now: `shoal user create '*' --role none`"
         )

@@ -11,7 +11,7 @@ from cluster.values.records import Record
 from shoal.cli.archive_files import archive_target, download
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group, flag, one
-from shoal.cli.output import ago, parse_time, print_json, print_line, say, size
+from shoal.cli.output import ago, eprint, parse_time, print_json, print_line, size
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import EngineError, Json
 from shoal.commands.backups.backup_restore import restore
@@ -65,8 +65,10 @@ def setup(session: Session, /, repository: str | None, **given: Any) -> None:
     created = _slowly(session, "/shoal/backup/setup", wanted)["Created"]
     _show(session.engine.get("/shoal/backup"))
     if created:
-        say("the repository was created: keep its passphrase outside the cluster, or nothing can be restored")
-        say("`shoal backup now` makes the first backup")
+        eprint(
+            "the repository was created: keep its passphrase outside the cluster, or nothing can be restored"
+        )
+        eprint("`shoal backup now` makes the first backup")
 
 
 @backup.command()
@@ -88,9 +90,9 @@ def now(session: Session, detach: bool) -> None:
         return
     run = _wait(session, id, "LastBackup")
     for line in run["LeftOut"]:
-        say(f"left out: {line}")
+        eprint(f"left out: {line}")
     for line in run["Warnings"]:
-        say(f"failed: {line}")
+        eprint(f"failed: {line}")
     if run["Error"]:
         raise Unavailable(f"the backup failed: {run['Error']}")
     if run["Warnings"]:
@@ -131,7 +133,7 @@ def list_backups(
     show_list(form, _PARTS, rows, one_backup)
     for word, key in _LACKS:
         for line in one_backup[key]:
-            say(f"{word}: {line}")
+            eprint(f"{word}: {line}")
 
 
 @backup.command()

@@ -10,7 +10,7 @@ from click.core import ParameterSource
 
 from cluster.errors import Unavailable
 from shoal.cli.forms import Command, Group, flag, one, options
-from shoal.cli.output import print_line, say, table
+from shoal.cli.output import eprint, print_line, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json, json_lines
 from shoal.commands.address_options import address_options
@@ -100,7 +100,9 @@ def cluster(session: Session, /, backup: str | None, detach: bool, **given: Any)
     names = ("advertise_addr", "listen_addr", "data_path_addr", "state_only")
     own = {name.title().replace("_", ""): given.pop(name) or None for name in names}
     _restore(session, "cluster", _common(**given), own | {"Backup": backup}, detach)
-    say("scheduled backups are paused: when the original cluster is gone for good, run `shoal backup setup`")
+    eprint(
+        "scheduled backups are paused: when the original cluster is gone for good, run `shoal backup setup`"
+    )
 
 
 @restore.command()
@@ -135,7 +137,7 @@ def abort(session: Session) -> None:
     services = session.engine.delete(_PATH)["Services"]
     print_line("The restore is aborted.")
     if services:
-        say(f"these services start without all of the backup's data: {', '.join(services)}")
+        eprint(f"these services start without all of the backup's data: {', '.join(services)}")
 
 
 def _common(node: tuple[str, ...], repository: str | None, force: bool, **files: Any) -> Json:
@@ -155,16 +157,16 @@ def _restore(session: Session, path: str, common: Json, own: Json, detach: bool 
     while (absent := left["AbsentNodes"]) and not left["Errors"]:
         token = session.engine.get("/swarm")["JoinTokens"]["Worker"]
         address = session.engine.get("/info")["Swarm"]["RemoteManagers"][0]["Addr"]
-        say(f"the restore waits for nodes with the hostnames {', '.join(absent)}. Join them with:")
+        eprint(f"the restore waits for nodes with the hostnames {', '.join(absent)}. Join them with:")
         print_line(f"    docker swarm join --token {token} {address}")
-        say("for other hostnames, run `shoal restore resume --node OLD=NEW`")
+        eprint("for other hostnames, run `shoal restore resume --node OLD=NEW`")
         if detach:
             return
         while not _ready(session) & set(absent):
             time.sleep(_POLL_SECONDS)
         left = _follow(session, "resume", common | {"Force": False} if path == "cluster" else common)
     for line in left["Errors"]:
-        say(f"failed: {line}")
+        eprint(f"failed: {line}")
     if left["Errors"]:
         raise Unavailable(f"the restore is not finished, and services may wait for it: {_NEXT}")
     print_line("The restore is complete.")
@@ -182,7 +184,7 @@ def _follow(session: Session, path: str, body: Json) -> Json:
                 raise Unavailable(line["Error"])
             if "Status" not in line:
                 for warning in line["Warnings"]:
-                    say(f"warning: {warning}")
+                    eprint(f"warning: {warning}")
                 return line
             print_line(line["Status"])
     raise Unavailable(f"the connection broke off. If the restore is not finished, {_NEXT}")

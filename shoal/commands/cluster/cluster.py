@@ -12,7 +12,7 @@ import click
 
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.seams import MILLISECOND, SECOND
-from shoal.cli.output import print_json, print_line, say, size, table
+from shoal.cli.output import eprint, print_json, print_line, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.client.engine.requests import EngineError, Json
 from shoal.commands.address_options import address_options
@@ -188,7 +188,7 @@ def _verify(read: Callable[[int], bytes], secret: str, name: str) -> None:
     head = contents.head
     taken = datetime.fromtimestamp(head.taken_at / SECOND, UTC)
     counted = ", ".join(f"{count} {kind}" for kind, count in contents.summary().items())
-    say(
+    eprint(
         f"{name}: whole; cluster {head.cluster_id} at index {head.index}, {taken:%Y-%m-%d %H:%M:%S} UTC; "
         f"{counted}; encrypted with the {head.sealed_with}"
     )
@@ -235,9 +235,9 @@ def restore(
     try:
         nodes = session.engine.get("/nodes")
     except EngineError as error:
-        say(f"it is still starting: {error}")
+        eprint(f"it is still starting: {error}")
         return
-    say(f"it knows {len(nodes)} nodes; `shoal node ls` shows which are back")
+    eprint(f"it knows {len(nodes)} nodes; `shoal node ls` shows which are back")
 
 
 class _Body:

@@ -8,7 +8,7 @@ from cluster.states import Availability, Role
 from shoal.cli.formats import inspect_option
 from shoal.cli.forms import Group
 from shoal.cli.inspecting import show_objects
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
@@ -139,7 +139,7 @@ def rm(session: Session, names: tuple[str, ...], force: bool) -> None:
     def remove(name: str) -> None:
         answer = session.engine.delete(f"/nodes/{session.node_id(name)}", force=force)
         for warning in (answer or {}).get("Warnings", ()):
-            say(f"warning: {warning}")
+            eprint(f"warning: {warning}")
 
     remove_each(names, remove)
 

@@ -8,7 +8,7 @@ import click
 from cluster.defaults import CLUSTER_PORT
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.values import text_file
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
 from shoal.commands.address_options import address_options
@@ -88,7 +88,7 @@ def init(
     node = session.engine.request("POST", "/swarm/init", body=body, timeout=_START_SECONDS)
     print_line(f"Swarm initialized: current node ({node}) is now a manager.")
     _print_join(session, "worker")
-    say("`shoal swarm join-token manager` shows how a manager joins.")
+    eprint("`shoal swarm join-token manager` shows how a manager joins.")
     if autolock:
         _print_unlock_key(session)
 
@@ -222,7 +222,7 @@ def join(
     role = "manager" if info.get("ControlAvailable") else "worker"
     print_line(f"This node joined a swarm as a {role}.")
     for warning in join_check.warnings(session.engine) if check else ():
-        say(f"warning: {warning}")
+        eprint(f"warning: {warning}")
 
 
 @swarm.command()
@@ -231,7 +231,7 @@ def join(
 def leave(session: Session, force: bool) -> None:
     """Leave the cluster."""
     for warning in (session.engine.post("/swarm/leave", force=force) or {}).get("Warnings", ()):
-        say(f"warning: {warning}")
+        eprint(f"warning: {warning}")
     print_line("Node left the swarm.")
 
 

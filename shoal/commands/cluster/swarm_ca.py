@@ -8,7 +8,7 @@ import click
 
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
-from shoal.cli.output import print_data, say
+from shoal.cli.output import eprint, print_data
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine, Json
 from shoal.commands.cluster.swarm_settings import ca_flags, with_settings
@@ -70,6 +70,6 @@ def _wait(engine: Engine, quiet: bool) -> Json:
             return current
         news = f"{len(nodes) - len(waiting)} of {len(nodes)} nodes; waiting for {', '.join(sorted(waiting))}"
         if waiting and news != told and not quiet:
-            say(news)
+            eprint(news)
             told = news
         time.sleep(_POLL_SECONDS)

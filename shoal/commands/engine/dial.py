@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import click
 
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine, Unreachable, default_host
 
@@ -23,7 +23,7 @@ def system() -> None:
 @pass_session
 def dial_stdio(session: Session) -> None:
     """Connect standard input and output to the engine. A client runs this for an ssh:// address."""
-    engine = Engine(session.host or default_host(), on_warning=say)
+    engine = Engine(session.host or default_host(), on_warning=eprint)
     try:
         connection = engine.connect(None)
     except Unreachable as error:

@@ -9,7 +9,7 @@ from cluster.api.versions import MAX_API_VERSION, written
 from cluster.errors import ShoalError
 from cluster.values.version import shoal_version_in
 from shoal.cli.formats import no_trunc_option
-from shoal.cli.output import ago, print_json, print_line, say, size, table
+from shoal.cli.output import ago, eprint, print_json, print_line, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.client.engine.requests import Json
 from shoal.commands.logs import log_options, stream_container_logs
@@ -58,7 +58,7 @@ def info(session: Session, form: str) -> None:
     for name, value in rows:
         print_line(f"{name + ':':<18}{value}")
     for warning in facts.get("Warnings") or ():
-        say(f"WARNING: {warning}")
+        eprint(f"WARNING: {warning}")
 
 
 @click.command()

@@ -42,9 +42,9 @@ def list_services(session: Session, form: str, filters: tuple[str, ...], quiet: 
     show_services(services, form, quiet, no_trunc)
 
 
-def show_services(found: list[Json], form: str, quiet: bool, no_trunc: bool = False) -> None:
+def show_services(listed: list[Json], form: str, quiet: bool, no_trunc: bool = False) -> None:
     """Print services in the order of their names."""
-    services = sorted(found, key=lambda one: natural(one["Spec"]["Name"]))
+    services = sorted(listed, key=lambda one: natural(one["Spec"]["Name"]))
     show_list(form, SERVICES, [service_row(one, whole=no_trunc) for one in services], services, quiet=quiet)
 
 

@@ -107,16 +107,16 @@ def _tagged(image: str) -> str:
     return reference.with_tag(reference.tag).familiar if reference.tag else image
 
 
-def service_row(found: Json, *, whole: bool = False) -> Record:
+def service_row(service: Json, *, whole: bool = False) -> Record:
     """Return the row of a service, as GET /services?status=true lists it; with `whole`, its id in full."""
-    spec = found["Spec"]
+    spec = service["Spec"]
     return Record(
-        ID=found["ID"] if whole else found["ID"][:ID_WIDTH],
+        ID=service["ID"] if whole else service["ID"][:ID_WIDTH],
         Name=spec["Name"],
         Mode=_MODES.get(next(iter(spec.get("Mode") or {"Replicated": None})), ""),
-        Replicas=_replicas(found),
+        Replicas=_replicas(service),
         Image=_tagged((spec["TaskTemplate"].get("ContainerSpec") or {}).get("Image", "")),
-        Ports=_ports((found.get("Endpoint") or {}).get("Ports") or ()),
+        Ports=_ports((service.get("Endpoint") or {}).get("Ports") or ()),
     )
 
 
@@ -216,51 +216,51 @@ def _task_row(task: Json, name: str, nodes: Mapping[str, str], whole: bool) -> R
     )
 
 
-def node_row(found: Json, swarm: Json) -> Record:
+def node_row(node: Json, swarm: Json) -> Record:
     """Return the row of a node; `swarm` is the Swarm section of the engine's /info."""
-    held, right = found["Description"].get("TLSInfo"), (swarm.get("Cluster") or {}).get("TLSInfo")
-    manager = found.get("ManagerStatus") or {}
+    held, right = node["Description"].get("TLSInfo"), (swarm.get("Cluster") or {}).get("TLSInfo")
+    manager = node.get("ManagerStatus") or {}
     return Record(
-        ID=found["ID"],
-        Self=found["ID"] == swarm.get("NodeID"),
-        Hostname=found["Description"]["Hostname"],
-        Status=found["Status"]["State"].capitalize(),
-        Availability=found["Spec"]["Availability"].capitalize(),
+        ID=node["ID"],
+        Self=node["ID"] == swarm.get("NodeID"),
+        Hostname=node["Description"]["Hostname"],
+        Status=node["Status"]["State"].capitalize(),
+        Availability=node["Spec"]["Availability"].capitalize(),
         ManagerStatus="Leader" if manager.get("Leader") else manager.get("Reachability", "").capitalize(),
         TLSStatus="Unknown" if not (held and right) else "Ready" if held == right else "Needs Rotation",
-        EngineVersion=(found["Description"].get("Engine") or {}).get("EngineVersion", ""),
+        EngineVersion=(node["Description"].get("Engine") or {}).get("EngineVersion", ""),
     )
 
 
-def payload_row(found: Json) -> Record:
+def payload_row(payload: Json) -> Record:
     """Return the row of a secret or config."""
-    spec = found["Spec"]
+    spec = payload["Spec"]
     labels = spec.get("Labels") or {}
     fields = Record(
-        ID=found["ID"],
+        ID=payload["ID"],
         Name=spec["Name"],
         Version=labels.get("shoal.version", "1"),
         Driver=(spec.get("Driver") or {}).get("Name", ""),
-        CreatedAt=ago(parse_time(found.get("CreatedAt", ""))),
-        UpdatedAt=ago(parse_time(found.get("UpdatedAt", ""))),
+        CreatedAt=ago(parse_time(payload.get("CreatedAt", ""))),
+        UpdatedAt=ago(parse_time(payload.get("UpdatedAt", ""))),
         Labels=_labels(labels),
     )
     return Sourced({**fields, "Label": labels}, fields)
 
 
-def network_row(found: Json, *, whole: bool) -> Record:
+def network_row(network: Json, *, whole: bool) -> Record:
     """Return the row of a network; with `whole`, its id is not truncated."""
-    labels = found.get("Labels") or {}
+    labels = network.get("Labels") or {}
     fields = Record(
-        ID=found["Id"] if whole else found["Id"][:ID_WIDTH],
-        Name=found["Name"],
-        Driver=found["Driver"],
-        Scope=found["Scope"],
-        IPv4=str(bool(found.get("EnableIPv4"))).lower(),
-        IPv6=str(bool(found.get("EnableIPv6"))).lower(),
-        Internal=str(bool(found.get("Internal"))).lower(),
+        ID=network["Id"] if whole else network["Id"][:ID_WIDTH],
+        Name=network["Name"],
+        Driver=network["Driver"],
+        Scope=network["Scope"],
+        IPv4=str(bool(network.get("EnableIPv4"))).lower(),
+        IPv6=str(bool(network.get("EnableIPv6"))).lower(),
+        Internal=str(bool(network.get("Internal"))).lower(),
         Labels=_labels(labels),
-        CreatedAt=found.get("Created", ""),
+        CreatedAt=network.get("Created", ""),
     )
     return Sourced({**fields, "Label": labels}, fields)
 

@@ -5,7 +5,7 @@ import click
 from cluster.template import Record
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
-from shoal.cli.output import ago, parse_time, print_line, say
+from shoal.cli.output import ago, eprint, parse_time, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
 
@@ -41,12 +41,14 @@ def retry(session: Session, names: tuple[str, ...]) -> None:
     """Ask the ACME authority again now, for these host names or for all that have failed."""
     answer = session.engine.post("/shoal/certificates/retry", {"Names": list(names)})
     if not answer:
-        say("no certificate has failed")
+        eprint("no certificate has failed")
     for each in answer:
         if each["State"] == "valid":
-            say(f"{each['Name']} has a valid certificate, and no failure")
+            eprint(f"{each['Name']} has a valid certificate, and no failure")
         elif each["NextAttempt"]:
-            say(f"{each['Name']} waits until {_time(each['NextAttempt'])}, as the authority's limits demand")
+            eprint(
+                f"{each['Name']} waits until {_time(each['NextAttempt'])}, as the authority's limits demand"
+            )
         else:
             print_line(each["Name"])
 

@@ -9,7 +9,7 @@ import click
 
 from cluster.values import text_file
 from shoal.cli.forms import Count, Group, flag, many, one, options, switch
-from shoal.cli.output import print_json, print_line, say, table
+from shoal.cli.output import eprint, print_json, print_line, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
 from shoal.commands.networks.ingress_address import address
@@ -70,7 +70,9 @@ def update(session: Session, /, detach: bool, **flags: Any) -> None:
     if not (fields := _fields(flags)):
         raise click.UsageError("say what to change, for example --access-log")
     if not _change(session, fields, detach=detach)["Enabled"]:
-        say("the ingress is disabled: only nodes with ports of their own serve until `shoal ingress enable`")
+        eprint(
+            "the ingress is disabled: only nodes with ports of their own serve until `shoal ingress enable`"
+        )
 
 
 @ingress.command()
@@ -122,9 +124,9 @@ def logs(session: Session, tail: int, node: str | None) -> None:
     for entry in answer["Entries"]:
         print_line(json.dumps(entry, separators=(",", ":")))  # an escape stands for a byte, not for a letter
     for host, why in answer["Unread"].items():
-        say(f"the requests of node {host} are missing: {why}")
+        eprint(f"the requests of node {host} are missing: {why}")
     if not session.engine.get(_PATH)["AccessLog"]:
-        say("the access log is off: `shoal ingress update --access-log` switches it on")
+        eprint("the access log is off: `shoal ingress update --access-log` switches it on")
 
 
 def _fields(flags: dict[str, Any]) -> Json:
@@ -156,7 +158,7 @@ def _change(session: Session, fields: Json, *, detach: bool) -> Json:
     deadline = time.monotonic() + _WAIT_SECONDS
     while any(node["State"] in ("starting", "stopping") for node in state["Nodes"]):
         if time.monotonic() > deadline:
-            say("not all nodes have followed yet: `shoal ingress status` shows when they have")
+            eprint("not all nodes have followed yet: `shoal ingress status` shows when they have")
             break
         time.sleep(_POLL_SECONDS)
         state = session.engine.get(_PATH)

@@ -9,7 +9,7 @@ from cluster.template import Record
 from cluster.validation.floating_address import floating_ip
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group, many, one, value
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.removing import remove_each
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, pass_session
@@ -58,7 +58,7 @@ def list_addresses(session: Session, form: str) -> None:
     show_list(form, _COLUMNS, [_row(each) for each in addresses], addresses)
     for each in addresses:
         for problem in each["Problems"]:
-            say(f"{each['Address']}: {problem}")
+            eprint(f"{each['Address']}: {problem}")
 
 
 @address.command(name="rm")

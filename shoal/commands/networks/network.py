@@ -15,7 +15,7 @@ from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import inspect_option
 from shoal.cli.forms import Group, flag, many, one, options, switch, value
 from shoal.cli.inspecting import show_objects
-from shoal.cli.output import print_json, print_line, print_marked, say
+from shoal.cli.output import eprint, print_json, print_line, print_marked
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.cli.session import format_option as table_or_json
@@ -91,7 +91,7 @@ def create(session: Session, /, name: str, **flags: Any) -> None:
     made = session.engine.post("/networks/create", spec_json(spec))
     print_line(made["Id"])
     if made.get("Warning"):
-        say(f"warning: {made['Warning']}")
+        eprint(f"warning: {made['Warning']}")
 
 
 network.add_command(lists.list_networks)

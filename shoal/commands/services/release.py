@@ -13,7 +13,7 @@ from cluster.template import Record
 from cluster.values.cluster_images import short
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.answers import ServiceJson
 from shoal.client.api import write_service
@@ -135,7 +135,7 @@ def promote(session: Session, name: str, to: str) -> None:
     if not _ask(session, service, "promote", {"To": to}):
         spec = typed(service["Spec"], ServiceSpec)
         post(session, service, spec_json(replace(spec, labels={**(spec.labels or {}), CANARY: to})))
-        say(
+        eprint(
             f"warning: the managers are of an earlier release, so {CANARY} is now {to}: "
             "set it again for the next update"
         )
@@ -153,9 +153,11 @@ def abort(session: Session, name: str) -> None:
     if service.get("Rollout") and _ask(session, service, "abort"):
         print_line(name)
     elif state in ("rollback_started", "rollback_completed"):
-        say(f"service {name} is rolled back already: there is nothing to abort")
+        eprint(f"service {name} is rolled back already: there is nothing to abort")
         print_line(name)
     else:
         if state == "completed":
-            say(f"warning: the update of {name} has completed, so this rolls it back to the version before")
+            eprint(
+                f"warning: the update of {name} has completed, so this rolls it back to the version before"
+            )
         roll_back(session, name, detach=True, quiet=True)

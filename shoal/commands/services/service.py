@@ -143,11 +143,11 @@ def _given(value: object) -> bool:
     return value is not None and value is not False and value != ()
 
 
-def post(session: Session, found: Json, spec: Json, auth: str = "", **query: object) -> None:
+def post(session: Session, current: Json, spec: Json, auth: str = "", **query: object) -> None:
     """Change a service that was read before."""
-    query |= {"version": found["Version"]["Index"]}
+    query |= {"version": current["Version"]["Index"]}
     write_service(
-        session.engine, f"/services/{found['ID']}/update", spec, auth, session.allow_empty_volumes, query
+        session.engine, f"/services/{current['ID']}/update", spec, auth, session.allow_empty_volumes, query
     )
 
 

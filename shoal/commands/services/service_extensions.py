@@ -9,7 +9,7 @@ from cluster.extensions.options import NAMESPACE, PORT_SUFFIX, Extension, Form, 
 from cluster.extensions.registry import EXTENSIONS, OPTIONS, closest_label, option_of
 from cluster.values.pairs import pair, pairs
 from shoal.cli import forms
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 
 
 def extension_flags(*, update: bool) -> forms.Option:
@@ -61,7 +61,7 @@ def _pair(extension: Extension, text: str) -> tuple[str, str]:
         hint = f"; did you mean {close.removeprefix(extension.prefix)}?" if extension.owns(close) else ""
         raise InvalidArgument(f"{name!r} is unknown: there are {names}{hint}")
     if any(f",{each.removeprefix(extension.prefix)}=" in (value or "") for each in extension.labels):
-        say(f"warning: {extension.flag} takes one option a flag, so {label} is {value!r}")
+        eprint(f"warning: {extension.flag} takes one option a flag, so {label} is {value!r}")
     option.parse(value := option.spelled(value or ""))
     return label, value
 
@@ -77,7 +77,7 @@ def with_extension_flags(labels: Labels, flags: Mapping[str, Any]) -> dict[str, 
         gone.update(named := _named(labels or {}, name))
         if not named:
             there = ", ".join(label for label in labels or () if label.startswith(NAMESPACE)) or "no option"
-            say(f"warning: --option-rm {name} removes nothing: the service has {there}")
+            eprint(f"warning: --option-rm {name} removes nothing: the service has {there}")
     result = {label: text for label, text in (labels or {}).items() if label not in gone}
     asked: dict[str, str | None] = {}
     for extension in EXTENSIONS:
@@ -85,7 +85,7 @@ def with_extension_flags(labels: Labels, flags: Mapping[str, Any]) -> dict[str, 
             if asked.get(label, text) != text:
                 is_list = (twice := extension.find(label)) is not None and twice.form is Form.LIST
                 how = "; write a list with commas" if is_list else ""
-                say(f"warning: {extension.flag} sets {label} twice, and only {text!r} counts{how}")
+                eprint(f"warning: {extension.flag} sets {label} twice, and only {text!r} counts{how}")
             asked[label] = text
         for option in () if extension.flag else extension.options:
             name, value = option.flag_name, given(option.flag_name)
@@ -104,7 +104,7 @@ def with_extension_flags(labels: Labels, flags: Mapping[str, Any]) -> dict[str, 
     for label in sorted(asked.keys() & direct.keys()):
         if asked[label] != direct[label]:
             counts = "its own flag" if given("--label") else "--label-add or --label-rm"
-            say(f"warning: two flags disagree about {label}, and only {counts} counts")
+            eprint(f"warning: two flags disagree about {label}, and only {counts} counts")
     return {label: text for label, text in (result | asked).items() if text is not None}
 
 

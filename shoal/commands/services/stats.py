@@ -9,7 +9,7 @@ import click
 
 from cluster.template import Record
 from shoal.cli.formats import Columns, format_option, show_list
-from shoal.cli.output import binary_size, say, size
+from shoal.cli.output import binary_size, eprint, size
 from shoal.cli.session import ID_WIDTH, Session, pass_session
 from shoal.client.engine.requests import Json
 
@@ -50,7 +50,7 @@ def service_stats(
     """
     columns = TASKS if names else SERVICES
     if note := session.engine.get("/shoal/overview").get("Note"):
-        say(note)
+        eprint(note)
     for _ in range(2):  # what is used is the difference of two counts
         _look(session, names)
         time.sleep(REFRESH_SECONDS)

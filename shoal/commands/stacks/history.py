@@ -9,7 +9,7 @@ from cluster.errors import InvalidArgument, NotFound
 from cluster.template import Record
 from shoal.cli.formats import TABLE, Columns, show_list
 from shoal.cli.forms import Count, value
-from shoal.cli.output import print_json, print_line, say
+from shoal.cli.output import eprint, print_json, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.commands.logs import moment
 
@@ -89,7 +89,7 @@ def history(
         raise InvalidArgument("--at does not go with --diff")
     if at:
         answer: Revision = session.engine.get("/shoal/history/state", at=at, service=service, stack=stack)
-        say(f"version {answer['Version']}, of {clock_time(answer)}")
+        eprint(f"version {answer['Version']}, of {clock_time(answer)}")
         print_json(answer["Services"] if service else answer)
         return
     if diff:

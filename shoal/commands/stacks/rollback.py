@@ -8,7 +8,7 @@ import click
 
 from cluster.earlier_messages import notable
 from cluster.errors import InvalidArgument, ShoalError
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.progress import wait_for_services
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, pass_session
@@ -94,5 +94,5 @@ def _confirmed(session: Session, wanted: dict[str, object], yes: bool) -> dict[s
             raise InvalidArgument("nothing was changed: nobody can be asked here, so say --yes")
         click.confirm("Do it?", abort=True)
     done: _Done = session.engine.post("/shoal/rollback", wanted)
-    say(f"done; `--to {done['Undo']}` undoes it")
+    eprint(f"done; `--to {done['Undo']}` undoes it")
     return done["Services"]

@@ -9,7 +9,7 @@ import click
 
 from cluster.errors import InvalidArgument
 from shoal.cli.forms import Group
-from shoal.cli.output import print_data, print_line, say
+from shoal.cli.output import eprint, print_data, print_line
 from shoal.cli.progress import wait_for_services
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, empty_volumes_option, pass_session
@@ -90,7 +90,7 @@ def read_stack(
         existing = list_services(session.engine, loaded.namespace.filter)
         loaded = with_profiles(loaded, active, set(map(name_of, existing)))
     for warning in loaded.warnings:
-        say(f"warning: {warning}")
+        eprint(f"warning: {warning}")
     return with_values(loaded, source.folder, allowed=allow_commands)
 
 
@@ -157,7 +157,7 @@ def deploy(
         allow_empty_volumes=session.allow_empty_volumes,
         read_back=wait or not detach,
         tell=(lambda line: None) if quiet else print_line,
-        warn=lambda line: say(f"warning: {line}"),
+        warn=lambda line: eprint(f"warning: {line}"),
     )
     deployment = Deployment(session.engine, loaded, options)
     try:
@@ -167,11 +167,11 @@ def deploy(
             wait_for_services(session.engine, awaited, quiet=quiet, timeout=timeout, unproven=unproven)
             check_untouched(session.engine, loaded.namespace, deployment.written)
     except KeyboardInterrupt:
-        say("interrupted: what is deployed stays, and a step that runs goes on. The same command resumes")
+        eprint("interrupted: what is deployed stays, and a step that runs goes on. The same command resumes")
         raise
     finally:
         for warning in failover_warnings(session.engine, loaded):  # last, where it is read
-            say(f"warning: {warning}")
+            eprint(f"warning: {warning}")
 
 
 stack.add_command(lists.list_stacks)
@@ -212,6 +212,6 @@ def config(arguments: tuple[str, ...], files: tuple[str, ...], skip_interpolatio
     if quiet or not readable:
         remarks.check()
     for warning in (*remarks.warnings, *(str(mistake) for mistake in remarks.mistakes)):
-        say(f"warning: {warning}")
+        eprint(f"warning: {warning}")
     if not quiet:
         print_data(yaml_text(merged.config))

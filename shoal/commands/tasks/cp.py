@@ -12,7 +12,7 @@ import click
 
 from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.protocol.frames import MAX_PAYLOAD, Kind
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
 from shoal.client.engine.tunnel import Channel
@@ -96,7 +96,7 @@ def _download(channel: Channel, path: str, destination: str, archive: bool) -> N
         target /= _own_name(path)  # the name that the user has typed, not one that the task chooses
     if not target.parent.is_dir():
         raise NotFound(f"there is no directory {target.parent}")
-    unpack(received, top, target, owners=archive, note=say)
+    unpack(received, top, target, owners=archive, note=eprint)
     while received.read(MAX_PAYLOAD):
         pass  # an error may yet come
 
@@ -136,7 +136,7 @@ def _pack(channel: Channel, source: Path, name: str) -> None:
         if entry is None or entry.ischr() or entry.isblk():
             if path == source:
                 raise ShoalError(f"{path} is a socket or a device, which can't be copied")
-            say(f"{path} is a socket or a device, and is left out")
+            eprint(f"{path} is a socket or a device, and is left out")
             continue
         entry.mtime = int(entry.mtime)
         held += entry.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")

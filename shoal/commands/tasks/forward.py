@@ -13,7 +13,7 @@ import click
 
 from cluster.errors import InvalidArgument, ShoalError, Unavailable
 from cluster.protocol.frames import MAX_PAYLOAD, Kind
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine, EngineError
 from shoal.client.engine.tunnel import Channel, Closed, Lost, Tunnel
@@ -103,7 +103,7 @@ class Route:
                     time.sleep(_PAUSE_SECONDS)
                     continue
                 if before.task != self.tunnel.task:
-                    say(f"new connections go to task {self.tunnel.task} on node {self.tunnel.node}")
+                    eprint(f"new connections go to task {self.tunnel.task} on node {self.tunnel.node}")
             return self.tunnel
 
 
@@ -122,7 +122,7 @@ def _carry(sock: socket.socket, route: Route) -> None:
                     sock.sendall(frame.payload)
         except (ShoalError, OSError) as error:
             if channel is None or isinstance(error, Lost):
-                say(f"shoal: {error}")
+                eprint(f"shoal: {error}")
             with suppress(OSError):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
                 if channel is not None:
@@ -148,7 +148,7 @@ def _accept(listener: socket.socket, route: Route) -> None:
         try:
             sock, _ = listener.accept()
         except OSError as error:  # too many open files, say
-            say(f"shoal: can't accept a connection: {error.strerror}")
+            eprint(f"shoal: can't accept a connection: {error.strerror}")
             time.sleep(1)
             continue
         threading.Thread(target=_carry, args=(sock, route), daemon=True).start()

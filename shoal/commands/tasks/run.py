@@ -9,7 +9,7 @@ import click
 from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.protocol.one_offs import RUN_TIMEOUT
 from cluster.seams import SECOND
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
 from shoal.client.engine.errors import OlderEngine
@@ -79,14 +79,14 @@ def run(
     made = _create(engine, session.service(name if has_slot else service)["Spec"]["Name"], body)
     try:
         for warning in made["Warnings"]:
-            say(f"warning: {warning}")
+            eprint(f"warning: {warning}")
         with exit_on_signals():
             _wait_for_node(engine, made["ID"])
             return _attend(engine, made["ID"], terminal)
     finally:
         with suppress(ShoalError):  # the cluster removes it by itself
             if why := engine.request("DELETE", f"/shoal/runs/{made['ID']}")["Reason"]:
-                say(f"the command was stopped: {why}")
+                eprint(f"the command was stopped: {why}")
 
 
 def _create(engine: Engine, service: str, body: Json) -> Json:
@@ -123,7 +123,7 @@ def _attend(engine: Engine, task_id: str, terminal: bool) -> int:
                     f"a part of the command's input was lost with the connection: {_CHECK}"
                 ) from error
             was_lost = True
-            say("the connection was lost: attaching again. Output of the meantime is missing")
+            eprint("the connection was lost: attaching again. Output of the meantime is missing")
         try:
             tunnel, stdin = _attach(engine, task_id), typed
         except ShoalError as error:

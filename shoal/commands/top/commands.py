@@ -8,7 +8,7 @@ from functools import partial
 import click
 
 from cluster.errors import ShoalError
-from shoal.cli.output import print_line, say, say_lines
+from shoal.cli.output import eprint, eprint_lines, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.commands.services.service import logs
 from shoal.commands.top.screen import Choice, Json, Style, draw
@@ -23,7 +23,7 @@ def top(session: Session, once: bool) -> None:
     """Show nodes, services and tasks live, with their resource usage and problems."""
     live = not once and sys.stdin.isatty() and sys.stdout.isatty()
     if live and importlib.util.find_spec("_curses") is None:
-        say("this Python has no curses, so the overview is printed once")
+        eprint("this Python has no curses, so the overview is printed once")
         live = False
     if not live:
         for _ in range(2):  # what is used is the difference of two counts
@@ -45,7 +45,7 @@ def top(session: Session, once: bool) -> None:
         except KeyboardInterrupt:
             pass
         except ShoalError as error:  # a worker has no services' logs
-            say_lines(str(error))
+            eprint_lines(str(error))
             click.pause("Any key goes back to the overview.")
 
 

@@ -108,7 +108,7 @@ class NetworksAPI:
         """Serve GET /networks."""
         wanted = parse_filters(request, FILTERS)
         check_filters(wanted)
-        found = [
+        networks = [
             network_json(network)
             for network in self._engine.network.networks().values()
             if _seen(network)
@@ -118,10 +118,10 @@ class NetworksAPI:
             for record in self._records():
                 shown = record_json(record)
                 if kept(shown, wanted, in_use=True):
-                    found.append(shown)
-            return answer(found)
+                    networks.append(shown)
+            return answer(networks)
         clusters, headers = await self._ask(request, _SLASH.sub("/networks", request.raw_path, 1))
-        response = answer(found + clusters)
+        response = answer(networks + clusters)
         if READ in headers:
             response.headers[READ] = headers[READ]
         return response

@@ -127,7 +127,7 @@ class _Handlers:
             if await anext(frames, b"") != HELLO:
                 raise Unavailable(f"{there.hostname}, which has volume {name}, does not answer")
             async with linked(stream, frames) as link:
-                await link.say(
+                await link.send_message(
                     msgspec.structs.replace(order, ticket=there.ticket, sync=there.sync, user=ASKS.get())
                 )
                 try:

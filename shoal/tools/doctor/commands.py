@@ -10,7 +10,7 @@ from cluster.protocol.diagnosis import HUNG_SECONDS, ClusterDiagnosis, NodeDiagn
 from cluster.seams import MILLISECOND
 from shoal import needs
 from shoal.cli import systems
-from shoal.cli.output import print_json, print_line, print_marked, say, table
+from shoal.cli.output import eprint, print_json, print_line, print_marked, table
 from shoal.cli.session import Session, format_option, pass_session
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.tools.doctor import cluster
@@ -47,7 +47,7 @@ def doctor(session: Session, form: str, verbose: bool, whole: bool) -> int:
     from shoal.tools.doctor.checks import examine
     from shoal.tools.doctor.inspection import look
 
-    say("Trying what Shoal needs of this machine: some seconds")
+    eprint("Trying what Shoal needs of this machine: some seconds")
     machine = look()
     findings = [*examine(machine), *_of_shoald(machine.shoald)]
     areas = list(dict.fromkeys(finding.area for finding in findings))
@@ -98,7 +98,7 @@ def _show_machine(findings: list[Finding], *, tried: bool, verbose: bool) -> Non
 
 
 def _of_cluster(session: Session, form: str, *, verbose: bool) -> int:
-    say("Asking every node: up to half a minute")
+    eprint("Asking every node: up to half a minute")
     told = _ask(session)
     diagnosis = msgspec.convert(told, ClusterDiagnosis)
     problems = cluster.judge(diagnosis)

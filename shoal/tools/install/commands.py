@@ -13,7 +13,7 @@ import click
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from shoal import needs
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.client.engine.requests import Engine, Json
 from shoal.daemon.membership import MembershipStore
 from shoal.daemon.settings import config as settings
@@ -47,7 +47,7 @@ def _install(config: settings.DaemonConfig, *, yes: bool) -> None:
     _bring_tools(yes)
     _bring_haproxy(yes)
     os.umask(0o022)  # the manager process, which is not root, reads what is written here
-    say(f"Copying Shoal to {release.PREFIX}")
+    eprint(f"Copying Shoal to {release.PREFIX}")
     copy = release.make()
     _keep_python(release.interpreter())
     accounts.add()
@@ -61,9 +61,9 @@ def _install(config: settings.DaemonConfig, *, yes: bool) -> None:
         _put_on_path(_COMMAND_FOR_SUDO)
     shell_files.write()
     if service.running() and not service.outdated(config):
-        say("The daemon runs, and is up to date")
+        eprint("The daemon runs, and is up to date")
     else:
-        say("Starting the daemon")
+        eprint("Starting the daemon")
         _start(copy, before)
     release.remove_old()
     _recommend_docker_command()
@@ -86,7 +86,7 @@ def _install_packages(yes: bool) -> None:
     if not missing:
         return
     for need in missing:
-        say(f"Missing: {need.names[0]}, needed for {need.use}")
+        eprint(f"Missing: {need.names[0]}, needed for {need.use}")
     command = needs.install_command(missing, needs.manager())
     if command and (yes or _wanted(f"Install them now ({command})?")):
         _run_package_manager(command)
@@ -112,7 +112,7 @@ def _bring_tools(yes: bool) -> None:
             if command := needs.install_command([need], needs.manager()):
                 _run_package_manager(command)
         elif command := needs.install_command([need], needs.manager()):
-            say(f"For {need.use}, this node needs a package: {command}")
+            eprint(f"For {need.use}, this node needs a package: {command}")
 
 
 def _keep_python(python: Path) -> None:
@@ -121,7 +121,9 @@ def _keep_python(python: Path) -> None:
     if python.parent == Path("/usr/bin") and shutil.which("apt-mark") and not _by_dpkg():
         done = subprocess.run(["apt-mark", "manual", python.name], capture_output=True, check=False)
         if done.returncode != 0:
-            say(f"warning: apt may remove the Python that Shoal runs in: type apt-mark manual {python.name}")
+            eprint(
+                f"warning: apt may remove the Python that Shoal runs in: type apt-mark manual {python.name}"
+            )
 
 
 def _bring_haproxy(yes: bool) -> None:
@@ -135,12 +137,12 @@ def _bring_haproxy(yes: bool) -> None:
     if may and (yes or _wanted(f"Install haproxy, which `shoal ingress` needs ({command})?")):
         _run_package_manager(command)
     if not need.found():
-        say(f"For the HTTP ingress (`shoal ingress`), this node needs haproxy: {command}")
+        eprint(f"For the HTTP ingress (`shoal ingress`), this node needs haproxy: {command}")
         return
     try:
         service.disable("haproxy.service")
     except ShoalError as error:
-        say(f"haproxy's own service, which Shoal does not need, could not be switched off: {error}")
+        eprint(f"haproxy's own service, which Shoal does not need, could not be switched off: {error}")
 
 
 @cache
@@ -167,13 +169,15 @@ def _answer_as_docker(config: settings.DaemonConfig, before: Path | None) -> Non
     elif before is None or docker_service.known_to(before):
         docker_service.write()
     else:
-        say("To have shoald answer to docker.service, run `shoal install` again once you won't go back")
+        eprint("To have shoald answer to docker.service, run `shoal install` again once you won't go back")
 
 
 def _recommend_docker_command() -> None:
     if shutil.which("docker") is None:
-        say("There is no docker command here, which tools such as Dokploy and Coolify need. Install one")
-        say("without Docker's daemon: the package docker-cli (Debian 13, Fedora), or Docker's docker-ce-cli")
+        eprint("There is no docker command here, which tools such as Dokploy and Coolify need. Install one")
+        eprint(
+            "without Docker's daemon: the package docker-cli (Debian 13, Fedora), or Docker's docker-ce-cli"
+        )
 
 
 def _put_on_path(link: Path) -> None:
@@ -181,7 +185,7 @@ def _put_on_path(link: Path) -> None:
     if link.is_symlink() and link.readlink() == target:
         return
     if os.path.lexists(link):
-        say(f"{link} exists and is left as it is; the command is {target}")
+        eprint(f"{link} exists and is left as it is; the command is {target}")
         return
     link.parent.mkdir(parents=True, exist_ok=True)
     link.symlink_to(target)
@@ -208,26 +212,28 @@ def _start(copy: Path, before: Path | None) -> None:
         if before is not None and before != copy:
             release.take_into_use(before)
             service.start()
-            say(f"The release that ran before runs again ({before})")
+            eprint(f"The release that ran before runs again ({before})")
         raise
 
 
 def _print_next_steps(config: settings.DaemonConfig) -> None:
     socket = next((each for each in settings.listeners(config) if each.path), None)
     if socket is None:
-        say("Shoal runs.")
+        eprint("Shoal runs.")
         return
     swarm = Engine(str(socket)).get("/info")["Swarm"]
-    say(f"Shoal runs, and answers on {socket}")
+    eprint(f"Shoal runs, and answers on {socket}")
     user = os.environ.get("SUDO_USER", "USER")
     if swarm["LocalNodeState"] == "inactive":
-        say("Next:")
+        eprint("Next:")
         if str(socket) != settings.DEFAULT_HOST:
-            say(f"  export DOCKER_HOST={socket}")
-        say("  sudo shoal swarm init                 here, to begin a cluster with this machine")
-        say("  sudo shoal swarm join-token worker    on a manager, to see how this machine joins its cluster")
-        say(f"  sudo usermod -aG {GROUP} {user}          to use Shoal without sudo from the next login on")
-        say("                                        (its members can become root, by way of a container)")
+            eprint(f"  export DOCKER_HOST={socket}")
+        eprint("  sudo shoal swarm init                 here, to begin a cluster with this machine")
+        eprint(
+            "  sudo shoal swarm join-token worker    on a manager, to see how this machine joins its cluster"
+        )
+        eprint(f"  sudo usermod -aG {GROUP} {user}          to use Shoal without sudo from the next login on")
+        eprint("                                        (its members can become root, by way of a container)")
 
 
 @click.command()
@@ -254,7 +260,7 @@ def _uninstall(config: settings.DaemonConfig, *, force: bool, purge: bool) -> No
             "this node is in a cluster or runs containers, though its daemon does not run: "
             "`systemctl start shoald` and try again, or let --force end what there is"
         )
-    say("Stopping the daemon")
+    eprint("Stopping the daemon")
     service.remove()
     remains.remove(config)
     for link in (_COMMAND, _COMMAND_FOR_SUDO):
@@ -267,9 +273,9 @@ def _uninstall(config: settings.DaemonConfig, *, force: bool, purge: bool) -> No
         shutil.rmtree(data, ignore_errors=True)
         shutil.rmtree(folder, ignore_errors=True)
         accounts.remove()
-        say("Shoal is gone, with all its data")
+        eprint("Shoal is gone, with all its data")
     else:
-        say(f"Shoal is gone. Its data and settings are still there; to remove them: rm -r {data} {folder}")
+        eprint(f"Shoal is gone. Its data and settings are still there; to remove them: rm -r {data} {folder}")
 
 
 def _how_to_leave(swarm: Json) -> str:
@@ -304,13 +310,13 @@ def _empty(config: settings.DaemonConfig, *, force: bool) -> None:
     if swarm["LocalNodeState"] != "inactive":
         if not force:
             raise Conflict(_how_to_leave(swarm))
-        say("Leaving the cluster")
+        eprint("Leaving the cluster")
         engine.post("/swarm/leave", force=True)
     running = engine.get("/containers/json")
     if running and not force:
         names = ", ".join(each["Names"][0].removeprefix("/") for each in running)
         raise Conflict(f"containers run here: {names}. Stop them, or let --force do it")
     if running:
-        say(f"Stopping {len(running)} containers")
+        eprint(f"Stopping {len(running)} containers")
         with ThreadPoolExecutor(16) as pool:
             list(pool.map(lambda each: engine.post(f"/containers/{each['Id']}/stop"), running))

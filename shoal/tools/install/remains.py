@@ -18,7 +18,7 @@ from netplane.kernel.storage import Storage
 from netplane.networks.drivers import bridge
 from netplane.relays.datagrams import REDIRECT_SUBNET
 from netplane.relays.supervisor import end_all
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.tools.playground import cgroups
 from worker import syscalls
@@ -73,7 +73,7 @@ def remove(config: DaemonConfig) -> None:
         with contextlib.suppress(NetworkError):  # the kernel has no IPv6
             tunnel_links.refuse_rest(refuse=False, subnet=subnet)
     for note in host_sysctls.put_back(run / "network"):
-        say(note)
+        eprint(note)
     with contextlib.closing(LibNftables()) as rules:
         for table in _TABLES.findall(rules.list("tables")):
             rules.run(f"delete table {table}\n")

@@ -10,7 +10,7 @@ import click
 
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.values import text_file
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.credentials import Credentials
@@ -62,7 +62,7 @@ def _engine(source: str | None, certificates: Path | None) -> Engine:
     host, tls = (source, None) if "://" in source else engine_of(source)
     if host.startswith("tcp:") and os.environ.get("DOCKER_TLS_VERIFY"):
         tls = tls or TLSFiles.in_folder(Path(os.environ.get("DOCKER_CERT_PATH") or certificates_folder()))
-    return Engine(host, tls=TLSFiles.in_folder(certificates) if certificates else tls, on_warning=say)
+    return Engine(host, tls=TLSFiles.in_folder(certificates) if certificates else tls, on_warning=eprint)
 
 
 @click.group()
@@ -165,7 +165,7 @@ def write(
     places = secret_values.places(wanted.services, wanted.secrets)
     for host in hosts:
         missing = wanted.secrets.keys() - present.secrets.keys() - values.keys()
-        values |= secret_values.from_tasks(_engine(host, from_certs), places, missing, say)
+        values |= secret_values.from_tasks(_engine(host, from_certs), places, missing, eprint)
     planned = list(steps(wanted, present, values.keys()))
     refused: list[str] = []
     auth = Credentials.usual().header if with_registry_auth else lambda image: ""
@@ -197,7 +197,7 @@ def _report(planned: list[Step], refused: list[str], started: bool) -> int:
         print_line(f"{same} are there already")
     made = [step for step in planned if step.kind == "service" and step.action is Action.CREATE]
     if made and not started:
-        say("the services don't run yet: `shoal migrate move` changes them over")
+        eprint("the services don't run yet: `shoal migrate move` changes them over")
     return 1 if refused or any(step.kind != "node" for step in lacking) else 0
 
 
@@ -303,7 +303,7 @@ def _chosen(old: Swarm, services: tuple[str, ...], everything: bool) -> list[str
         raise InvalidArgument(f"the old swarm has no service {', '.join(unknown)}")
     jobs = [name for name, spec in old.services.items() if is_job(spec)]
     if everything and jobs:
-        say(f"left out, as they would run once more: {', '.join(jobs)}")
+        eprint(f"left out, as they would run once more: {', '.join(jobs)}")
     return [name for name in old.services if name in services or (everything and name not in jobs)]
 
 

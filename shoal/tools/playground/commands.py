@@ -8,7 +8,7 @@ from typing import NoReturn
 
 import click
 
-from shoal.cli.output import FORMATS, say, table
+from shoal.cli.output import FORMATS, eprint, table
 from shoal.tools.playground.boxes import default_daemon
 from shoal.tools.playground.condition import to_type
 from shoal.tools.playground.layout import (
@@ -32,7 +32,7 @@ _directory = click.option(
 
 
 def _open(directory: Path | None) -> Playground:
-    return Playground(directory or default_directory(), report=say)
+    return Playground(directory or default_directory(), report=eprint)
 
 
 @click.group()
@@ -100,9 +100,11 @@ def up(
         place.up(settings)
     except KeyboardInterrupt:
         folder = place.layout.directory
-        say(f"interrupted: `{to_type(folder, 'up')}` begins anew, `{to_type(folder, 'down')}` removes it")
+        eprint(f"interrupted: `{to_type(folder, 'up')}` begins anew, `{to_type(folder, 'down')}` removes it")
         raise
-    say(f'ready: eval "$(shoal playground env{option} host1)", then docker or shoal; `down` removes it all')
+    eprint(
+        f'ready: eval "$(shoal playground env{option} host1)", then docker or shoal; `down` removes it all'
+    )
 
 
 @playground.command()
@@ -111,7 +113,7 @@ def up(
 def down(directory: Path | None, keep: bool) -> None:
     """Stop the playground and remove it."""
     ended = _open(directory).down(keep=keep)
-    say("the playground is gone" if ended else "no playground was running; nothing is left")
+    eprint("the playground is gone" if ended else "no playground was running; nothing is left")
 
 
 @playground.command(name="ls")
@@ -181,7 +183,7 @@ def execute(directory: Path | None, host: str, command: tuple[str, ...]) -> NoRe
 def kill(directory: Path | None, hosts: tuple[str, ...]) -> None:
     """Cut the power of each HOST, of all at the same moment."""
     _open(directory).kill(*hosts)
-    say(f"{', '.join(hosts)} lost power")
+    eprint(f"{', '.join(hosts)} lost power")
 
 
 @playground.command()
@@ -190,7 +192,7 @@ def kill(directory: Path | None, hosts: tuple[str, ...]) -> None:
 def start(directory: Path | None, hosts: tuple[str, ...]) -> None:
     """Turn each HOST on again."""
     _open(directory).start(*hosts)
-    say(f"up again: {', '.join(hosts)}")
+    eprint(f"up again: {', '.join(hosts)}")
 
 
 @playground.command()
@@ -202,7 +204,7 @@ def restart_daemon(directory: Path | None, host: str) -> None:
     In a cluster it has 10 s to come back: then its tasks are replaced elsewhere.
     """
     _open(directory).restart_daemon(host)
-    say(f"the daemon of {host} has been restarted")
+    eprint(f"the daemon of {host} has been restarted")
 
 
 @playground.command()
@@ -214,7 +216,7 @@ def stop_daemon(directory: Path | None, host: str) -> None:
     In a cluster its node counts as down after 10 s, and its tasks are replaced elsewhere.
     """
     _open(directory).stop_daemon(host)
-    say(f"the daemon of {host} is stopped; `restart-daemon` starts it")
+    eprint(f"the daemon of {host} is stopped; `restart-daemon` starts it")
 
 
 @playground.command()
@@ -227,7 +229,7 @@ def stop_daemon(directory: Path | None, host: str) -> None:
 def partition(directory: Path | None, host: str, others: tuple[str, ...], one_way: bool) -> None:
     """Disconnect HOST from the network; its packets are dropped silently."""
     cut = _open(directory).partition(host, others, one_way=one_way)
-    say(f"{host} {'can not reach' if one_way else 'is cut from'} {', '.join(cut)}; `heal` ends it")
+    eprint(f"{host} {'can not reach' if one_way else 'is cut from'} {', '.join(cut)}; `heal` ends it")
 
 
 @playground.command()
@@ -240,7 +242,7 @@ def nat(directory: Path | None, host: str, home: bool | None, address: str) -> N
     place = _open(directory)
     router = place.put_behind_nat(host, address.strip(), home=home)
     ports = "no port" if router.home else "all ports"
-    say(f"{host} has {private_address(place.host(host))} behind {router.address}, which forwards {ports}")
+    eprint(f"{host} has {private_address(place.host(host))} behind {router.address}, which forwards {ports}")
 
 
 @playground.command()
@@ -248,4 +250,4 @@ def nat(directory: Path | None, host: str, home: bool | None, address: str) -> N
 def heal(directory: Path | None) -> None:
     """Connect all hosts again."""
     _open(directory).heal()
-    say("all partitions are healed")
+    eprint("all partitions are healed")

@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.values.version import VERSION
-from shoal.cli.output import print_line, say
+from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session
 from shoal.client.engine.endpoint import Source, choose, docker_folder, on_a_node
 from shoal.client.engine.known_clusters import KnownClusters
@@ -71,7 +71,7 @@ def add(session: Session, hosts: tuple[str, ...], manager: bool | None, advertis
             _tell(machine, survey, role, manager)
         assert engine is not None
         if sum(node["Spec"]["Role"] == "manager" for node in engine.get("/nodes")) == 2:
-            say("warning: with two managers, the loss of either stops all changes: add a third")
+            eprint("warning: with two managers, the loss of either stops all changes: add a third")
 
 
 def _cluster(session: Session, first: Destination) -> Engine | None:
@@ -112,7 +112,9 @@ def _warn_of_overlaps(surveys: dict[Machine, Survey], engine: Engine | None) -> 
         for text in overlaps.warnings(survey.claims, networks)
     ]
     if lines:
-        say("\n".join([*lines, "Create such a network again with another subnet; `shoal top` has the steps"]))
+        eprint(
+            "\n".join([*lines, "Create such a network again with another subnet; `shoal top` has the steps"])
+        )
 
 
 def _repair(surveys: dict[Machine, Survey]) -> dict[Machine, Survey]:
@@ -122,7 +124,7 @@ def _repair(surveys: dict[Machine, Survey]) -> dict[Machine, Survey]:
     for machine, survey in broken.items():
         if why := decide.repair_obstacle(survey, VERSION):
             raise Conflict(f"{machine.name} can't be repaired: {why}")
-        say(f"{machine.name}: its Shoal can't start, and is installed again; its containers and data stay")
+        eprint(f"{machine.name}: its Shoal can't start, and is installed again; its containers and data stay")
     if broken:
         _install(list(broken), wheel.code())
     return {machine: _rejoined(machine) for machine in broken}
@@ -140,7 +142,7 @@ def _rejoined(machine: Machine) -> Survey:
 def _install(wanted: list[Machine], code: dict[str, bytes]) -> None:
     if not wanted:
         return
-    say(f"Installing Shoal on {', '.join(machine.name for machine in wanted)}; this may take minutes")
+    eprint(f"Installing Shoal on {', '.join(machine.name for machine in wanted)}; this may take minutes")
     packed = wheel.pack(code, wheel.requirements())
     pool = ThreadPoolExecutor(_AT_ONCE)
     try:
@@ -175,17 +177,19 @@ def _take_up(session: Session, machine: Machine, known: KnownClusters) -> Engine
     try:
         known.set_default(host)
     except OSError as error:
-        say(f"warning: {known.path} can't be written: {error.strerror}")
+        eprint(f"warning: {known.path} can't be written: {error.strerror}")
     if choose(session.host, session.context, os.environ, node=on_a_node()).hosts[0] == host:
-        say(f"`shoal` now uses the cluster at {host}")
+        eprint(f"`shoal` now uses the cluster at {host}")
     else:
-        say(f"To use this cluster from here, set SHOAL_HOST={host}")
-    return Engine(host, on_warning=say)
+        eprint(f"To use this cluster from here, set SHOAL_HOST={host}")
+    return Engine(host, on_warning=eprint)
 
 
 def _grant(machine: Machine) -> None:
     if machine.grant():
-        say(f"{machine.name}: {machine.user} is now in the group docker, which has root's power without sudo")
+        eprint(
+            f"{machine.name}: {machine.user} is now in the group docker, which has root's power without sudo"
+        )
 
 
 def _join(machine: Machine, engine: Engine, role: str, advertise: str) -> None:
@@ -198,7 +202,7 @@ def _join(machine: Machine, engine: Engine, role: str, advertise: str) -> None:
         "swarm", "join", "--token-file=-", f"--advertise-addr={advertise}", address, told=token
     )
     for line in warnings.splitlines():
-        say(f"{machine.name}: {line}")
+        eprint(f"{machine.name}: {line}")
 
 
 def _stand_by(machine: Machine, engine: Engine, known: KnownClusters) -> None:
@@ -213,6 +217,6 @@ def _stand_by(machine: Machine, engine: Engine, known: KnownClusters) -> None:
 def _tell(machine: Machine, before: Survey, role: str, manager: bool | None) -> None:
     print_line(f"{machine.name}: {'is already' if before.joined else 'joined as'} a {role}")
     if before.joined and manager not in (None, role == "manager"):
-        say(f"{machine.name}: to change its role, use `shoal node {'promote' if manager else 'demote'}`")
+        eprint(f"{machine.name}: to change its role, use `shoal node {'promote' if manager else 'demote'}`")
     if before.lacks and not before.joined:
-        say(f"warning: {machine.name} lacks {', '.join(before.lacks)}: see `shoal doctor` there")
+        eprint(f"warning: {machine.name} lacks {', '.join(before.lacks)}: see `shoal doctor` there")

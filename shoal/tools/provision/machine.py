@@ -13,7 +13,7 @@ import click
 
 from cluster.errors import ShoalError
 from shoal import needs
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.client.engine.requests import Json
 from shoal.client.engine.ssh import FAILED, Destination, Login
 from shoal.tools.provision import overlaps, wheel
@@ -81,7 +81,7 @@ class Machine:
         self.socket = destination.socket or USUAL_SOCKET
         """This is the engine's socket; the login may name another one."""
         self._client = ""
-        self._login = Login(destination, on_warning=say)
+        self._login = Login(destination, on_warning=eprint)
         self._sudo: list[str] = []
         self._password = b""
         self._process: subprocess.Popen[bytes] | None = None
@@ -127,7 +127,7 @@ class Machine:
                 f"there: unset that, or name the socket, as in {usual}"
             )
         if socket != USUAL_SOCKET:
-            say(f"{self.name}: using {socket}, as its login says; for the usual socket, name {usual}")
+            eprint(f"{self.name}: using {socket}, as its login says; for the usual socket, name {usual}")
         self.socket = socket
 
     def survey(self, *, brief: bool = False) -> Survey:

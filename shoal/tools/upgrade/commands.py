@@ -14,7 +14,7 @@ from cluster.objects import AnyObject, StoreObject
 from cluster.objects.formats import Format
 from cluster.spec import ServiceSpec
 from cluster.values.version import shoal_version_in
-from shoal.cli.output import print_line, say, table
+from shoal.cli.output import eprint, print_line, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine, Json, OlderEngine
 from shoal.client.typed import typed
@@ -104,11 +104,11 @@ def upgrade(
     if obstacles:
         raise ShoalError(_stopped("", "\n".join(obstacles), ()))
     for line in notes:
-        say(line)
+        eprint(line)
     key = session.engine.get("/swarm/unlockkey")["UnlockKey"]
 
     def install(each: Machine) -> None:
-        say(f"{each.name}: {'going back' if back else 'upgrading'}")
+        eprint(f"{each.name}: {'going back' if back else 'upgrading'}")
         machine.install(file, each.address, login)
         if key and each.role != "worker":
             with suppress(ShoalError):  # it did not restart; or it stays locked, which is seen
@@ -116,9 +116,9 @@ def upgrade(
 
     run(lambda: _look(session.engine, ids), install)
     done = f"back at {name}" if back else "upgraded"
-    say(f"{done}: {', '.join(each.name for each in plan.machines)}")
+    eprint(f"{done}: {', '.join(each.name for each in plan.machines)}")
     for line in way_back:
-        say(line)
+        eprint(line)
 
 
 class Cluster(NamedTuple):

@@ -124,7 +124,7 @@ class Node:
         async with self.copy(NAME, self.name, still=False) as stream:
             assert await anext(stream) == HELLO
             async with linked(stream, stream) as link:
-                await link.say(order)
+                await link.send_message(order)
                 yield link
 
     async def export(self, set_aside: str = "", *, sync: bool = False) -> bytes:

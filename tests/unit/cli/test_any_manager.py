@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from shoal.cli.main import main
-from shoal.cli.output import say
+from shoal.cli.output import eprint
 from shoal.client.engine.any_manager import AnyManager
 from shoal.client.engine.known_clusters import KnownClusters
 from shoal.client.engine.requests import EngineError, Json, Unreachable
@@ -73,7 +73,7 @@ def pair(tmp_path: Path) -> Iterator[tuple[Manager, Manager]]:
 
 def client(pair: tuple[Manager, Manager]) -> AnyManager:
     return AnyManager(
-        [each.host for each in pair], KnownClusters(pair[0].path.parent), remembered=False, on_warning=say
+        [each.host for each in pair], KnownClusters(pair[0].path.parent), remembered=False, on_warning=eprint
     )
 
 
@@ -169,7 +169,7 @@ def test_a_changed_host_alone_and_a_list_of_two_clusters_get_warnings(
     for each in pair:
         known.note(each.host, each.swarm)
     pair[0].swarm = swarm("a", "theirs")
-    AnyManager([pair[0].host], known, remembered=False, on_warning=say).post("/services/create")
+    AnyManager([pair[0].host], known, remembered=False, on_warning=eprint).post("/services/create")
     assert "belongs to another cluster" in capsys.readouterr().err
     client(pair).post("/services/create")
     assert f"{pair[1].host} was last seen in another cluster" in capsys.readouterr().err

@@ -61,14 +61,14 @@ def routes(app: web.Application, engine: Engine, builder: Builder, control: "Cal
                     for tag in tags:
                         await engine.images.tag(image.id, tag.familiar)
                     if lines.quiet:
-                        lines.say({"stream": f"{image.id}\n"})
+                        lines.add({"stream": f"{image.id}\n"})
                         return
                     for warning in lines.warnings:
-                        lines.say({"stream": f"[Warning] {warning}\n"})
-                    lines.say({"aux": {"ID": image.id}})
-                    lines.say({"stream": f"Successfully built {short(image.id)}\n"})
+                        lines.add({"stream": f"[Warning] {warning}\n"})
+                    lines.add({"aux": {"ID": image.id}})
+                    lines.add({"stream": f"Successfully built {short(image.id)}\n"})
                     for tag in tags:
-                        lines.say({"stream": f"Successfully tagged {tag.familiar}\n"})
+                        lines.add({"stream": f"Successfully tagged {tag.familiar}\n"})
                 finally:
                     lines.end()
 

@@ -27,7 +27,7 @@ class Lines:
         self.begun = False
         """The build has reached its first FROM, so clients expect a failure as a line, not as a status."""
 
-    def say(self, line: Mapping[str, Any]) -> None:
+    def add(self, line: Mapping[str, Any]) -> None:
         """Queue a line for the client."""
         self._ready.put_nowait(line)
 
@@ -41,7 +41,7 @@ class Lines:
     def loading(self, image: str) -> Iterator[Progress]:
         """Yield the callback for the progress of an image's pull."""
         self.begun = not self.quiet
-        yield ignore if self.quiet else self.say
+        yield ignore if self.quiet else self.add
 
     def warn(self, text: str) -> None:
         """Keep a warning for the end of the output."""
@@ -68,7 +68,7 @@ class Lines:
                 self._told += 1
                 line = {"stream": f"Step {self._told}/{self._total} : {line['step']}\n"}
             if not self.quiet:
-                self.say(line)
+                self.add(line)
 
     def __aiter__(self) -> "Lines":
         return self

@@ -87,7 +87,7 @@ class Link:
         self.watch: Callable[[bytes], Awaitable[None]] | None = None
         """This callback sees each chunk first, and ends the part by raising ShoalError or OSError."""
 
-    async def say(self, message: msgspec.Struct) -> None:
+    async def send_message(self, message: msgspec.Struct) -> None:
         """Send a message. Raises OSError."""
         await self._send(_MESSAGE + msgspec.json.encode(message))
 
