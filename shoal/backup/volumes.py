@@ -134,7 +134,7 @@ async def _ordered(node: ThisNode, there: Located, name: str, order: Order) -> A
             raise Unavailable(f"{there.hostname} does not answer")
         async with linked(stream, frames) as link:
             try:
-                await link.tell(replace(order, ticket=there.ticket, sync=there.sync, user=ASKS.get()))
+                await link.send_message(replace(order, ticket=there.ticket, sync=there.sync, user=ASKS.get()))
                 yield link
             except ConnectionError as error:
                 raise Unavailable(f"the connection to {there.hostname} broke off") from error

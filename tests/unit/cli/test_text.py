@@ -220,6 +220,7 @@ OWN_WAYS = {
     "commands/tasks/cp.py": {"sys.stdout.buffer"},
     "commands/logs.py": {"sys.stdout.buffer", "sys.stderr.buffer"},
     "tools/doctor/report.py": {"sys.stdout.buffer"},
+    "tools/doctor/trials/runner.py": {"print"},
     "commands/engine/image.py": {"Console"},
     "cli/progress.py": {"Console"},
 }
