@@ -145,6 +145,7 @@ def answer_for(
     machine only, so the predecessor serves on until the command has succeeded.
     """
     leases, soon = [], False
+    stopping = (heard := reports.fresh(node_id, now)) is not None and heard.report.stopping
     for wanted in addresses:
         claims = {id: claim for id in reports.nodes if (claim := reports.claim(id, wanted.address, now))}
         holding = {id for id, claim in claims.items() if claim.held}
@@ -157,4 +158,5 @@ def answer_for(
         standby = bool(standbys(wanted, nodes[wanted.address], reports, now))
         leases.append(Lease(wanted, granted, lingers, standby))
         soon |= (mine and not granted) or LEASE - RENEWAL <= reports.silence(wanted.holder, now) <= LEASE
+        soon |= stopping and not served  # the successor may need this node's manager for its lease
     return Answer(tuple(leases), soon=soon)

@@ -144,18 +144,17 @@ class FloatingAddresses:
         except (NetworkError, OSError) as error:
             log.warning("the floating addresses could not be renewed: %s", error)
 
+    def _can_hand_over(self) -> bool:
+        return any(
+            each.held and each.lease.granted and each.lease.standby for each in self._holdings.values()
+        )
+
     async def _stop(self) -> None:
-        """Give each address to a standby, or leave it in the kernel for the time of a restart."""
+        """Wait until a standby serves each address, or leave it in the kernel for the time of a restart."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_HANDOVER_SECONDS):
-                while any(
-                    each.held and each.lease.granted and each.lease.standby
-                    for each in self._holdings.values()
-                ):
-                    await self._round(_STOPPING)
+                while self._holdings and (await self._round(_STOPPING) or self._can_hand_over()):
                     await self._clock.sleep(RETRY)
-                if self._holdings:
-                    await self._round(_STOPPING)
         if not self._cut_off and any(each.held for each in self._holdings.values()):
             await self._apply(RESTART_SECONDS, [], leaderless=True)
         for each in self._holdings.values():

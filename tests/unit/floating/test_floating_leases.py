@@ -291,6 +291,16 @@ def test_a_shoald_that_stops_hands_over_during_the_grace() -> None:
     assert leader.report("a", SERVING, "it stops", stopping=True).wanted.holder == "b"
 
 
+@pytest.mark.parametrize(("successor", "waits"), [(IDLE, True), (SERVING, False)])
+def test_a_shoald_that_stops_goes_on_asking_until_its_successor_serves(successor: Claim, waits: bool) -> None:
+    leader = Leader(holder="b")
+    leader.report("b", successor)
+    leader.report("a", IDLE, "it stops", stopping=True)
+    assert (
+        answer_for("a", [leader.wanted], candidates(leader.view()), leader.reports, leader.now).soon == waits
+    )
+
+
 @pytest.mark.parametrize(("other", "expected"), [(Claim(unable="no eth9"), "a"), (IDLE, "b")])
 def test_new_options_move_it_only_when_the_others_have_tried_them(other: Claim, expected: str) -> None:
     leader = changing(ON, ON)
