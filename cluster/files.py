@@ -18,7 +18,7 @@ def replace_synced(path: Path, temporary: Path, content: bytes, mode: int = 0o66
 
 def sync_directory(path: Path) -> None:
     """Flush a directory's entries to disk."""
-    with closing_fd(os.open(path, os.O_RDONLY | os.O_DIRECTORY)) as descriptor:
+    with closing_fd(os.open(path, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0))) as descriptor:
         os.fsync(descriptor)
 
 

@@ -370,9 +370,8 @@ def _check_values(value: Any, name: str, negative: set[str]) -> None:
         return
     elif isinstance(value, int):
         if not -_INT64 <= value < _INT64 or (value < 0 and name not in negative):
-            raise InvalidArgument(
-                f"{name.replace('_', ' ')}: {value} is out of range, it must not be negative"
-            )
+            why = "it must not be negative" if value < 0 else "it is too large"
+            raise InvalidArgument(f"{name.replace('_', ' ')}: {value} is out of range, {why}")
     elif isinstance(value, str):
         if "\0" in value:
             raise InvalidArgument(f"{name.replace('_', ' ')} must not contain a NUL character")

@@ -14,6 +14,7 @@ from weakref import WeakSet
 
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.volumes import empty_volumes
+from shoal.client.arguments import checked
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.endpoint import choose, connect, on_a_node, tls_is_asked_for
 from shoal.client.engine.errors import StaleVersion, log_warning
@@ -28,6 +29,7 @@ _UPDATE_ATTEMPTS = 50
 _T = TypeVar("_T")
 
 
+@checked
 class Client:
     """A client connects as the `shoal` command does, at its first request. It serves one thread at a time.
 
@@ -240,10 +242,6 @@ class Client:
         """Run a command in SERVICE, SERVICE.SLOT or a task, on any node. An exit code is no error."""
         from shoal.client.execution import collect, exec_tunnel
 
-        if isinstance(command, str) or not isinstance(stdin, bytes):
-            raise InvalidArgument(
-                'give the command as a list, as in ["sh", "-c", "date"], and stdin as bytes'
-            )
         variables = [f"{name}={value}" for name, value in (env or {}).items()]
         with exec_tunnel(self.engine, target, command, variables, user, workdir) as tunnel:
             return ExecResult(tunnel.task, *collect(tunnel.main, stdin, timeout))

@@ -115,6 +115,10 @@ def connect(
         headers = Credentials.usual().headers()
     # A token is never on a command line, where others could read it.
     if token := (os.environ.get("SHOAL_TOKEN", "") if token is None else token).strip():
+        from cluster.rbac import is_token
+
+        if not is_token(token):  # shoald would take it for a proxy's, and give the socket's own rights
+            raise InvalidArgument("the token (SHOAL_TOKEN) must begin with `shoal-`, without quotes")
         headers["Authorization"] = f"Bearer {token}"
     hosts, source, files, remark = endpoint
     if remark:

@@ -35,7 +35,7 @@ _PARTS = _columns("Kind", "Name", "Stack", "Node", "Size", "Snapshot")
 
 @click.group(cls=Group)
 def backup() -> None:
-    """Manage scheduled backups."""
+    """Manage scheduled backups. `shoal restore` brings them back."""
 
 
 backup.add_command(restore)

@@ -24,7 +24,7 @@ EXIT = {"healthy": 0, "degraded": 3, "danger": 4}
 
 @click.group()
 def cluster() -> None:
-    """Check the managers; finalize an upgrade; back up their state."""
+    """Check the managers; finalize an upgrade; back up their state, for `shoal restore managers`."""
 
 
 @cluster.command()

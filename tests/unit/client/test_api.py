@@ -63,13 +63,13 @@ def test_it_turns_to_another_manager_with_the_token_and_prints_nothing(engine, t
         "GET", "/info", {"Swarm": swarm | {"RemoteManagers": [{"NodeID": "n", "Addr": "192.0.2.1:2377"}]}}
     )
     monkeypatch.setenv("SHOAL_HOST", f"unix://{tmp_path}/away.sock,unix://{tmp_path}/e.sock")
-    monkeypatch.setenv("SHOAL_TOKEN", "secret\n")
+    monkeypatch.setenv("SHOAL_TOKEN", "shoal-secret\n")
     warnings: list[str] = []
     assert [each.name for each in Client(on_warning=warnings.append).services()] == ["web"]
-    assert engine.calls[-1].headers["Authorization"] == "Bearer secret"
+    assert engine.calls[-1].headers["Authorization"] == "Bearer shoal-secret"
     assert warnings[0].startswith("Using the manager at")
-    Client(token="other").services()
-    assert engine.calls[-1].headers["Authorization"] == "Bearer other"
+    Client(token="shoal-other").services()
+    assert engine.calls[-1].headers["Authorization"] == "Bearer shoal-other"
     assert capfd.readouterr() == ("", "")
 
 
@@ -263,3 +263,33 @@ def test_a_stream_that_is_dropped_hangs_up(tmp_path):
     with one_event(tmp_path / "e.sock", hang_up=False) as ended, Client() as client:
         assert next(client.events()).time == datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC)
         assert ended.wait(60)
+
+
+@pytest.mark.parametrize("token", ["hoal-abc", '"shoal-abc"', "Bearer shoal-abc"])
+def test_a_mistyped_token_does_not_get_the_sockets_rights(token, monkeypatch):
+    with pytest.raises(InvalidArgument, match="must begin with `shoal-`"):
+        Client(token=token)
+    monkeypatch.setenv("SHOAL_TOKEN", token)
+    with pytest.raises(InvalidArgument, match="must begin with `shoal-`"):
+        Client()
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda c: c.exec("web", ["id"], timeout=None), "exec: timeout must be float, not this NoneType"),
+        (lambda c: c.exec("web", []), "exec: command must be Sequence[str], not an empty list"),
+        (lambda c: c.exec("web", ["id"], env=["A=1"]), "exec: env must be Mapping[str, str] | None"),
+        (lambda c: c.exec("web", ["sleep", 1]), "exec: command must be"),
+        (lambda c: c.services({"label": []}), "no list in it may be empty"),
+        (lambda c: c.services("web"), "services: filters must be"),
+        (lambda c: c.logs("web", since=5), "logs: since must be datetime.datetime | None, not this int"),
+        (lambda c: c.stack(None), "stack: name must be str"),
+        (lambda c: c.wait_for_service(name="web", timeout="3"), "wait_for_service: timeout must be float"),
+        (lambda c: Client(timeout="3"), "timeout must be float, not this str"),
+    ],
+)
+def test_a_wrong_argument_is_named_before_anything_is_sent(call, message):
+    with pytest.raises(InvalidArgument) as refused:  # no engine listens: a request would raise Unreachable
+        call(Client())
+    assert message in str(refused.value)
