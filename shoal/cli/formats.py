@@ -1,12 +1,11 @@
 """`--format` takes what docker's does: `table`, `json`, `table TEMPLATE`, or a Go template."""
 
 import re
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple
-
-import click
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from cluster.values.records import Record
+from shoal.cli.forms import flag, one
 from shoal.cli.output import print_data, print_json, table
 from shoal.cli.text import plain
 
@@ -20,33 +19,32 @@ class Columns(NamedTuple):
     headings: Mapping[str, str]
     usual: str
 
+    @classmethod
+    def of(cls, usual: str, **headings: str) -> "Columns":
+        """Return the columns of a table whose fields `usual` names: `DesiredState` is headed DESIRED STATE.
 
-def format_option(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add `--format` to a command that lists."""
-    return click.option(
-        "--format",
-        "form",
-        default=TABLE,
-        show_default=True,
-        help="table, json, 'table TEMPLATE', or a Go template for each line, such as '{{.ID}}'.",
-    )(command)
+        `headings` has those that are spelt otherwise, and the fields that only a template can ask for.
+        """
+        spelt = {name: re.sub("(?<=[a-z])(?=[A-Z])", " ", name).upper() for name in usual.split()}
+        return cls(spelt | headings, "\t".join(f"{{{{.{name}}}}}" for name in spelt))
 
 
-no_trunc_option = click.option("--no-trunc", is_flag=True, help="Show ids in full.")
-whole_ids_option = click.option(
-    "--no-trunc", is_flag=True, expose_value=False, help="Show ids in full, as this list always does."
+format_option = one(
+    "--format form",
+    "table, json, 'table TEMPLATE', or a Go template for each line, such as '{{.ID}}'",
+    default=TABLE,
+    show_default=True,
 )
 
 
-def inspect_option(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add `--format` to a command that shows objects in full."""
-    return click.option(
-        "-f",
-        "--format",
-        "form",
-        default="",
-        help="json, or a Go template for each, such as '{{.Spec.Name}}'.",
-    )(command)
+no_trunc_option = flag("--no-trunc", "Show ids in full")
+whole_ids_option = flag("--no-trunc", "Show ids in full, as this list always does", expose_value=False)
+inspect_option = one(
+    "-f --format form", "json, or a Go template for each, such as '{{.Spec.Name}}'", default=""
+)
+pretty_option = flag("--pretty", "Print it in a form that is easy to read")
+json_option = flag("--json as_json", "Print all details as JSON")
+quiet_option = flag("-q --quiet", "Show only ids")
 
 
 def show_list(

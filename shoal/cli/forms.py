@@ -42,14 +42,14 @@ def options(*each: Option) -> Option:
     return decorate
 
 
-def one(names: str, help: str, type: Any = None) -> Option:
-    """Declare an option with one value; `names` is written as `-u --user`."""
-    return click.option(*names.split(), type=type, help=f"{help}.")
+def one(names: str, help: str, type: Any = None, **settings: Any) -> Option:
+    """Declare an option with one value; `names` is written as `-u --user`, and `settings` are click's."""
+    return click.option(*names.split(), type=type, help=f"{help}.", **settings)
 
 
-def many(names: str, help: str, type: Any = None) -> Option:
+def many(names: str, help: str, type: Any = None, **settings: Any) -> Option:
     """Declare an option that may be given several times."""
-    return click.option(*names.split(), type=type, multiple=True, help=f"{help}; repeatable.")
+    return click.option(*names.split(), type=type, multiple=True, help=f"{help}; repeatable.", **settings)
 
 
 def switch(names: str, help: str) -> Option:
@@ -58,9 +58,9 @@ def switch(names: str, help: str) -> Option:
     return click.option(*names.split()[:-1], f"--{name}/--no-{name}", default=None, help=f"{help}.")
 
 
-def flag(names: str, help: str) -> Option:
+def flag(names: str, help: str, **settings: Any) -> Option:
     """Declare a boolean flag that is off unless it is given."""
-    return click.option(*names.split(), is_flag=True, help=f"{help}.")
+    return click.option(*names.split(), is_flag=True, help=f"{help}.", **settings)
 
 
 class Command(click.Command):

@@ -10,102 +10,56 @@ import click
 
 from cluster.errors import InvalidArgument, ShoalError
 from shoal.cli import systems
+from shoal.cli.forms import flag, one
 from shoal.cli.output import drop_unwritable_output, eprint, eprint_lines
 from shoal.cli.session import Session
 from shoal.version import version_option
 
 _COMMANDS = {
-    "audit": ("shoal.commands.access.audit", "audit", "Show the audit log: who changed what."),
-    "backup": ("shoal.commands.backups.backup", "backup", "Manage scheduled backups."),
-    "certificate": (
-        "shoal.commands.networks.certificate",
-        "certificate",
-        "Manage the HTTPS certificates of services.",
-    ),
-    "cluster": (
-        "shoal.commands.cluster.cluster",
-        "cluster",
-        "Check the managers, and back up their state.",
-    ),
-    "completion": ("shoal.commands.completion", "completion", "Print a shell's completion script."),
-    "config": ("shoal.commands.payloads", "config", "Manage configs: files for services."),
-    "cp": ("shoal.commands.tasks.cp", "cp", "Copy files between this machine and a task on any node."),
-    "demo": ("shoal.tools.demo.main", "demo", "Run a demo cluster on this machine, step by step."),
-    "deploy": ("shoal.deploy.command", "deploy", "Build and deploy the Compose project in this folder."),
-    "doctor": (
-        "shoal.tools.doctor.commands",
-        "doctor",
-        "Check this machine or the cluster, and suggest fixes.",
-    ),
-    "exec": ("shoal.commands.tasks.exec", "execute", "Run a command or a shell in a task on any node."),
-    "forward": ("shoal.commands.tasks.forward", "forward", "Forward a local port to a task on any node."),
-    "history": (
-        "shoal.commands.stacks.history",
-        "history",
-        "Show the revision history of services and stacks.",
-    ),
-    "image": ("shoal.commands.engine.image", "image", "Manage images on this node."),
-    "info": (
-        "shoal.commands.engine.system",
-        "info",
-        "Show the engine's settings and its role in the cluster.",
-    ),
-    "ingress": (
-        "shoal.commands.networks.ingress",
-        "ingress",
-        "Manage the HTTP ingress (reverse proxy) of the cluster.",
-    ),
-    "install": (
-        "shoal.tools.install.commands",
-        "install",
-        "Install Shoal as a systemd service, or upgrade it.",
-    ),
-    "logs": ("shoal.commands.engine.system", "logs", "Show the logs of a container."),
-    "migrate": ("shoal.tools.migrate.commands", "migrate", "Migrate a Docker swarm to Shoal."),
-    "network": ("shoal.commands.networks.network", "network", "Manage networks."),
-    "node": ("shoal.commands.cluster.node", "node", "Manage the nodes of the cluster."),
-    "plan": ("shoal.commands.stacks.plan", "plan", "Preview a change (dry run)."),
-    "notify": ("shoal.commands.cluster.notify", "notify", "Manage notifications of problems."),
-    "playground": ("shoal.tools.playground.commands", "playground", "Run a test cluster on this machine."),
-    "ps": ("shoal.commands.engine.system", "ps", "List the containers on this node."),
-    "quota": ("shoal.commands.access.quota", "quota", "Manage resource quotas of stacks."),
-    "release": (
-        "shoal.commands.services.release",
-        "release",
-        "Manage canary deployments and rolling updates.",
-    ),
-    "restore": ("shoal.commands.restore", "restore", "Restore volumes, stacks, the managers or the cluster."),
-    "rollback": ("shoal.commands.stacks.rollback", "rollback", "Roll back services to an earlier revision."),
-    "run": ("shoal.commands.tasks.run", "run", "Run a one-off command with the settings of a service."),
-    "secret": (
-        "shoal.commands.payloads",
-        "secret",
-        "Manage secrets: passwords, keys and the like for services.",
-    ),
-    "service": (
-        "shoal.commands.services.service",
-        "service",
-        "Manage services: containers that the cluster keeps running.",
-    ),
-    "stack": ("shoal.commands.stacks.stack", "stack", "Manage stacks: the services of a Compose file."),
-    "swarm": ("shoal.commands.cluster.swarm", "swarm", "Manage the cluster: create, join, leave, unlock."),
-    "system": ("shoal.commands.engine.dial", "system", "Serve remote clients on a node."),
-    "task": ("shoal.commands.services.explain", "task", "Explain and move tasks, also by live migration."),
-    "uninstall": ("shoal.tools.install.commands", "uninstall", "Remove Shoal's systemd service."),
-    "top": ("shoal.commands.top.commands", "top", "Show live resource usage and problems of the cluster."),
-    "upgrade": ("shoal.tools.upgrade.commands", "upgrade", "Perform a rolling upgrade of the cluster."),
-    "user": ("shoal.commands.access.user", "user", "Manage users, roles and tokens (RBAC)."),
-    "version": (
-        "shoal.commands.engine.system",
-        "version",
-        "Show the versions of this command and of the engine.",
-    ),
-    "volume": (
-        "shoal.commands.volume",
-        "volume",
-        "Manage replicated volumes: copies, failovers, export, import.",
-    ),
+    "audit": ("commands.access.audit", "Show the audit log: who changed what."),
+    "backup": ("commands.backups.backup", "Manage scheduled backups."),
+    "certificate": ("commands.networks.certificate", "Manage the HTTPS certificates of services."),
+    "cluster": ("commands.cluster.cluster", "Check the managers, and back up their state."),
+    "completion": ("commands.completion", "Print a shell's completion script."),
+    "config": ("commands.payloads", "Manage configs: files for services."),
+    "cp": ("commands.tasks.cp", "Copy files between this machine and a task on any node."),
+    "demo": ("tools.demo.main", "Run a demo cluster on this machine, step by step."),
+    "deploy": ("deploy.command", "Build and deploy the Compose project in this folder."),
+    "doctor": ("tools.doctor.commands", "Check this machine or the cluster, and suggest fixes."),
+    "exec": ("commands.tasks.exec", "Run a command or a shell in a task on any node."),
+    "forward": ("commands.tasks.forward", "Forward a local port to a task on any node."),
+    "history": ("commands.stacks.history", "Show the revision history of services and stacks."),
+    "image": ("commands.engine.image", "Manage images on this node."),
+    "info": ("commands.engine.system", "Show the engine's settings and its role in the cluster."),
+    "ingress": ("commands.networks.ingress", "Manage the HTTP ingress (reverse proxy) of the cluster."),
+    "install": ("tools.install.commands", "Install Shoal as a systemd service, or upgrade it."),
+    "logs": ("commands.engine.system", "Show the logs of a container."),
+    "migrate": ("tools.migrate.commands", "Migrate a Docker swarm to Shoal."),
+    "network": ("commands.networks.network", "Manage networks."),
+    "node": ("commands.cluster.node", "Manage the nodes of the cluster."),
+    "notify": ("commands.cluster.notify", "Manage notifications of problems."),
+    "plan": ("commands.stacks.plan", "Preview a change (dry run)."),
+    "playground": ("tools.playground.commands", "Run a test cluster on this machine."),
+    "ps": ("commands.engine.system", "List the containers on this node."),
+    "quota": ("commands.access.quota", "Manage resource quotas of stacks."),
+    "release": ("commands.services.release", "Manage canary deployments and rolling updates."),
+    "restore": ("commands.restore", "Restore volumes, stacks, the managers or the cluster."),
+    "rollback": ("commands.stacks.rollback", "Roll back services to an earlier revision."),
+    "run": ("commands.tasks.run", "Run a one-off command with the settings of a service."),
+    "secret": ("commands.payloads", "Manage secrets: passwords, keys and the like for services."),
+    "service": ("commands.services.service", "Manage services: containers that the cluster keeps running."),
+    "stack": ("commands.stacks.stack", "Manage stacks: the services of a Compose file."),
+    "swarm": ("commands.cluster.swarm", "Manage the cluster: create, join, leave, unlock."),
+    "system": ("commands.engine.dial", "Serve remote clients on a node."),
+    "task": ("commands.services.explain", "Explain and move tasks, also by live migration."),
+    "top": ("commands.top.commands", "Show live resource usage and problems of the cluster."),
+    "uninstall": ("tools.install.commands", "Remove Shoal's systemd service."),
+    "upgrade": ("tools.upgrade.commands", "Perform a rolling upgrade of the cluster."),
+    "user": ("commands.access.user", "Manage users, roles and tokens (RBAC)."),
+    "version": ("commands.engine.system", "Show the versions of this command and of the engine."),
+    "volume": ("commands.volume", "Manage replicated volumes: copies, failovers, export, import."),
 }
+"""Each command has its summary here, and is defined under its name in this module of the package shoal."""
 _LIST_NAMES = ("ls", "list", "ps", "services")
 
 
@@ -120,10 +74,11 @@ class LazyGroup(click.Group):
         """Return the command of that name, or None."""
         if cmd_name not in _COMMANDS:
             return None
-        module, attribute, summary = _COMMANDS[cmd_name]
+        module, summary = _COMMANDS[cmd_name]
         if cmd_name in systems.LINUX_ONLY and not systems.is_linux():
             return systems.stand_in(cmd_name, summary)
-        command: click.Command = getattr(importlib.import_module(module), attribute)
+        attribute = "execute" if cmd_name == "exec" else cmd_name
+        command: click.Command = getattr(importlib.import_module(f"shoal.{module}"), attribute)
         return command
 
     def resolve_command(
@@ -139,34 +94,24 @@ class LazyGroup(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the list of commands into the help, without importing them."""
         with formatter.section("Commands"):
-            formatter.write_dl([(name, help_text) for name, (_, _, help_text) in sorted(_COMMANDS.items())])
+            formatter.write_dl([(name, summary) for name, (_, summary) in sorted(_COMMANDS.items())])
 
 
 _file = click.Path(path_type=Path, dir_okay=False)
 
 
 @click.group(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"]})
-@click.option(
-    "-H",
-    "--host",
-    help="The engine: unix:///path, ssh://user@host or tcp://host:port, or several managers with commas "
-    "between them (default SHOAL_HOST, DOCKER_HOST).",
+@one(
+    "-H --host",
+    "The engine: unix:///path, ssh://user@host or tcp://host:port, or several managers with commas "
+    "between them (default SHOAL_HOST, DOCKER_HOST)",
 )
-@click.option("-c", "--context", "docker_context", help="The docker context to use (default DOCKER_CONTEXT).")
-@click.option(
-    "--tlsverify",
-    is_flag=True,
-    envvar="DOCKER_TLS_VERIFY",
-    help="Use TLS, and check the engine's certificate.",
-)
-@click.option("--tlscacert", type=_file, help="The CA that signed the engine's certificate.")
-@click.option("--tlscert", type=_file, help="The client's certificate.")
-@click.option("--tlskey", type=_file, help="The client's key.")
-@click.option(
-    "--stale",
-    is_flag=True,
-    help="Read this manager's own state at once, even without a quorum; it may be out of date.",
-)
+@one("-c --context docker_context", "The docker context to use (default DOCKER_CONTEXT)")
+@flag("--tlsverify", "Use TLS, and check the engine's certificate", envvar="DOCKER_TLS_VERIFY")
+@one("--tlscacert", "The CA that signed the engine's certificate", _file)
+@one("--tlscert", "The client's certificate", _file)
+@one("--tlskey", "The client's key", _file)
+@flag("--stale", "Read this manager's own state at once, even without a quorum; it may be out of date")
 @version_option("shoal")
 @click.pass_context
 def shoal(

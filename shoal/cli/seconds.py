@@ -7,6 +7,7 @@ import click
 from cluster.errors import InvalidArgument
 from cluster.seams import SECOND
 from cluster.values.quantities import duration
+from shoal.cli.forms import Option, one
 
 
 class _Seconds(click.ParamType[float]):
@@ -24,3 +25,8 @@ class _Seconds(click.ParamType[float]):
 
 
 SECONDS = _Seconds()
+
+
+def wait_option(name: str, help: str, default: str) -> Option:
+    """Declare an option for a time to wait, whose default the help shows."""
+    return one(name, help, SECONDS, default=default, show_default=True)

@@ -1,17 +1,17 @@
 """Every command of `shoal` shares a session, which connects to the engine and resolves names."""
 
 import os
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from cluster.api.consistency import CONFIRMED, parse
 from cluster.errors import InvalidArgument, NotFound, Unavailable
 from cluster.volumes.empty_volumes import FLAG
+from shoal.cli.forms import flag, one
 from shoal.cli.output import FORMATS, eprint
 from shoal.client.engine.endpoint import (
     Endpoint,
@@ -158,23 +158,15 @@ def _allow_empty_volumes(context: click.Context, _: click.Parameter, given: bool
     context.ensure_object(Session).allow_empty_volumes = given
 
 
-empty_volumes_option = click.option(
+empty_volumes_option = flag(
     FLAG,
-    is_flag=True,
+    "Go on although a service would start on an empty volume in place of its data",
     expose_value=False,
     callback=_allow_empty_volumes,
-    help="Go on although a service would start on an empty volume in place of its data.",
 )
 
 
-def format_option(command: "Callable[..., Any]") -> "Callable[..., Any]":
-    """Add `--format table|json` to a command that lists."""
-    option = click.option(
-        "--format",
-        "form",
-        type=click.Choice(FORMATS),
-        default="table",
-        show_default=True,
-        help="Output format.",
-    )
-    return option(command)
+format_option = one(
+    "--format form", "Output format", click.Choice(FORMATS), default="table", show_default=True
+)
+"""This adds `--format table|json` to a command that lists."""

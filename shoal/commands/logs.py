@@ -3,11 +3,10 @@
 import sys
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from typing import Any
 
-import click
 import msgspec
 
 from cluster.errors import InvalidArgument, NotFound
@@ -15,7 +14,7 @@ from cluster.protocol.log_search import FoundLine
 from cluster.seams import SECOND
 from cluster.values.quantities import whole
 from cluster.values.timestamps import log_time, parse_spoken
-from shoal.cli.forms import value
+from shoal.cli.forms import flag, one, options, value
 from shoal.cli.output import eprint
 from shoal.cli.session import Session
 from shoal.cli.text import plain
@@ -34,35 +33,29 @@ def moment(text: str) -> str:
     return f"{seconds}.{rest:09}"
 
 
-def log_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options of every command that shows logs."""
-    for option in (
-        click.option(
-            "--since",
-            type=value("time", moment),
-            help="Only lines since this time (2026-01-02T15:04), Unix time, or age (10m).",
-        ),
-        click.option("-t", "--timestamps", is_flag=True, help="Show when each line was written."),
-        click.option("-n", "--tail", default="all", show_default=True, help="Show only the last N lines."),
-        click.option("-f", "--follow", is_flag=True, help="Wait for new lines, and show them."),
-    ):
-        command = option(command)
-    return command
+log_options = options(
+    flag("-f --follow", "Wait for new lines, and show them"),
+    one("-n --tail", "Show only the last N lines", default="all", show_default=True),
+    flag("-t --timestamps", "Show when each line was written"),
+    one(
+        "--since",
+        "Only lines since this time (2026-01-02T15:04), Unix time, or age (10m)",
+        value("time", moment),
+    ),
+)
+"""Every command that shows logs has these."""
 
 
-def service_log_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the log options, with those that only services have."""
-    for option in (
-        click.option("--grep", metavar="TEXT", help="Only lines with this text, in any case."),
-        click.option("--until", type=value("time", moment), help="Only lines up to this time or age."),
-        click.option("--raw", is_flag=True, help="Show only what the containers wrote."),
-        click.option("--no-trunc", is_flag=True, help="Show the tasks' ids in full."),
-        click.option("--no-task-ids", is_flag=True, help="Don't show the tasks' ids."),
-        click.option("--no-resolve", is_flag=True, help="Show ids of services and nodes, not names."),
-        click.option("--details", is_flag=True, help="Show the attributes of each line."),
-    ):
-        command = option(command)
-    return log_options(command)
+service_log_options = options(
+    log_options,
+    flag("--details", "Show the attributes of each line"),
+    flag("--no-resolve", "Show ids of services and nodes, not names"),
+    flag("--no-task-ids", "Don't show the tasks' ids"),
+    flag("--no-trunc", "Show the tasks' ids in full"),
+    flag("--raw", "Show only what the containers wrote"),
+    one("--until", "Only lines up to this time or age", value("time", moment)),
+    one("--grep", "Only lines with this text, in any case", metavar="TEXT"),
+)
 
 
 def _query(options: Mapping[str, Any]) -> dict[str, object]:

@@ -2,17 +2,15 @@
 
 import base64
 import sys
-from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any
 
 import click
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.spec import ConfigSpec, DriverConfig, SecretSpec
-from shoal.cli.formats import inspect_option
-from shoal.cli.forms import Command, Group
+from shoal.cli.formats import inspect_option, pretty_option
+from shoal.cli.forms import Group, flag, many, one, options
 from shoal.cli.inspecting import show_objects
 from shoal.cli.output import eprint, print_data, print_line
 from shoal.cli.progress import wait_for_services
@@ -54,11 +52,21 @@ def _pretty(payload: Json) -> str:
 def _group(kind: str, summary: str) -> click.Group:
     """The commands for one kind; both work the same way."""
     path = f"/{kind}s"
+    group = Group(kind, [lists.LISTS[kind][0]], help=summary)
     names = click.argument("names", metavar=f"{kind.upper()}…", nargs=-1, required=True)
-    template = click.option(
-        "--template-driver", help="The template driver: golang fills in templates for each task."
+    metadata = options(
+        many("-l --label labels", "A label: NAME=VALUE"),
+        one("--template-driver", "The template driver: golang fills in templates for each task"),
     )
+    printed = driven = options()
+    if kind == "secret":
+        printed = one("--command", "A shell command that prints the content, instead of FILE")
+        driven = one("-d --driver", "The secret driver that has the content, instead of FILE")
 
+    @group.command(help=f"Create {kind} NAME from FILE; - is standard input.")
+    @click.argument("name")
+    @click.argument("file", required=False)
+    @options(metadata, printed, driven, pass_session)
     def create(
         session: Session,
         name: str,
@@ -81,16 +89,27 @@ def _group(kind: str, summary: str) -> click.Group:
             spec = changed(spec, driver=DriverConfig(name=driver))
         print_line(session.engine.post(f"{path}/create", spec_json(spec))["ID"])
 
+    @group.command(help=f"Show details of {kind}s.")
+    @options(names, inspect_option, pretty_option, pass_session)
     def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
         payloads = [session.engine.get(f"{path}/{name}") for name in names]
         if pretty:
-            print_data("\n\n".join(_pretty(one) for one in payloads) + "\n")
+            print_data("\n\n".join(_pretty(each) for each in payloads) + "\n")
         else:
             show_objects(form, payloads, SecretSpec if kind == "secret" else ConfigSpec)
 
+    @group.command(help=f"Remove {kind}s that no service uses.")
+    @options(names, pass_session)
     def rm(session: Session, names: tuple[str, ...]) -> None:
         remove_each(names, lambda name: session.engine.delete(f"{path}/{name}"))
 
+    @group.command(help=f"Replace the content of {kind} NAME with FILE, and update the services that use it.")
+    @click.argument("name")
+    @click.argument("file", required=kind != "secret")
+    @options(printed, metadata)
+    @flag("-d --detach", "Don't wait until the services are updated")
+    @flag("-q --quiet", "Wait without showing progress")
+    @pass_session
     def update(
         session: Session,
         name: str,
@@ -117,50 +136,7 @@ def _group(kind: str, summary: str) -> click.Group:
             services = {service: str(session.service(service)["ID"]) for service in rolled}
             wait_for_services(session.engine, services, quiet=quiet)
 
-    group = Group(kind, [lists.LISTS[kind][0]], help=summary)
-    label = click.option("-l", "--label", "labels", multiple=True, help="A label: NAME=VALUE; repeatable.")
-    name_and_file = [click.argument("name"), click.argument("file", required=kind != "secret")]
-    new = [click.argument("name"), click.argument("file", required=False), label, template]
-    if kind == "secret":
-        printed = click.option("--command", help="A shell command that prints the content, instead of FILE.")
-        name_and_file.append(printed)
-        new.append(printed)
-        new.append(
-            click.option("-d", "--driver", help="The secret driver that has the content, instead of FILE.")
-        )
-    wait = [
-        click.option("-d", "--detach", is_flag=True, help="Don't wait until the services are updated."),
-        click.option("-q", "--quiet", is_flag=True, help="Wait without showing progress."),
-    ]
-    pretty = click.option("--pretty", is_flag=True, help="Print it in a form that is easy to read.")
-    commands: list[tuple[str, Callable[..., Any], str, list[Callable[..., Any]]]] = [
-        (
-            "create",
-            create,
-            f"Create {kind} NAME from FILE; - is standard input.",
-            new,
-        ),
-        ("inspect", inspect, f"Show details of {kind}s.", [names, inspect_option, pretty]),
-        ("rm", rm, f"Remove {kind}s that no service uses.", [names]),
-        (
-            "update",
-            update,
-            f"Replace the content of {kind} NAME with FILE, and update the services that use it.",
-            [*name_and_file, label, template, *wait],
-        ),
-    ]
-    for name, command, help_text, options in commands:
-        group.add_command(_command(name, command, help_text, options))
     return group
-
-
-def _command(
-    name: str, command: Callable[..., Any], help_text: str, options: Sequence[Callable[..., Any]]
-) -> click.Command:
-    decorated = pass_session(command)
-    for option in reversed(options):
-        decorated = option(decorated)
-    return click.command(cls=Command, name=name, help=help_text)(decorated)
 
 
 secret = _group("secret", "Manage secrets: passwords, keys and the like for services.")

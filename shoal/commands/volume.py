@@ -9,27 +9,15 @@ from cluster.seams import SECOND
 from cluster.template import Record
 from cluster.values.quantities import duration_text
 from shoal.cli.archive_files import archive_source, archive_target, download
-from shoal.cli.formats import Columns, format_option, inspect_option, show_list
-from shoal.cli.forms import Group, flag, many
+from shoal.cli.formats import Columns, format_option, inspect_option, pretty_option, show_list
+from shoal.cli.forms import Group, flag, many, one
 from shoal.cli.inspecting import show_objects
 from shoal.cli.output import eprint, print_line, size
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json, segment
 
-_COLUMNS = Columns(
-    {
-        "Name": "NAME",
-        "Node": "NODE",
-        "Size": "SIZE",
-        "Storage": "STORAGE",
-        "Copies": "COPIES",
-        "Services": "SERVICES",
-        "SetAside": "SET ASIDE",
-        "Status": "STATUS",
-    },
-    "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Copies}}\t{{.Services}}\t{{.SetAside}}\t{{.Status}}",
-)
+_COLUMNS = Columns.of("Name Node Size Copies Services SetAside Status", Storage="STORAGE")
 
 
 @click.group(cls=Group)
@@ -116,7 +104,7 @@ def _copy(copy: Json) -> str:
 @volume.command()
 @click.argument("names", metavar="VOLUME…", nargs=-1, required=True)
 @inspect_option
-@flag("--pretty", "Print it in a form that is easy to read")
+@pretty_option
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
     """Show volumes in full: copies, failovers, data that is set aside, problems."""
@@ -144,7 +132,7 @@ def _readable(entry: Json) -> Json:
 @volume.command()
 @click.argument("name", metavar="VOLUME")
 @click.argument("file", default="-", type=click.Path())
-@click.option("--set-aside", metavar="ID", help="Export this set-aside data, not the present data.")
+@one("--set-aside", "Export this set-aside data, not the present data", metavar="ID")
 @pass_session
 def export(session: Session, name: str, file: str, set_aside: str | None) -> None:
     """Write the data of VOLUME to FILE as a tar archive (default: standard output).
@@ -178,7 +166,7 @@ def import_(session: Session, name: str, file: str, force: bool) -> None:
 
 @volume.command()
 @click.argument("name", metavar="VOLUME")
-@click.option("--node", default="", help="The node whose local volume has the data, if several have one.")
+@one("--node", "The node whose local volume has the data, if several have one", default="")
 @many(
     "-o --opt",
     "An option of the driver shoal: copies=2, storage=folder, replication=sync, size=10g",
@@ -201,7 +189,7 @@ def convert(session: Session, name: str, node: str, opt: tuple[str, ...]) -> Non
 
 @volume.command()
 @click.argument("name", metavar="VOLUME")
-@click.option("--node", default="", help="The node whose copy takes over (default: the newest copy).")
+@one("--node", "The node whose copy takes over (default: the newest copy)", default="")
 @flag("-f --force", "Don't wait for the old node to stop writing; its machine must be off")
 @pass_session
 def failover(session: Session, name: str, node: str, force: bool) -> None:
@@ -277,7 +265,7 @@ def restore(session: Session, name: str, id: str, force: bool) -> None:
 
 @volume.command(name="rm")
 @click.argument("names", metavar="VOLUME…", nargs=-1, required=True)
-@click.option("--set-aside", metavar="ID", multiple=True, help="Delete only this set-aside data; repeatable.")
+@many("--set-aside", "Delete only this set-aside data", metavar="ID")
 @flag("-f --force", "Remove volumes that have set-aside data, with that data")
 @pass_session
 def remove(session: Session, names: tuple[str, ...], set_aside: tuple[str, ...], force: bool) -> None:

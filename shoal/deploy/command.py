@@ -10,15 +10,17 @@ import click
 import msgspec
 
 from cluster.errors import InvalidArgument, ShoalError
+from shoal.cli.forms import flag, many, one
 from shoal.cli.output import eprint, eprint_lines, print_json, print_line
-from shoal.cli.seconds import SECONDS
+from shoal.cli.seconds import wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
 from shoal.compose.project.loading import load_project
 from shoal.deploy.identity import FLAG as TAKE_OVER
 from shoal.deploy.result import Result, Status
 from shoal.deploy.run import Choices, Run
-from shoal.stack.deploy import CHANGED, RESOLVE
+from shoal.stack.deploy import CHANGED
+from shoal.stack.planning import resolve_option
 from shoal.stack.secret_commands import commands_option
 
 _INTERRUPTED = (
@@ -43,32 +45,17 @@ class _Command(click.Command):
 
 
 @click.command(cls=_Command)
-@click.option("-f", "--file", "files", multiple=True, help="A Compose file; repeatable.")
-@click.option("-p", "--project-name", "name", help="The stack's name (default: the file's, or its folder's).")
-@click.option("--profile", "profiles", multiple=True, help="Also deploy this profile, * for all; repeatable.")
-@click.option("--env-file", "env_files", multiple=True, help="Variables in place of .env; repeatable.")
-@click.option("-y", "--yes", is_flag=True, help="Don't ask for confirmation.")
-@click.option("--dry-run", is_flag=True, help="Build and show the plan, but change no service.")
-@click.option("--json", "as_json", is_flag=True, help="Print only the result on standard output, as JSON.")
-@click.option(
-    "--prune", "--remove-orphans", is_flag=True, help="Remove services that the files no longer have."
-)
-@click.option(TAKE_OVER, is_flag=True, help="Go on although the stack seems to be another project.")
-@click.option(
-    "--resolve-image",
-    "resolve",
-    type=click.Choice(RESOLVE),
-    default=CHANGED,
-    show_default=True,
-    help="When to ask the registry for an image's digest.",
-)
-@click.option(
-    "--timeout",
-    type=SECONDS,
-    default="10m",
-    show_default=True,
-    help="How long to wait for each dependency, and for the rollout.",
-)
+@many("-f --file files", "A Compose file")
+@one("-p --project-name name", "The stack's name (default: the file's, or its folder's)")
+@many("--profile profiles", "Also deploy this profile, * for all")
+@many("--env-file env_files", "Variables in place of .env")
+@flag("-y --yes", "Don't ask for confirmation")
+@flag("--dry-run", "Build and show the plan, but change no service")
+@flag("--json as_json", "Print only the result on standard output, as JSON")
+@flag("--prune --remove-orphans", "Remove services that the files no longer have")
+@flag(TAKE_OVER, "Go on although the stack seems to be another project")
+@resolve_option(default=CHANGED)
+@wait_option("--timeout", "How long to wait for each dependency, and for the rollout", "10m")
 @empty_volumes_option
 @commands_option
 @pass_session

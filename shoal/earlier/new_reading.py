@@ -6,15 +6,14 @@ import sys
 import click
 
 from cluster.errors import Conflict
+from shoal.cli.forms import flag
 from shoal.cli.output import eprint
 from shoal.client.engine.requests import Engine
 from shoal.compose.stack import Stack
 from shoal.earlier.compose.risks import FLAG
 
-new_reading_option = click.option(
-    FLAG,
-    is_flag=True,
-    help="Go on although the files now mean another volume, no encryption or more privileges for a service.",
+new_reading_option = flag(
+    FLAG, "Go on although the files now mean another volume, no encryption or more privileges for a service"
 )
 CAUSE = "an earlier release read these files otherwise"
 

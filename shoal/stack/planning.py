@@ -1,10 +1,14 @@
 """Asks a manager for the plan of a change, and prints it."""
 
 from collections.abc import Sequence
+from functools import partial
+
+import click
 
 from cluster import earlier_messages
 from cluster.errors import Conflict
 from cluster.volumes.empty_volumes import FLAG
+from shoal.cli.forms import one
 from shoal.cli.output import print_json, print_line
 from shoal.cli.session import Session
 from shoal.client.answers import LineJson, PlanJson, PlannedJson, ProposalJson
@@ -13,7 +17,15 @@ from shoal.client.task_ends import is_job
 from shoal.compose.stack import Stack
 from shoal.earlier.compose.risks import FLAG as NEW_READING
 from shoal.earlier.new_reading import CAUSE, risks
-from shoal.stack.deploy import NEVER, Deployment, Options
+from shoal.stack.deploy import NEVER, RESOLVE, Deployment, Options
+
+resolve_option = partial(
+    one,
+    "--resolve-image resolve",
+    "When to ask the registry for an image's digest",
+    click.Choice(RESOLVE),
+    show_default=True,
+)
 
 
 def show_stack(session: Session, stack: Stack, prune: bool, form: str, resolve: str = NEVER) -> None:

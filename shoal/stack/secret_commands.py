@@ -16,6 +16,7 @@ import click
 import msgspec
 
 from cluster.errors import Conflict, InvalidArgument
+from shoal.cli.forms import flag
 from shoal.cli.output import eprint
 from shoal.compose.project.origin import Origin
 from shoal.compose.sections.payloads import Payload
@@ -25,9 +26,7 @@ from shoal.compose.syntax.node import ComposeError, Node
 from shoal.stack.secret_command import output_of
 
 FLAG = "--allow-commands"
-commands_option = click.option(
-    FLAG, is_flag=True, help="Run the commands that give secrets their values, without asking."
-)
+commands_option = flag(FLAG, "Run the commands that give secrets their values, without asking")
 _MIN_TELLING_BYTES = 6
 """A shorter value stands in many a file by chance."""
 _VARIABLE = re.compile(r"\$(?:\$|\w+|\{(?:[^{}]|\{[^{}]*\})*\})", re.ASCII)

@@ -5,37 +5,20 @@ import click
 from cluster.template import Record
 from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import Columns, format_option, show_list
-from shoal.cli.forms import Count, value
+from shoal.cli.forms import Count, one, value
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
 from shoal.commands.logs import moment
 
-_COLUMNS = Columns(
-    {
-        "Time": "TIME",
-        "User": "USER",
-        "Address": "FROM",
-        "Action": "ACTION",
-        "Kind": "KIND",
-        "Name": "NAME",
-        "Differences": "DIFFERENCES",
-    },
-    "{{.Time}}\t{{.User}}\t{{.Address}}\t{{.Action}}\t{{.Kind}}\t{{.Name}}\t{{.Differences}}",
-)
+_COLUMNS = Columns.of("Time User Address Action Kind Name Differences", Address="FROM")
 
 
 @click.command()
 @format_option
 @filter_option("user=, action=create, kind=service, name=")
-@click.option(
-    "--since",
-    type=value("time", moment),
-    help="Only changes since this time (2026-01-02T15:04) or age (10m).",
-)
-@click.option("--until", type=value("time", moment), help="Only changes until this time or age.")
-@click.option(
-    "-n", "--tail", type=Count(0), default=50, show_default=True, help="How many entries to show; 0: all."
-)
+@one("--since", "Only changes since this time (2026-01-02T15:04) or age (10m)", value("time", moment))
+@one("--until", "Only changes until this time or age", value("time", moment))
+@one("-n --tail", "How many entries to show; 0: all", Count(0), default=50, show_default=True)
 @pass_session
 def audit(
     session: Session, form: str, filters: tuple[str, ...], since: str | None, until: str | None, tail: int

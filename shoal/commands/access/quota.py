@@ -39,19 +39,7 @@ _BOUNDS = {
     "volume_size": VOLUME_SIZE,
 }
 _DEFAULTS = {"default_cpu": "NanoCPUs", "default_memory": "MemoryBytes", "default_pids": "Pids"}
-_HEADINGS = {
-    "Stack": "STACK",
-    "Tasks": "TASKS",
-    "CPUs": "CPUS",
-    "Memory": "MEMORY",
-    "Addresses": "ADDRESSES",
-    "Subnets": "SUBNETS",
-    "Ports": "PORTS",
-    "Volumes": "VOLUMES",
-    "Priority": "PRIORITY",
-    "Defaults": "DEFAULTS",
-}
-_COLUMNS = Columns(_HEADINGS, "\t".join(f"{{{{.{name}}}}}" for name in _HEADINGS))
+_COLUMNS = Columns.of("Stack Tasks CPUs Memory Addresses Subnets Ports Volumes Priority Defaults")
 
 
 def _number(text: str) -> int:
@@ -130,7 +118,7 @@ def _row(quota: Json) -> Record:
     kinds = (("cpu", "NanoCPUs", cpus_text), ("memory", "MemoryBytes", size_text), ("pids", "Pids", str))
     defaults = ",".join(f"{name}={text(limits[key])}" for name, key, text in kinds if limits[key])
     cells = (quota["Stack"], *(_share(quota, each) for each in MEASURES), str(quota["Priority"]), defaults)
-    return Record(dict(zip(_HEADINGS, cells, strict=True)))
+    return Record(dict(zip(_COLUMNS.headings, cells, strict=True)))
 
 
 def _warn(quota: Json) -> None:

@@ -13,39 +13,23 @@ from cluster.values.age import in_words
 from cluster.values.quantities import duration
 from cluster.values.timestamps import parse_timestamp
 from shoal.cli.formats import Columns, format_option, show_list
-from shoal.cli.forms import Group
+from shoal.cli.forms import Group, flag, many, one
 from shoal.cli.output import eprint
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
 
-_COLUMNS = Columns(
-    {
-        "Name": "NAME",
-        "Role": "ROLE",
-        "Stacks": "STACKS",
-        "Allow": "ALLOW",
-        "Token": "TOKEN",
-        "CreatedAt": "CREATED",
-        "Expires": "EXPIRES",
-        "LastUsed": "LAST USED",
-    },
-    "{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Token}}\t{{.Expires}}\t{{.LastUsed}}\t{{.Allow}}",
-)
-_role = click.option(
-    "--role",
-    type=click.Choice(ROLES, case_sensitive=False),
-    help="The user's RBAC role.",
-)
-_stacks = click.option("--stack", "stacks", multiple=True, help="Limit the user to this stack; repeatable.")
+_COLUMNS = Columns.of("Name Role Stacks Token Expires LastUsed Allow", CreatedAt="CREATED")
+_role = one("--role", "The user's RBAC role", click.Choice(ROLES, case_sensitive=False))
+_stacks = many("--stack stacks", "Limit the user to this stack")
 _allow = click.option(
     "--allow",
     metavar="RIGHTS",
     multiple=True,
     help="The user's rights in the tasks of its stacks: exec, cp, forward and run, with commas; or none.",
 )
-_expires = click.option(
-    "--expires", metavar="DURATION", help="Let the token expire after this time, such as 720h; 0: never."
+_expires = one(
+    "--expires", "Let the token expire after this time, such as 720h; 0: never", metavar="DURATION"
 )
 
 
@@ -107,7 +91,7 @@ def _print_token(answer: Json, wanted: Json) -> None:
 @_role
 @_stacks
 @_allow
-@click.option("--no-token", is_flag=True, help="Create no token: the user has a client certificate for NAME.")
+@flag("--no-token", "Create no token: the user has a client certificate for NAME")
 @_expires
 @pass_session
 def create(
@@ -147,7 +131,7 @@ def list_users(session: Session, form: str) -> None:
 @_role
 @_stacks
 @_allow
-@click.option("--all-stacks", is_flag=True, help="Give the user access to every stack.")
+@flag("--all-stacks", "Give the user access to every stack")
 @pass_session
 def update(
     session: Session,

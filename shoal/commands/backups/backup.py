@@ -23,14 +23,8 @@ _ELECTION_SECONDS = 60
 _LACKS = (("failed", "Failed"), ("left out", "LeftOut"))
 _COUNT = click.IntRange(0)
 _DETACH = flag("-d --detach", "Don't wait for the end")
-
-
-def _columns(*names: str) -> Columns:
-    return Columns({name: name.upper() for name in names}, "\t".join(f"{{{{.{name}}}}}" for name in names))
-
-
-_BACKUPS = _columns("ID", "Time", "Cluster", "Volumes", "Images", "Size", "Status")
-_PARTS = _columns("Kind", "Name", "Stack", "Node", "Size", "Snapshot")
+_BACKUPS = Columns.of("ID Time Cluster Volumes Images Size Status")
+_PARTS = Columns.of("Kind Name Stack Node Size Snapshot")
 
 
 @click.group(cls=Group)
@@ -72,7 +66,7 @@ def setup(session: Session, /, repository: str | None, **given: Any) -> None:
 
 
 @backup.command()
-@click.option("--format", "form", type=click.Choice(["text", "json"]), default="text", help="text or json.")
+@one("--format form", "text or json", click.Choice(["text", "json"]), default="text")
 @pass_session
 def status(session: Session, form: str) -> None:
     """Show the settings, and the results of the last backup and check."""

@@ -12,6 +12,7 @@ import click
 
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.seams import MILLISECOND, SECOND
+from shoal.cli.forms import flag
 from shoal.cli.output import eprint, print_json, print_line, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.client.engine.requests import EngineError, Json
@@ -89,10 +90,8 @@ def _duration(nanoseconds: int | None) -> str:
 
 
 @cluster.command()
-@click.option("--dry-run", is_flag=True, help="Only show each node's release, and what waits for this step.")
-@click.option(
-    "--allow-privileges", is_flag=True, help="Confirm stored labels that give privileges from now on."
-)
+@flag("--dry-run", "Only show each node's release, and what waits for this step")
+@flag("--allow-privileges", "Confirm stored labels that give privileges from now on")
 @format_option
 @pass_session
 def finalize(session: Session, dry_run: bool, allow_privileges: bool, form: str) -> None:
@@ -126,10 +125,8 @@ def finalize(session: Session, dry_run: bool, allow_privileges: bool, form: str)
 @cluster.command()
 @click.argument("file")
 @passphrase_option
-@click.option("--unlock-key", is_flag=True, help="Encrypt with the cluster's unlock key, not a passphrase.")
-@click.option(
-    "--verify", is_flag=True, help="Don't make a backup; check that FILE is complete and can be decrypted."
-)
+@flag("--unlock-key", "Encrypt with the cluster's unlock key, not a passphrase")
+@flag("--verify", "Don't make a backup; check that FILE is complete and can be decrypted")
 @pass_session
 def backup(session: Session, file: str, passphrase_file: Path | None, unlock_key: bool, verify: bool) -> None:
     """Write the cluster's state to FILE, encrypted (- for standard output).
@@ -198,7 +195,7 @@ def _verify(read: Callable[[int], bytes], secret: str, name: str) -> None:
 @click.argument("file")
 @passphrase_option
 @address_options
-@click.option("-f", "--force", is_flag=True, help="Leave the cluster that this node is in.")
+@flag("-f --force", "Leave the cluster that this node is in")
 @pass_session
 def restore(
     session: Session,

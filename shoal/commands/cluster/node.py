@@ -5,8 +5,8 @@ import click
 from cluster.api.spec_json import spec_json
 from cluster.spec import NodeSpec
 from cluster.states import Availability, Role
-from shoal.cli.formats import inspect_option
-from shoal.cli.forms import Group
+from shoal.cli.formats import inspect_option, pretty_option
+from shoal.cli.forms import Group, flag, many, one
 from shoal.cli.inspecting import show_objects
 from shoal.cli.output import eprint, print_line
 from shoal.cli.removing import remove_each
@@ -30,8 +30,8 @@ node.add_command(lists.list_nodes)
 @click.option(
     "--manager/--worker", default=None, help="The role (default: managers for a cluster's first three nodes)."
 )
-@click.option("--advertise-addr", default="", help="The address or interface that other nodes reach it at.")
-@click.option("--new-cluster", is_flag=True, help="Create a cluster, although this client already uses one.")
+@one("--advertise-addr", "The address or interface that other nodes reach it at", default="")
+@flag("--new-cluster", "Create a cluster, although this client already uses one")
 @pass_session
 def add(
     session: Session, hosts: tuple[str, ...], manager: bool | None, advertise_addr: str, new_cluster: bool
@@ -49,7 +49,7 @@ def add(
 @node.command()
 @click.argument("names", metavar="self|NODE…", nargs=-1, required=True)
 @inspect_option
-@click.option("--pretty", is_flag=True, help="Print it in a form that is easy to read.")
+@pretty_option
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
     """Show details of nodes, as JSON; `self` is the engine's own node."""
@@ -65,16 +65,14 @@ def _post(session: Session, node: Json, spec: NodeSpec) -> None:
 
 @node.command()
 @click.argument("name", metavar="NODE")
-@click.option(
+@one(
     "--availability",
-    type=click.Choice(["active", "pause", "drain"], case_sensitive=False),
-    help="active takes new tasks, pause takes none, drain also moves its tasks away.",
+    "active takes new tasks, pause takes none, drain also moves its tasks away",
+    click.Choice(["active", "pause", "drain"], case_sensitive=False),
 )
-@click.option(
-    "--role", type=click.Choice(["worker", "manager"], case_sensitive=False), help="The node's role."
-)
-@click.option("--label-add", multiple=True, help="Add or change a label: NAME=VALUE; repeatable.")
-@click.option("--label-rm", multiple=True, help="Remove a label; repeatable.")
+@one("--role", "The node's role", click.Choice(["worker", "manager"], case_sensitive=False))
+@many("--label-add", "Add or change a label: NAME=VALUE")
+@many("--label-rm", "Remove a label")
 @pass_session
 def update(
     session: Session,
@@ -129,9 +127,7 @@ def _set_role(session: Session, name: str, role: str, done: str) -> None:
 
 @node.command()
 @click.argument("names", metavar="NODE…", nargs=-1, required=True)
-@click.option(
-    "-f", "--force", is_flag=True, help="Remove it even if it is not down, or has the last copy of an image."
-)
+@flag("-f --force", "Remove it even if it is not down, or has the last copy of an image")
 @pass_session
 def rm(session: Session, names: tuple[str, ...], force: bool) -> None:
     """Remove nodes from the cluster."""

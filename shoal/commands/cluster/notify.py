@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import click
 
-from shoal.cli.forms import Group
+from shoal.cli.forms import Group, flag, one
 from shoal.cli.output import print_line, table
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
@@ -21,17 +21,12 @@ def notify() -> None:
 @notify.command()
 @click.argument("name")
 @click.argument("url")
-@click.option(
-    "--type",
-    "kind",
-    type=click.Choice(["webhook", "slack", "mail", "heartbeat"]),
-    help="What the URL receives. Default: mail for an SMTP URL, otherwise webhook.",
+@one(
+    "--type kind",
+    "What the URL receives. Default: mail for an SMTP URL, otherwise webhook",
+    click.Choice(["webhook", "slack", "mail", "heartbeat"]),
 )
-@click.option(
-    "--include-output",
-    is_flag=True,
-    help="Quote what failing tasks, hooks and dumps printed. That may hold secrets.",
-)
+@flag("--include-output", "Quote what failing tasks, hooks and dumps printed. That may hold secrets")
 @pass_session
 def add(session: Session, name: str, url: str, kind: str | None, include_output: bool = False) -> None:
     """Add a channel, or replace the one of that name. With - as URL, read it from standard input."""

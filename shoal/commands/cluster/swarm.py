@@ -8,6 +8,7 @@ import click
 from cluster.defaults import CLUSTER_PORT
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.values import text_file
+from shoal.cli.forms import flag, many, one
 from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
@@ -18,6 +19,12 @@ from shoal.commands.cluster.swarm_settings import settings_flags, with_settings
 
 _START_SECONDS = 720.0
 """shoald waits up to eleven minutes for a manager that starts slowly."""
+_availability = one(
+    "--availability",
+    "The node's availability",
+    click.Choice(["active", "pause", "drain"], case_sensitive=False),
+    default="active",
+)
 
 
 @click.group()
@@ -30,31 +37,17 @@ swarm.add_command(ca)
 
 @swarm.command()
 @address_options
-@click.option(
-    "--default-addr-pool", "pools", multiple=True, help="An address pool for networks' subnets; repeatable."
-)
-@click.option(
-    "--force-new-cluster",
-    is_flag=True,
-    help="Make a new cluster of this manager alone, when the quorum is lost.",
-)
-@click.option(
-    "--default-addr-pool-mask-length",
-    "mask_length",
-    type=int,
+@many("--default-addr-pool pools", "An address pool for networks' subnets")
+@flag("--force-new-cluster", "Make a new cluster of this manager alone, when the quorum is lost")
+@one(
+    "--default-addr-pool-mask-length mask_length",
+    "The prefix length of subnets from the pool (default 24)",
+    int,
     default=0,
-    help="The prefix length of subnets from the pool (default 24).",
 )
-@click.option(
-    "--data-path-port", type=int, default=0, help="The UDP port of overlay (VXLAN) traffic (default 4789)."
-)
-@click.option("--autolock", is_flag=True, help="Keep managers locked after a restart, until `swarm unlock`.")
-@click.option(
-    "--availability",
-    type=click.Choice(["active", "pause", "drain"], case_sensitive=False),
-    default="active",
-    help="The node's availability.",
-)
+@one("--data-path-port", "The UDP port of overlay (VXLAN) traffic (default 4789)", int, default=0)
+@flag("--autolock", "Keep managers locked after a restart, until `swarm unlock`")
+@_availability
 @settings_flags
 @pass_session
 def init(
@@ -94,19 +87,9 @@ def init(
 
 
 @swarm.command()
-@click.option("--autolock", type=bool, help="Whether managers stay locked after a restart.")
-@click.option(
-    "--default-addr-pool",
-    "pools",
-    multiple=True,
-    help="An address pool for new networks' subnets; repeatable.",
-)
-@click.option(
-    "--default-addr-pool-mask-length",
-    "mask_length",
-    type=int,
-    help="The prefix length of subnets from the pool.",
-)
+@one("--autolock", "Whether managers stay locked after a restart", bool)
+@many("--default-addr-pool pools", "An address pool for new networks' subnets")
+@one("--default-addr-pool-mask-length mask_length", "The prefix length of subnets from the pool", int)
 @settings_flags
 @pass_session
 def update(
@@ -144,10 +127,8 @@ def unlock(session: Session) -> None:
 
 
 @swarm.command(name="unlock-key")
-@click.option(
-    "--rotate", is_flag=True, help="Create a new key; keep the old one until all managers have the new one."
-)
-@click.option("-q", "--quiet", is_flag=True, help="Show only the key.")
+@flag("--rotate", "Create a new key; keep the old one until all managers have the new one")
+@flag("-q --quiet", "Show only the key")
 @pass_session
 def unlock_key(session: Session, rotate: bool, quiet: bool) -> None:
     """Show the key that unlocks managers."""
@@ -165,22 +146,10 @@ def unlock_key(session: Session, rotate: bool, quiet: bool) -> None:
 
 @swarm.command()
 @click.argument("address")
-@click.option(
-    "--token", help="From `shoal swarm join-token`. Others on this machine can see it: --token-file."
-)
-@click.option(
-    "--token-file",
-    "file",
-    type=click.Path(),
-    help="The token is in this file; - reads it from standard input.",
-)
+@one("--token", "From `shoal swarm join-token`. Others on this machine can see it: --token-file")
+@one("--token-file file", "The token is in this file; - reads it from standard input", click.Path())
 @address_options
-@click.option(
-    "--availability",
-    type=click.Choice(["active", "pause", "drain"], case_sensitive=False),
-    default="active",
-    help="The node's availability.",
-)
+@_availability
 @click.option(
     "--check/--no-check", default=True, help="Probe the paths to other nodes afterwards, for some seconds."
 )
@@ -226,7 +195,7 @@ def join(
 
 
 @swarm.command()
-@click.option("-f", "--force", is_flag=True, help="Leave even if the cluster may lose its quorum.")
+@flag("-f --force", "Leave even if the cluster may lose its quorum")
 @pass_session
 def leave(session: Session, force: bool) -> None:
     """Leave the cluster."""
@@ -237,8 +206,8 @@ def leave(session: Session, force: bool) -> None:
 
 @swarm.command(name="join-token")
 @click.argument("role", type=click.Choice(["worker", "manager"], case_sensitive=False))
-@click.option("--rotate", is_flag=True, help="Create a new token; the old one stops working.")
-@click.option("-q", "--quiet", is_flag=True, help="Show only the token.")
+@flag("--rotate", "Create a new token; the old one stops working")
+@flag("-q --quiet", "Show only the token")
 @pass_session
 def join_token(session: Session, role: str, rotate: bool, quiet: bool) -> None:
     """Show the command by which a worker or manager joins."""

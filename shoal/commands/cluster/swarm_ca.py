@@ -8,6 +8,7 @@ import click
 
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
+from shoal.cli.forms import flag, one
 from shoal.cli.output import eprint, print_data
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine, Json
@@ -18,11 +19,11 @@ _FILE = click.Path(dir_okay=False, path_type=Path)
 
 
 @click.command()
-@click.option("--rotate", is_flag=True, help="Rotate the root CA: to a new one, or to the one given.")
-@click.option("--ca-cert", type=_FILE, help="The new root's certificate (PEM).")
-@click.option("--ca-key", type=_FILE, help="The new root's key (PEM, without a passphrase).")
-@click.option("-d", "--detach", is_flag=True, help="Don't wait until all nodes have new certificates.")
-@click.option("-q", "--quiet", is_flag=True, help="Don't show progress.")
+@flag("--rotate", "Rotate the root CA: to a new one, or to the one given")
+@one("--ca-cert", "The new root's certificate (PEM)", _FILE)
+@one("--ca-key", "The new root's key (PEM, without a passphrase)", _FILE)
+@flag("-d --detach", "Don't wait until all nodes have new certificates")
+@flag("-q --quiet", "Don't show progress")
 @ca_flags
 @pass_session
 def ca(

@@ -1,48 +1,30 @@
 """`shoal swarm init`, `update` and `ca` take the cluster's settings as these flags."""
 
-from collections.abc import Callable
 from typing import Any
-
-import click
 
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
 from cluster.values.pairs import fields
 from cluster.values.quantities import duration
-from shoal.cli.forms import Count
+from shoal.cli.forms import Count, many, one, options
 from shoal.client.engine.requests import Json
 
-_ca = (
-    click.option("--cert-expiry", help="How long nodes' certificates last, such as 720h (at least 1h)."),
-    click.option(
+ca_flags = options(
+    one("--cert-expiry", "How long nodes' certificates last, such as 720h (at least 1h)"),
+    many(
         "--external-ca",
-        multiple=True,
+        "A CA outside the cluster that signs for it",
         metavar="protocol=cfssl,url=URL[,cacert=FILE]",
-        help="A CA outside the cluster that signs for it; repeatable.",
     ),
 )
-_others = (
-    click.option("--task-history-limit", type=int, help="How many old tasks to keep for each replica."),
-    click.option(
-        "--dispatcher-heartbeat", help="The nodes' heartbeat period, such as 5s; 0s: the managers choose."
-    ),
-    click.option("--snapshot-interval", type=Count(1), help="Raft log entries between two snapshots."),
-    click.option("--max-snapshots", type=Count(0), help="How many old Raft snapshots managers keep."),
+settings_flags = options(
+    ca_flags,
+    one("--task-history-limit", "How many old tasks to keep for each replica", int),
+    one("--dispatcher-heartbeat", "The nodes' heartbeat period, such as 5s; 0s: the managers choose"),
+    one("--snapshot-interval", "Raft log entries between two snapshots", Count(1)),
+    one("--max-snapshots", "How many old Raft snapshots managers keep", Count(0)),
 )
-
-
-def ca_flags(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the flags for certificates: --cert-expiry and --external-ca."""
-    for option in reversed(_ca):
-        command = option(command)
-    return command
-
-
-def settings_flags(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the flags of all cluster settings but autolock."""
-    for option in reversed(_others):
-        command = option(command)
-    return ca_flags(command)
+"""These are the flags of all cluster settings but autolock."""
 
 
 def with_settings(spec: Json, flags: dict[str, Any]) -> Json:

@@ -10,7 +10,8 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TaskID, TextColum
 
 from cluster.errors import ShoalError
 from cluster.values.cluster_images import short
-from shoal.cli.formats import no_trunc_option
+from shoal.cli.formats import no_trunc_option, quiet_option
+from shoal.cli.forms import flag, one
 from shoal.cli.output import ago, print_json, print_line, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.cli.text import plain
@@ -24,8 +25,8 @@ def image() -> None:
 
 @image.command(name="ls")
 @format_option
-@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
-@click.option("--cluster", is_flag=True, help="List the cluster images, which `shoal deploy` has built.")
+@quiet_option
+@flag("--cluster", "List the cluster images, which `shoal deploy` has built")
 @no_trunc_option
 @pass_session
 def list_images(session: Session, form: str, quiet: bool, cluster: bool, no_trunc: bool) -> None:
@@ -98,7 +99,7 @@ def split_reference(reference: str) -> tuple[str, str]:
 
 @image.command()
 @click.argument("reference", metavar="IMAGE")
-@click.option("-q", "--quiet", is_flag=True, help="Don't show progress.")
+@flag("-q --quiet", "Don't show progress")
 @pass_session
 def pull(session: Session, reference: str, quiet: bool) -> None:
     """Pull IMAGE from its registry."""
@@ -139,13 +140,11 @@ def show_progress(progress: Progress, messages: Iterable[Json]) -> None:
 
 
 @image.command()
-@click.option(
-    "-i",
-    "--input",
-    "source",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+@one(
+    "-i --input source",
+    "The tar archive to read",
+    click.Path(exists=True, dir_okay=False, path_type=Path),
     required=True,
-    help="The tar archive to read.",
 )
 @pass_session
 def load(session: Session, source: Path) -> None:

@@ -8,7 +8,8 @@ import click
 from cluster.api.versions import MAX_API_VERSION, written
 from cluster.errors import ShoalError
 from cluster.values.version import shoal_version_in
-from shoal.cli.formats import no_trunc_option
+from shoal.cli.formats import no_trunc_option, quiet_option
+from shoal.cli.forms import flag
 from shoal.cli.output import ago, eprint, print_json, print_line, size, table
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.client.engine.requests import Json
@@ -85,8 +86,8 @@ def version(session: Session, form: str) -> None:
 
 @click.command()
 @format_option
-@click.option("-a", "--all", "everything", is_flag=True, help="Include stopped containers.")
-@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@flag("-a --all everything", "Include stopped containers")
+@quiet_option
 @no_trunc_option
 @pass_session
 def ps(session: Session, form: str, everything: bool, quiet: bool, no_trunc: bool) -> None:

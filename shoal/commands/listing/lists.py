@@ -10,7 +10,7 @@ import click
 
 from cluster.values.records import Record
 from shoal.cli.filters import filter_option, filters_of
-from shoal.cli.formats import format_option, no_trunc_option, show_list, whole_ids_option
+from shoal.cli.formats import format_option, no_trunc_option, quiet_option, show_list, whole_ids_option
 from shoal.cli.forms import Command, Group
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
@@ -33,7 +33,7 @@ from shoal.commands.listing.tasks import ps_options, show_tasks
 @click.command("ls", cls=Command)
 @format_option
 @filter_option("id=, label=, mode=global, name=")
-@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@quiet_option
 @no_trunc_option
 @pass_session
 def list_services(session: Session, form: str, filters: tuple[str, ...], quiet: bool, no_trunc: bool) -> None:
@@ -59,7 +59,7 @@ def list_service_tasks(session: Session, /, names: tuple[str, ...], **options: A
 
 @click.command("ls", cls=Command)
 @format_option
-@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@quiet_option
 @whole_ids_option
 @filter_option("id=, membership=, name=, node.label=, role=manager")
 @pass_session
@@ -94,7 +94,7 @@ def list_stacks(session: Session, form: str) -> None:
 @click.argument("name", metavar="STACK")
 @format_option
 @filter_option("id=, label=, mode=global, name=")
-@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@quiet_option
 @no_trunc_option
 @pass_session
 def list_stack_services(
@@ -118,7 +118,7 @@ def list_stack_tasks(session: Session, /, name: str, **options: Any) -> None:
 @click.command("ls", cls=Command)
 @format_option
 @filter_option("driver=overlay, id=, label=, name=, scope=swarm, type=custom")
-@click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+@quiet_option
 @no_trunc_option
 @pass_session
 def list_networks(session: Session, form: str, filters: tuple[str, ...], quiet: bool, no_trunc: bool) -> None:
@@ -133,7 +133,7 @@ def _list_payloads(kind: str) -> click.Command:
 
     @click.command("ls", cls=Command, help=f"List {kind}s.")
     @format_option
-    @click.option("-q", "--quiet", is_flag=True, help="Show only ids.")
+    @quiet_option
     @whole_ids_option
     @filter_option("id=, name=, names= or label=")
     @pass_session

@@ -15,30 +15,8 @@ ID_WIDTH = 12
 _ERROR_WIDTH = 30
 _PIECES = re.compile(r"(\d+)")
 
-SERVICES = Columns(
-    {
-        "ID": "ID",
-        "Name": "NAME",
-        "Mode": "MODE",
-        "Replicas": "REPLICAS",
-        "Image": "IMAGE",
-        "Ports": "PORTS",
-    },
-    "{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}",
-)
-TASKS = Columns(
-    {
-        "ID": "ID",
-        "Name": "NAME",
-        "Image": "IMAGE",
-        "Node": "NODE",
-        "DesiredState": "DESIRED STATE",
-        "CurrentState": "CURRENT STATE",
-        "Error": "ERROR",
-        "Ports": "PORTS",
-    },
-    "{{.ID}}\t{{.Name}}\t{{.Image}}\t{{.Node}}\t{{.DesiredState}}\t{{.CurrentState}}\t{{.Error}}\t{{.Ports}}",
-)
+SERVICES = Columns.of("ID Name Mode Replicas Image Ports")
+TASKS = Columns.of("ID Name Image Node DesiredState CurrentState Error Ports")
 NODES = Columns(
     {
         "ID": "ID",
@@ -53,17 +31,8 @@ NODES = Columns(
     "{{.ID}} {{if .Self}}*{{else}} {{end}}\t{{.Hostname}}\t{{.Status}}\t{{.Availability}}\t{{.ManagerStatus}}"
     "\t{{.TLSStatus}}\t{{.EngineVersion}}",
 )
-PAYLOADS = Columns(
-    {
-        "ID": "ID",
-        "Name": "NAME",
-        "Version": "VERSION",
-        "Driver": "DRIVER",
-        "CreatedAt": "CREATED",
-        "UpdatedAt": "UPDATED",
-        "Labels": "LABELS",
-    },
-    "{{.ID}}\t{{.Name}}\t{{.Version}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}",
+PAYLOADS = Columns.of(
+    "ID Name Version Driver CreatedAt UpdatedAt", CreatedAt="CREATED", UpdatedAt="UPDATED", Labels="LABELS"
 )
 NETWORKS = Columns(
     {
@@ -79,7 +48,7 @@ NETWORKS = Columns(
     },
     "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}",
 )
-STACKS = Columns({"Name": "NAME", "Services": "SERVICES"}, "{{.Name}}\t{{.Services}}")
+STACKS = Columns.of("Name Services")
 
 _MODES = {
     "Replicated": "replicated",

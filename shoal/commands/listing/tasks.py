@@ -1,12 +1,11 @@
 """Lists tasks for `service ps`, `node ps` and `stack ps`."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-import click
-
 from shoal.cli.filters import filter_option, filters_of
-from shoal.cli.formats import TABLE, format_option, show_list
+from shoal.cli.formats import TABLE, format_option, quiet_option, show_list
+from shoal.cli.forms import flag, options
 from shoal.cli.session import Session
 from shoal.client.engine.requests import Json
 from shoal.commands.listing.rows import TASKS, task_rows
@@ -21,17 +20,14 @@ def task_name(task: Json, services: Mapping[str, Json]) -> str:
     return f"{name}.{task.get('Slot') or first}"
 
 
-def ps_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options of every command that lists tasks."""
-    for option in (
-        click.option("-q", "--quiet", is_flag=True, help="Show only ids."),
-        click.option("--no-trunc", is_flag=True, help="Show ids, images and errors in full."),
-        click.option("--no-resolve", is_flag=True, help="Show ids of services and nodes, not names."),
-        filter_option("desired-state=running, id=, name=, node="),
-        format_option,
-    ):
-        command = option(command)
-    return command
+ps_options = options(
+    format_option,
+    filter_option("desired-state=running, id=, name=, node="),
+    flag("--no-resolve", "Show ids of services and nodes, not names"),
+    flag("--no-trunc", "Show ids, images and errors in full"),
+    quiet_option,
+)
+"""Every command that lists tasks has these."""
 
 
 def show_tasks(session: Session, of: Mapping[str, Sequence[str]], options: Mapping[str, Any]) -> None:

@@ -9,15 +9,7 @@ from shoal.cli.output import ago, eprint, parse_time, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
 
-_HEADINGS = {
-    "Name": "NAME",
-    "State": "STATE",
-    "Issuer": "ISSUER",
-    "Expires": "EXPIRES",
-    "Secret": "SECRET",
-    "LastFailure": "LAST FAILURE",
-}
-_COLUMNS = Columns(_HEADINGS, "\t".join(f"{{{{.{name}}}}}" for name in _HEADINGS))
+_COLUMNS = Columns.of("Name State Issuer Expires Secret LastFailure")
 
 
 @click.group(cls=Group)
@@ -72,4 +64,4 @@ def _row(entry: Json) -> Record:
         entry["Secret"],
         failure,
     )
-    return Record(dict(zip(_HEADINGS, cells, strict=True)))
+    return Record(dict(zip(_COLUMNS.headings, cells, strict=True)))

@@ -115,7 +115,7 @@ def status(session: Session, format: str | None) -> None:
 
 
 @ingress.command()
-@click.option("-n", "--tail", type=Count(1, 1000), default=100, help="Number of requests (default 100).")
+@one("-n --tail", "Number of requests (default 100)", Count(1, 1000), default=100)
 @one("--node", "Only the requests that this node took")
 @pass_session
 def logs(session: Session, tail: int, node: str | None) -> None:

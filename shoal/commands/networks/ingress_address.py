@@ -16,8 +16,7 @@ from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
 
 _PATH = "/shoal/ingress/addresses"
-_HEADINGS = {"Address": "ADDRESS", "Holder": "HOLDER", "Standbys": "STANDBYS", "MovedBy": "MOVED BY"}
-_COLUMNS = Columns(_HEADINGS, "\t".join(f"{{{{.{name}}}}}" for name in _HEADINGS))
+_COLUMNS = Columns.of("Address Holder Standbys MovedBy")
 
 
 @click.group(cls=Group)
@@ -70,4 +69,6 @@ def remove(session: Session, ips: tuple[str, ...]) -> None:
 
 
 def _row(entry: Json) -> Record:
-    return Record({name: entry[name] for name in _HEADINGS} | {"Standbys": ",".join(entry["Standbys"])})
+    return Record(
+        {name: entry[name] for name in _COLUMNS.headings} | {"Standbys": ",".join(entry["Standbys"])}
+    )

@@ -100,7 +100,7 @@ network.add_command(lists.list_networks)
 @network.command()
 @click.argument("names", metavar="NETWORK…", nargs=-1, required=True)
 @inspect_option
-@click.option("-v", "--verbose", is_flag=True, help="Include services and tasks.")
+@flag("-v --verbose", "Include services and tasks")
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, verbose: bool) -> None:
     """Show details of networks, as JSON."""
@@ -145,7 +145,7 @@ def connect(session: Session, /, network_name: str, container: str, **flags: Any
 @network.command()
 @click.argument("network_name", metavar="NETWORK")
 @click.argument("container")
-@click.option("-f", "--force", is_flag=True, help="Disconnect it even if the container is gone.")
+@flag("-f --force", "Disconnect it even if the container is gone")
 @pass_session
 def disconnect(session: Session, network_name: str, container: str, force: bool) -> None:
     """Disconnect a container from a network."""
@@ -153,7 +153,7 @@ def disconnect(session: Session, network_name: str, container: str, force: bool)
 
 
 @network.command()
-@click.option("-f", "--force", is_flag=True, help="Don't ask first.")
+@flag("-f --force", "Don't ask first")
 @filter_option("label=, until=24h", short=False)
 @pass_session
 def prune(session: Session, force: bool, filters: tuple[str, ...]) -> None:
@@ -187,7 +187,7 @@ def rotate_keys(session: Session, names: tuple[str, ...]) -> None:
 
 @network.command()
 @click.argument("names", metavar="NETWORK…", nargs=-1, required=True)
-@click.option("-f", "--force", is_flag=True, help="Ignore networks that don't exist.")
+@flag("-f --force", "Ignore networks that don't exist")
 @pass_session
 def rm(session: Session, names: tuple[str, ...], force: bool) -> None:
     """Remove networks."""
@@ -197,14 +197,14 @@ def rm(session: Session, names: tuple[str, ...], force: bool) -> None:
 @network.command()
 @click.argument("source", metavar="SRC")
 @click.argument("destination", metavar="DST[:PORT]")
-@click.option(
+@one(
     "--protocol",
-    type=click.Choice(("tcp", "udp", "sctp")),
+    "The packet's protocol",
+    click.Choice(("tcp", "udp", "sctp")),
     default="tcp",
     show_default=True,
-    help="The packet's protocol.",
 )
-@click.option("--probe", is_flag=True, help="Then also open a TCP connection from SRC.")
+@flag("--probe", "Then also open a TCP connection from SRC")
 @table_or_json
 @click.pass_context
 def trace(

@@ -1,11 +1,10 @@
 """`shoal service explain` and `shoal task explain` say why a service or task is in its state."""
 
 import textwrap
-from collections.abc import Callable
-from typing import Any
 
 import click
 
+from shoal.cli.formats import json_option
 from shoal.cli.output import print_json, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
@@ -20,13 +19,9 @@ _SECTIONS = (
 )
 
 
-def _json_option(command: Callable[..., Any]) -> Callable[..., Any]:
-    return click.option("--json", "as_json", is_flag=True, help="Print all details as JSON.")(command)
-
-
 @click.command(name="explain")
 @click.argument("name", metavar="SERVICE")
-@_json_option
+@json_option
 @pass_session
 def service_explain(session: Session, name: str, as_json: bool) -> None:
     """Explain the state of SERVICE, what happens next, and what to do."""
@@ -35,10 +30,10 @@ def service_explain(session: Session, name: str, as_json: bool) -> None:
         print_json(report)
         return
     print_line(report["Summary"])
-    _print_sections(report, indent="  ")
+    _print_sections(report)
     for task in report["Tasks"]:
         print_line("", f"{task['Summary']} ({task['ID']})")
-        _print_sections({key: value for key, value in task.items() if key != "Advice"}, indent="  ")
+        _print_sections({key: value for key, value in task.items() if key != "Advice"})
 
 
 @click.group()
@@ -48,7 +43,7 @@ def task() -> None:
 
 @task.command()
 @click.argument("name", metavar="TASK")
-@_json_option
+@json_option
 @pass_session
 def explain(session: Session, name: str, as_json: bool) -> None:
     """Say why TASK waits, runs where it does or ended, and what happens next.
@@ -60,7 +55,7 @@ def explain(session: Session, name: str, as_json: bool) -> None:
         print_json(report)
         return
     print_line(f"{report['Summary']} ({report['ID']})")
-    _print_sections(report, indent="  ")
+    _print_sections(report)
 
 
 @task.command()
@@ -75,10 +70,10 @@ def move(session: Session, name: str, node: str) -> None:
     print_line(session.engine.post(f"/shoal/tasks/{name}/move", {"Node": node})["ID"])
 
 
-def _print_sections(report: Json, indent: str) -> None:
+def _print_sections(report: Json) -> None:
     for key, label in _SECTIONS:
         for number, sentence in enumerate(report.get(key) or ()):
-            head = f"{indent}{(label + ':') if not number else '':8}"
+            head = f"  {(label + ':') if not number else '':8}"
             print_line(
                 *textwrap.wrap(sentence, _WIDTH, initial_indent=head, subsequent_indent=" " * len(head))
             )

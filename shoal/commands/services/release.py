@@ -12,7 +12,7 @@ from cluster.spec.stored_form import with_defaults
 from cluster.template import Record
 from cluster.values.cluster_images import short
 from shoal.cli.formats import Columns, format_option, show_list
-from shoal.cli.forms import Group
+from shoal.cli.forms import Group, one
 from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.answers import ServiceJson
@@ -22,21 +22,7 @@ from shoal.client.task_ends import is_retired, newest_tasks
 from shoal.client.typed import typed
 from shoal.commands.services.service import post, roll_back
 
-_COLUMNS = Columns(
-    {
-        "Name": "SERVICE",
-        "State": "STATE",
-        "Since": "SINCE",
-        "Canary": "CANARY",
-        "Promoted": "PROMOTED",
-        "LastGood": "LAST GOOD",
-        "OnTrial": "ON TRIAL",
-        "Changes": "CHANGES",
-        "Message": "MESSAGE",
-    },
-    "{{.Name}}\t{{.State}}\t{{.Since}}\t{{.Canary}}\t{{.Promoted}}\t{{.LastGood}}\t{{.OnTrial}}\t"
-    "{{.Changes}}\t{{.Message}}",
-)
+_COLUMNS = Columns.of("Name State Since Canary Promoted LastGood OnTrial Changes Message", Name="SERVICE")
 
 
 @click.group(cls=Group)
@@ -127,7 +113,7 @@ def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -
 
 @release.command()
 @click.argument("name", metavar="SERVICE")
-@click.option("--to", default=ALL, show_default=True, help="How many tasks get the new version: 5 or 50%.")
+@one("--to", "How many tasks get the new version: 5 or 50%", default=ALL, show_default=True)
 @pass_session
 def promote(session: Session, name: str, to: str) -> None:
     """Promote the canary of SERVICE: update more of its tasks to the new version."""

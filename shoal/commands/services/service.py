@@ -13,7 +13,7 @@ from cluster.extensions.registry import changed_options
 from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.values import env_file
 from cluster.values.quantities import whole
-from shoal.cli.formats import inspect_option
+from shoal.cli.formats import inspect_option, pretty_option
 from shoal.cli.forms import Group
 from shoal.cli.inspecting import show_objects
 from shoal.cli.output import print_line
@@ -231,7 +231,7 @@ service.add_command(lists.list_services)
 @service.command()
 @click.argument("names", metavar="SERVICE…", nargs=-1, required=True)
 @inspect_option
-@click.option("--pretty", is_flag=True, help="Print it in a form that is easy to read.")
+@pretty_option
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
     """Show details of services, as JSON."""

@@ -3,7 +3,6 @@
 A command gets them by these names, read to what they mean; one that was not given is None, False or empty.
 """
 
-from collections.abc import Mapping
 from typing import Any
 
 import click
@@ -14,9 +13,6 @@ from shoal.cli.forms import Count, Option, flag, many, one, options, switch, val
 from shoal.commands.services import service_flags as flags
 from shoal.commands.services.service_extensions import extension_flags
 from shoal.earlier.command_lines import split_command
-
-Flags = Mapping[str, Any]
-
 
 _DURATION = value("duration", duration)
 _SIZE = value("bytes", size)
@@ -101,11 +97,11 @@ _HOST = value("host", flags.host)
 
 create_options = options(
     one("--name", "The service's name (default: a generated one)"),
-    click.option(
+    one(
         "--mode",
-        type=click.Choice(["replicated", "global", "replicated-job", "global-job"]),
+        "The service mode. Global: one task on every node. Jobs run to completion",
+        click.Choice(["replicated", "global", "replicated-job", "global-job"]),
         default="replicated",
-        help="The service mode. Global: one task on every node. Jobs run to completion.",
     ),
     many("-p --publish", "Publish a port, by default on the routing mesh: 8080:80", _PORTS),
     many("-e --env", "An environment variable: NAME=VALUE, or NAME for yours"),

@@ -8,7 +8,8 @@ import time
 import click
 
 from cluster.template import Record
-from shoal.cli.formats import Columns, format_option, show_list
+from shoal.cli.formats import Columns, format_option, no_trunc_option, show_list
+from shoal.cli.forms import flag
 from shoal.cli.output import binary_size, eprint, size
 from shoal.cli.session import ID_WIDTH, Session, pass_session
 from shoal.client.engine.requests import Json
@@ -21,15 +22,8 @@ _USED = {
     "BlockIO": "BLOCK I/O",
     "PIDs": "PIDS",
 }
-_FORM = "\t".join(f"{{{{.{name}}}}}" for name in _USED)
-SERVICES = Columns(
-    {"ID": "ID", "Name": "NAME", "Replicas": "REPLICAS", **_USED},
-    "{{.ID}}\t{{.Name}}\t{{.Replicas}}\t" + _FORM,
-)
-TASKS = Columns(
-    {"ID": "ID", "Name": "NAME", "Node": "NODE", **_USED},
-    "{{.ID}}\t{{.Name}}\t{{.Node}}\t" + _FORM,
-)
+SERVICES = Columns.of(f"ID Name Replicas {' '.join(_USED)}", **_USED)
+TASKS = Columns.of(f"ID Name Node {' '.join(_USED)}", **_USED)
 REFRESH_SECONDS = 2.0
 """The display is refreshed at this interval; the nodes take a new sample each time."""
 
@@ -37,8 +31,8 @@ REFRESH_SECONDS = 2.0
 @click.command(name="stats")
 @click.argument("names", metavar="[SERVICE]...", nargs=-1)
 @format_option
-@click.option("--no-stream", is_flag=True, help="Show the first result, and end.")
-@click.option("--no-trunc", is_flag=True, help="Show ids in full.")
+@flag("--no-stream", "Show the first result, and end")
+@no_trunc_option
 @pass_session
 def service_stats(
     session: Session, names: tuple[str, ...], form: str, no_stream: bool, no_trunc: bool

@@ -7,24 +7,13 @@ import click
 
 from cluster.errors import InvalidArgument, NotFound
 from cluster.template import Record
-from shoal.cli.formats import TABLE, Columns, show_list
-from shoal.cli.forms import Count, value
+from shoal.cli.formats import TABLE, Columns, json_option, show_list
+from shoal.cli.forms import Count, one, value
 from shoal.cli.output import eprint, print_json, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.commands.logs import moment
 
-_COLUMNS = Columns(
-    {
-        "Version": "VERSION",
-        "Time": "TIME",
-        "User": "USER",
-        "Action": "ACTION",
-        "Kind": "KIND",
-        "Name": "NAME",
-        "Differences": "DIFFERENCES",
-    },
-    "{{.Version}}\t{{.Time}}\t{{.User}}\t{{.Action}}\t{{.Kind}}\t{{.Name}}\t{{.Differences}}",
-)
+_COLUMNS = Columns.of("Version Time User Action Kind Name Differences")
 _ACTIONS = {"create": "is new", "remove": "is gone"}
 
 
@@ -57,17 +46,13 @@ def clock_time(revision: Revision) -> str:
 
 @click.command()
 @click.argument("service", required=False)
-@click.option("--stack", help="Only what belongs to this stack.")
-@click.option("--at", type=point, help="Show all specifications as they were at this version or time.")
-@click.option(
-    "--diff", nargs=2, type=point, metavar="A B", help="Show what differs between two versions or times."
-)
-@click.option("--since", type=value("time", moment), help="List only changes since this time.")
-@click.option("--until", type=value("time", moment), help="List only changes until this time.")
-@click.option(
-    "-n", "--tail", type=Count(0), default=50, show_default=True, help="How many entries to show; 0: all."
-)
-@click.option("--json", "as_json", is_flag=True, help="Print all details as JSON.")
+@one("--stack", "Only what belongs to this stack")
+@one("--at", "Show all specifications as they were at this version or time", point)
+@one("--diff", "Show what differs between two versions or times", point, nargs=2, metavar="A B")
+@one("--since", "List only changes since this time", value("time", moment))
+@one("--until", "List only changes until this time", value("time", moment))
+@one("-n --tail", "How many entries to show; 0: all", Count(0), default=50, show_default=True)
+@json_option
 @pass_session
 def history(
     session: Session,

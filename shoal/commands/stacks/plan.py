@@ -4,11 +4,12 @@ import copy
 
 import click
 
+from shoal.cli.forms import flag
 from shoal.cli.session import Session, empty_volumes_option, format_option, pass_session
 from shoal.commands.services.service import service
 from shoal.commands.stacks.stack import files_option, profile_option, read_stack
-from shoal.stack.deploy import NEVER, RESOLVE
-from shoal.stack.planning import show_stack
+from shoal.stack.deploy import NEVER
+from shoal.stack.planning import resolve_option, show_stack
 from shoal.stack.secret_commands import commands_option
 
 _PLANNED = ("create", "update", "rollback", "scale", "rm")
@@ -34,15 +35,8 @@ for _name in _PLANNED:
 @click.argument("arguments", metavar="[FILE…] NAME", nargs=-1, required=True)
 @files_option
 @profile_option
-@click.option("--prune", is_flag=True, help="Count services that the files no longer have as removed.")
-@click.option(
-    "--resolve-image",
-    "resolve",
-    type=click.Choice(RESOLVE),
-    default=NEVER,
-    show_default=True,
-    help="When to ask the registry for an image's digest.",
-)
+@flag("--prune", "Count services that the files no longer have as removed")
+@resolve_option(default=NEVER)
 @empty_volumes_option
 @commands_option
 @format_option

@@ -8,6 +8,7 @@ import click
 
 from cluster.earlier_messages import notable
 from cluster.errors import InvalidArgument, ShoalError
+from shoal.cli.forms import flag, one
 from shoal.cli.output import eprint, print_line
 from shoal.cli.progress import wait_for_services
 from shoal.cli.seconds import SECONDS
@@ -29,13 +30,13 @@ class _Done(TypedDict):
 
 @click.command()
 @click.argument("service", required=False)
-@click.option("--to", required=True, type=point, help="A version that `shoal history` shows, or a time.")
-@click.option("--stack", help="Roll back a stack, with its former and current services.")
-@click.option("--all", "everything", is_flag=True, help="Roll back everything that you may change.")
-@click.option("-y", "--yes", is_flag=True, help="Don't ask for confirmation.")
-@click.option("--dry-run", is_flag=True, help="Only show what would happen.")
-@click.option("--wait", is_flag=True, help="Wait until all services have converged.")
-@click.option("--timeout", type=SECONDS, help="How long --wait may take; no limit by default.")
+@one("--to", "A version that `shoal history` shows, or a time", point, required=True)
+@one("--stack", "Roll back a stack, with its former and current services")
+@flag("--all everything", "Roll back everything that you may change")
+@flag("-y --yes", "Don't ask for confirmation")
+@flag("--dry-run", "Only show what would happen")
+@flag("--wait", "Wait until all services have converged")
+@one("--timeout", "How long --wait may take; no limit by default", SECONDS)
 @pass_session
 def rollback(
     session: Session,

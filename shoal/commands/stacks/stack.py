@@ -8,10 +8,10 @@ from typing import ClassVar
 import click
 
 from cluster.errors import InvalidArgument
-from shoal.cli.forms import Group
+from shoal.cli.forms import Group, flag, many
 from shoal.cli.output import eprint, print_data, print_line
 from shoal.cli.progress import wait_for_services
-from shoal.cli.seconds import SECONDS
+from shoal.cli.seconds import wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.engine.credentials import Credentials
 from shoal.client.observing import list_services
@@ -28,22 +28,15 @@ from shoal.compose.syntax.yaml_text import yaml_text
 from shoal.earlier.compose.comparison import read
 from shoal.earlier.new_reading import confirm, new_reading_option
 from shoal.earlier.older_managers import warn_of_ignored_options
-from shoal.stack.deploy import RESOLVE, Deployment, Options
+from shoal.stack.deploy import ALWAYS, Deployment, Options
 from shoal.stack.failovers import failover_warnings
 from shoal.stack.interference import check_untouched
-from shoal.stack.planning import show_stack
+from shoal.stack.planning import resolve_option, show_stack
 from shoal.stack.secret_commands import commands_option, with_values
 from shoal.stack.stack import examine, load
 
-files_option = click.option(
-    "-c", "--compose-file", "files", multiple=True, help="A Compose file, - for standard input; repeatable."
-)
-profile_option = click.option(
-    "--profile",
-    "profiles",
-    multiple=True,
-    help="Also deploy the services of this profile, * for all; repeatable.",
-)
+files_option = many("-c --compose-file files", "A Compose file, - for standard input")
+profile_option = many("--profile profiles", "Also deploy the services of this profile, * for all")
 
 
 class Stacks(Group):
@@ -98,27 +91,17 @@ def read_stack(
 @click.argument("arguments", metavar="[FILE…] NAME", nargs=-1, required=True)
 @files_option
 @profile_option
-@click.option("--prune", is_flag=True, help="Remove services that the files no longer have.")
-@click.option(
-    "--resolve-image",
-    "resolve",
-    type=click.Choice(RESOLVE),
-    default=RESOLVE[0],
-    show_default=True,
-    help="When to ask the registry for an image's digest.",
-)
-@click.option(
-    "--with-registry-auth", is_flag=True, help="Give the nodes your credentials for the registries."
-)
-@click.option("--wait", is_flag=True, help="Wait until all services have converged.")
+@flag("--prune", "Remove services that the files no longer have")
+@resolve_option(default=ALWAYS)
+@flag("--with-registry-auth", "Give the nodes your credentials for the registries")
+@flag("--wait", "Wait until all services have converged")
 @click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
-@click.option("--timeout", type=SECONDS, default="10m", show_default=True,
-              help="How long to wait for each dependency, and with --wait.")  # fmt: skip
+@wait_option("--timeout", "How long to wait for each dependency, and with --wait", "10m")
 @empty_volumes_option
 @new_reading_option
 @commands_option
-@click.option("--dry-run", is_flag=True, help="Only show what would happen, as `shoal plan stack` does.")
-@click.option("-q", "--quiet", is_flag=True, help="Print only warnings and errors.")
+@flag("--dry-run", "Only show what would happen, as `shoal plan stack` does")
+@flag("-q --quiet", "Print only warnings and errors")
 @pass_session
 def deploy(
     session: Session,
@@ -181,7 +164,7 @@ stack.add_command(lists.list_stack_tasks)
 
 @stack.command()
 @click.argument("names", metavar="STACK…", nargs=-1, required=True)
-@click.option("--wait", is_flag=True, help="Wait until the last task has stopped.")
+@flag("--wait", "Wait until the last task has stopped")
 @click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
 @pass_session
 def rm(session: Session, names: tuple[str, ...], wait: bool, detach: bool) -> None:
@@ -193,8 +176,8 @@ def rm(session: Session, names: tuple[str, ...], wait: bool, detach: bool) -> No
 @stack.command()
 @click.argument("arguments", metavar="[FILE…]", nargs=-1)
 @files_option
-@click.option("--skip-interpolation", is_flag=True, help="Leave variables as they are written.")
-@click.option("-q", "--quiet", is_flag=True, help="Print nothing, only check the files.")
+@flag("--skip-interpolation", "Leave variables as they are written")
+@flag("-q --quiet", "Print nothing, only check the files")
 def config(arguments: tuple[str, ...], files: tuple[str, ...], skip_interpolation: bool, quiet: bool) -> None:
     """Print the Compose files as one, with variables replaced and short forms written out.
 

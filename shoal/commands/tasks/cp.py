@@ -12,6 +12,7 @@ import click
 
 from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.protocol.frames import MAX_PAYLOAD, Kind
+from shoal.cli.forms import flag
 from shoal.cli.output import eprint
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
@@ -166,10 +167,8 @@ def _add_content(channel: Channel, held: bytearray, path: Path, size: int) -> No
 @click.command()
 @click.argument("source")
 @click.argument("destination")
-@click.option("-a", "--archive", is_flag=True, help="Keep the files' owners and groups.")
-@click.option(
-    "-L", "--follow-link", is_flag=True, help="If SOURCE is a symbolic link, copy what it points to."
-)
+@flag("-a --archive", "Keep the files' owners and groups")
+@flag("-L --follow-link", "If SOURCE is a symbolic link, copy what it points to")
 @pass_session
 def cp(session: Session, source: str, destination: str, archive: bool, follow_link: bool) -> None:
     """Copy files between this machine and a task on any node.

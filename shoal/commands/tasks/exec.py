@@ -5,9 +5,18 @@ import os
 import click
 
 from cluster.errors import InvalidArgument
+from shoal.cli.forms import flag, one
 from shoal.cli.session import Session, pass_session
 from shoal.client.execution import exec_tunnel
 from shoal.commands.tasks.terminal import converse, has_terminal, window_size
+
+tty_option = click.option(
+    "-t/-T",
+    "--tty/--no-tty",
+    default=None,
+    help="Give the command a terminal, or none. By default it has one if input and output are a terminal.",
+)
+interactive_option = flag("-i --interactive", "No effect: input always passes", expose_value=False)
 
 
 def variables(given: tuple[str, ...]) -> list[str]:
@@ -24,16 +33,11 @@ def variables(given: tuple[str, ...]) -> list[str]:
 @click.command(name="exec", context_settings={"allow_interspersed_args": False})
 @click.argument("target", metavar="SERVICE[.SLOT]|TASK")
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
-@click.option("-u", "--user", default="", help="Run as this user: NAME or UID, with an optional :GROUP.")
-@click.option("-w", "--workdir", default="", help="Run in this directory.")
+@one("-u --user", "Run as this user: NAME or UID, with an optional :GROUP", default="")
+@one("-w --workdir", "Run in this directory", default="")
 @click.option("-e", "--env", multiple=True, help="Set a variable: NAME=VALUE, or NAME for its value here.")
-@click.option(
-    "-t/-T",
-    "--tty/--no-tty",
-    default=None,
-    help="Give the command a terminal, or none. By default it has one if input and output are a terminal.",
-)
-@click.option("-i", "--interactive", is_flag=True, expose_value=False, help="No effect: input always passes.")
+@tty_option
+@interactive_option
 @pass_session
 def execute(
     session: Session,

@@ -9,13 +9,14 @@ import click
 from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.protocol.one_offs import RUN_TIMEOUT
 from cluster.seams import SECOND
+from shoal.cli.forms import flag, many, one
 from shoal.cli.output import eprint
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
 from shoal.client.engine.errors import OlderEngine
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.engine.tunnel import Lost, Tunnel
-from shoal.commands.tasks.exec import variables
+from shoal.commands.tasks.exec import interactive_option, tty_option, variables
 from shoal.commands.tasks.terminal import Input, converse, has_terminal, window_size
 
 _POLL_SECONDS, _RETRY_SECONDS = 0.05, 1.0
@@ -28,21 +29,14 @@ _CHECK = "check what it did before you run it again"
 @click.command(context_settings={"allow_interspersed_args": False})
 @click.argument("service", metavar="SERVICE[.SLOT]")
 @click.argument("command", metavar="[COMMAND…]", nargs=-1, type=click.UNPROCESSED)
-@click.option(
-    "-e", "--env", multiple=True, help="A variable: NAME=VALUE, or NAME for your value; repeatable."
-)
-@click.option("-u", "--user", default="", help="Run as this user instead of the service's.")
-@click.option("-w", "--workdir", default="", help="Run in this directory instead of the service's.")
-@click.option("--entrypoint", default="", help="Run this program instead of the service's entrypoint.")
-@click.option(
-    "-t/-T",
-    "--tty/--no-tty",
-    default=None,
-    help="Give the command a terminal, or none. By default it has one if input and output are a terminal.",
-)
-@click.option("-i", "--interactive", is_flag=True, expose_value=False, help="No effect: input always passes.")
-@click.option("--rm", is_flag=True, expose_value=False, help="No effect: the container is always removed.")
-@click.option("--no-volumes", is_flag=True, help="Leave the service's named volumes out.")
+@many("-e --env", "A variable: NAME=VALUE, or NAME for your value")
+@one("-u --user", "Run as this user instead of the service's", default="")
+@one("-w --workdir", "Run in this directory instead of the service's", default="")
+@one("--entrypoint", "Run this program instead of the service's entrypoint", default="")
+@tty_option
+@interactive_option
+@flag("--rm", "No effect: the container is always removed", expose_value=False)
+@flag("--no-volumes", "Leave the service's named volumes out")
 @pass_session
 def run(
     session: Session,

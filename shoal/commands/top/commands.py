@@ -8,6 +8,7 @@ from functools import partial
 import click
 
 from cluster.errors import ShoalError
+from shoal.cli.forms import flag
 from shoal.cli.output import eprint, eprint_lines, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.commands.services.service import logs
@@ -17,7 +18,7 @@ _SECONDS = 2.0
 
 
 @click.command()
-@click.option("--once", is_flag=True, help="Print it once, without a live screen.")
+@flag("--once", "Print it once, without a live screen")
 @pass_session
 def top(session: Session, once: bool) -> None:
     """Show nodes, services and tasks live, with their resource usage and problems."""

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from cluster.errors import Conflict, NotFound, ShoalError
+from shoal.cli.forms import one
 from shoal.tools.demo.steps import MADE_BY, Demo
 from shoal.tools.playground.layout import Layout, default_directory
 from shoal.tools.playground.playground import Playground
@@ -111,18 +112,17 @@ def _help(demo: Demo, place: Path, console: Console) -> None:
 
 
 @click.command()
-@click.option(
-    "--dir",
-    "directory",
-    type=click.Path(path_type=Path, file_okay=False),
-    help="The cluster's folder; not one of a playground that you use.",
+@one(
+    "--dir directory",
+    "The cluster's folder; not one of a playground that you use",
+    click.Path(path_type=Path, file_okay=False),
 )
-@click.option(
+@one(
     "--cache",
-    type=click.Path(path_type=Path, file_okay=False),
+    "The folder for downloaded packages",
+    click.Path(path_type=Path, file_okay=False),
     default=DEFAULT_CACHE,
     show_default=True,
-    help="The folder for downloaded packages.",
 )
 @click.pass_context
 def demo(context: click.Context, directory: Path | None, cache: Path) -> None:

@@ -10,6 +10,7 @@ from cluster.protocol.diagnosis import HUNG_SECONDS, ClusterDiagnosis, NodeDiagn
 from cluster.seams import MILLISECOND
 from shoal import needs
 from shoal.cli import systems
+from shoal.cli.forms import flag
 from shoal.cli.output import eprint, print_json, print_line, print_marked, table
 from shoal.cli.session import Session, format_option, pass_session
 from shoal.client.engine.requests import Engine, EngineError, Json
@@ -31,8 +32,8 @@ def _show(level: Level, what: str, cost: str, remedy: str) -> None:
 
 @click.command()
 @format_option
-@click.option("-v", "--verbose", is_flag=True, help="Also show the checks that passed.")
-@click.option("--cluster", "whole", is_flag=True, help="Check every node, and the connections between them.")
+@flag("-v --verbose", "Also show the checks that passed")
+@flag("--cluster whole", "Check every node, and the connections between them")
 @pass_session
 def doctor(session: Session, form: str, verbose: bool, whole: bool) -> int:
     """Check what this machine lacks to run Shoal, and say how to get it.

@@ -13,6 +13,7 @@ import click
 
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from shoal import needs
+from shoal.cli.forms import flag
 from shoal.cli.output import eprint
 from shoal.client.engine.requests import Engine, Json
 from shoal.daemon.membership import MembershipStore
@@ -28,7 +29,7 @@ _SMALL_TOOLS = ("nft", "docker-init")
 
 
 @click.command()
-@click.option("-y", "--yes", is_flag=True, help="Install missing system packages without asking.")
+@flag("-y --yes", "Install missing system packages without asking")
 def install(yes: bool) -> None:
     """Install Shoal on this machine as a service, or upgrade it.
 
@@ -237,10 +238,8 @@ def _print_next_steps(config: settings.DaemonConfig) -> None:
 
 
 @click.command()
-@click.option("-f", "--force", is_flag=True, help="Leave the cluster and stop all containers first.")
-@click.option(
-    "--purge", is_flag=True, help="Remove images, volumes, networks, the cluster's state and settings, too."
-)
+@flag("-f --force", "Leave the cluster and stop all containers first")
+@flag("--purge", "Remove images, volumes, networks, the cluster's state and settings, too")
 def uninstall(force: bool, purge: bool) -> None:
     """Remove the service and all that it has put into the kernel; keep data and settings.
 

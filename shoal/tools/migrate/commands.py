@@ -1,17 +1,16 @@
 """`shoal migrate` moves a cluster from Docker Swarm to Shoal."""
 
 import os
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import click
 
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.values import text_file
+from shoal.cli.forms import flag, many, one, options
 from shoal.cli.output import eprint, print_line
-from shoal.cli.seconds import SECONDS
+from shoal.cli.seconds import wait_option
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.docker_context import engine_of
@@ -32,28 +31,22 @@ from shoal.tools.migrate.writing import Writer
 FROM = "SHOAL_MIGRATE_FROM"
 _directory = click.Path(path_type=Path, file_okay=False)
 _folder = click.argument("folder", type=_directory)
-_auth = click.option(
-    "--with-registry-auth", is_flag=True, help="Give the nodes your credentials for the registries."
-)
-
-
-def from_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that name the old swarm: --from and --from-certs."""
-    certificates = click.option(
-        "--from-certs",
-        type=_directory,
-        help="A folder with ca.pem, cert.pem and key.pem, for TLS to it (default: with DOCKER_TLS_VERIFY, "
-        "DOCKER_CERT_PATH).",
-    )
-    host = click.option(
-        "--from",
-        "source",
+_auth = flag("--with-registry-auth", "Give the nodes your credentials for the registries")
+from_options = options(
+    one(
+        "--from source",
+        "A manager of the old swarm: unix:///path, ssh://user@host, tcp://host:port or the name of a "
+        f"docker context (default {FROM})",
         metavar="HOST",
         envvar=FROM,
-        help="A manager of the old swarm: unix:///path, ssh://user@host, tcp://host:port or the name of a "
-        f"docker context (default {FROM}).",
-    )
-    return host(certificates(command))
+    ),
+    one(
+        "--from-certs",
+        "A folder with ca.pem, cert.pem and key.pem, for TLS to it (default: with DOCKER_TLS_VERIFY, "
+        "DOCKER_CERT_PATH)",
+        _directory,
+    ),
+)
 
 
 def _engine(source: str | None, certificates: Path | None) -> Engine:
@@ -72,22 +65,11 @@ def migrate() -> None:
 
 @migrate.command()
 @from_options
-@click.option(
-    "-o",
-    "--output",
-    type=_directory,
-    default=Path("swarm"),
-    show_default=True,
-    help="The folder to write to.",
-)
-@click.option("-f", "--force", is_flag=True, help="Replace another swarm.yml that is there.")
-@click.option(
-    "--from-folder", type=_directory, help="Read a stopped manager's folder, such as /var/lib/docker/swarm."
-)
-@click.option("--unlock-key-file", help="The key of locked managers is in this file; for --from-folder.")
-@click.option(
-    "--secrets", type=_directory, help="Write the secrets' values into this folder; for --from-folder."
-)
+@one("-o --output", "The folder to write to", _directory, default=Path("swarm"), show_default=True)
+@flag("-f --force", "Replace another swarm.yml that is there")
+@one("--from-folder", "Read a stopped manager's folder, such as /var/lib/docker/swarm", _directory)
+@one("--unlock-key-file", "The key of locked managers is in this file; for --from-folder")
+@one("--secrets", "Write the secrets' values into this folder; for --from-folder", _directory)
 def read(
     source: str | None,
     from_certs: Path | None,
@@ -126,23 +108,17 @@ def _counted(swarm: Swarm) -> str:
 
 @migrate.command()
 @_folder
-@click.option("--secret", "given", multiple=True, metavar="NAME=FILE", help="A secret's value; repeatable.")
-@click.option("--secrets", type=_directory, help="A folder with a file for each secret, of the same name.")
-@click.option(
-    "--secrets-from",
-    "hosts",
-    multiple=True,
+@many("--secret given", "A secret's value", metavar="NAME=FILE")
+@one("--secrets", "A folder with a file for each secret, of the same name", _directory)
+@many(
+    "--secrets-from hosts",
+    "Read secrets' values from the old swarm's tasks that run at this engine",
     metavar="HOST",
-    help="Read secrets' values from the old swarm's tasks that run at this engine; repeatable.",
 )
-@click.option(
-    "--from-certs", type=_directory, help="A folder with ca.pem, cert.pem and key.pem, for TLS to them."
-)
+@one("--from-certs", "A folder with ca.pem, cert.pem and key.pem, for TLS to them", _directory)
 @_auth
-@click.option(
-    "--start", is_flag=True, help="Start the services, too. Otherwise they wait for `migrate move`."
-)
-@click.option("--plan", is_flag=True, help="Only show what would happen.")
+@flag("--start", "Start the services, too. Otherwise they wait for `migrate move`")
+@flag("--plan", "Only show what would happen")
 @pass_session
 def write(
     session: Session,
@@ -223,14 +199,12 @@ def diff(session: Session, folder: Path | None, source: str | None, from_certs: 
 @migrate.command()
 @click.argument("services", nargs=-1)
 @from_options
-@click.option("--all", "everything", is_flag=True, help="All services but jobs, which would run once more.")
-@click.option("--timeout", type=SECONDS, default="5m", show_default=True,
-              help="How long each service may take to become healthy.")  # fmt: skip
-@click.option("--overlap", type=SECONDS, default="10s", show_default=True,
-              help="How long both run a service, for load balancers and DNS to notice.")  # fmt: skip
-@click.option("--data-copied", is_flag=True, help="The volumes of these services have their data here.")
-@click.option("--alone", is_flag=True, help="Leave services behind that share a network with these.")
-@click.option("--back", is_flag=True, help="Roll back: scale up in the old swarm, then down here.")
+@flag("--all everything", "All services but jobs, which would run once more")
+@wait_option("--timeout", "How long each service may take to become healthy", "5m")
+@wait_option("--overlap", "How long both run a service, for load balancers and DNS to notice", "10s")
+@flag("--data-copied", "The volumes of these services have their data here")
+@flag("--alone", "Leave services behind that share a network with these")
+@flag("--back", "Roll back: scale up in the old swarm, then down here")
 @_auth
 @pass_session
 def move(

@@ -8,7 +8,9 @@ from typing import NoReturn
 
 import click
 
-from shoal.cli.output import FORMATS, eprint, table
+from shoal.cli.forms import flag, many, one
+from shoal.cli.output import eprint, table
+from shoal.cli.session import format_option
 from shoal.tools.playground.boxes import default_daemon
 from shoal.tools.playground.condition import to_type
 from shoal.tools.playground.layout import (
@@ -22,12 +24,11 @@ from shoal.tools.playground.layout import (
 from shoal.tools.playground.nat import private_address
 from shoal.tools.playground.playground import HostState, Playground
 
-_directory = click.option(
-    "--dir",
-    "directory",
-    type=click.Path(path_type=Path, file_okay=False),
+_directory = one(
+    "--dir directory",
+    f"The playground's folder (default SHOAL_PLAYGROUND_DIR, else {USUAL_DIRECTORY})",
+    click.Path(path_type=Path, file_okay=False),
     default=None,
-    help=f"The playground's folder (default SHOAL_PLAYGROUND_DIR, else {USUAL_DIRECTORY}).",
 )
 
 
@@ -42,25 +43,16 @@ def playground() -> None:
 
 @playground.command()
 @_directory
-@click.option("--hosts", default=3, show_default=True, help="Number of hosts.")
-@click.option(
+@one("--hosts", "Number of hosts", default=3, show_default=True)
+@one(
     "--managers",
-    type=int,
+    "How many hosts are managers; 0 starts plain engines. Default: 3, or all if there are fewer",
+    int,
     default=None,
-    help="How many hosts are managers; 0 starts plain engines. Default: 3, or all if there are fewer.",
 )
-@click.option(
-    "--shoald-arg", "arguments", multiple=True, help="Another argument for every shoald; repeatable."
-)
-@click.option(
-    "--insecure-registry",
-    "registries",
-    multiple=True,
-    help="A registry without TLS; repeatable.",
-)
-@click.option(
-    "--nat", "translated", multiple=True, metavar="HOST", help="Put this host behind 1:1 NAT; repeatable."
-)
+@many("--shoald-arg arguments", "Another argument for every shoald")
+@many("--insecure-registry registries", "A registry without TLS")
+@many("--nat translated", "Put this host behind 1:1 NAT", metavar="HOST")
 @click.option(
     "--home",
     "homes",
@@ -68,10 +60,8 @@ def playground() -> None:
     metavar="HOST",
     help="Put this host behind NAT without any forwarded port.",
 )
-@click.option("--log-level", default="info", show_default=True, help="The log level of every shoald.")
-@click.option(
-    "--daemon", default=None, hidden=True, help="Another program in shoald's place, with its arguments."
-)
+@one("--log-level", "The log level of every shoald", default="info", show_default=True)
+@one("--daemon", "Another program in shoald's place, with its arguments", default=None, hidden=True)
 def up(
     directory: Path | None,
     hosts: int,
@@ -109,7 +99,7 @@ def up(
 
 @playground.command()
 @_directory
-@click.option("--keep", is_flag=True, help="Keep the hosts' data; `up` uses it again.")
+@flag("--keep", "Keep the hosts' data; `up` uses it again")
 def down(directory: Path | None, keep: bool) -> None:
     """Stop the playground and remove it."""
     ended = _open(directory).down(keep=keep)
@@ -118,9 +108,7 @@ def down(directory: Path | None, keep: bool) -> None:
 
 @playground.command(name="ls")
 @_directory
-@click.option(
-    "--format", "form", type=click.Choice(FORMATS), default="table", show_default=True, help="Output format."
-)
+@format_option
 def list_hosts(directory: Path | None, form: str) -> None:
     """Show the hosts."""
     states = _open(directory).states()
@@ -222,10 +210,8 @@ def stop_daemon(directory: Path | None, host: str) -> None:
 @playground.command()
 @_directory
 @click.argument("host")
-@click.option(
-    "--from", "others", multiple=True, metavar="HOST", help="Disconnect it only from this host; repeatable."
-)
-@click.option("--one-way", is_flag=True, help="Drop only the packets that HOST sends.")
+@many("--from others", "Disconnect it only from this host", metavar="HOST")
+@flag("--one-way", "Drop only the packets that HOST sends")
 def partition(directory: Path | None, host: str, others: tuple[str, ...], one_way: bool) -> None:
     """Disconnect HOST from the network; its packets are dropped silently."""
     cut = _open(directory).partition(host, others, one_way=one_way)
@@ -236,7 +222,7 @@ def partition(directory: Path | None, host: str, others: tuple[str, ...], one_wa
 @_directory
 @click.argument("host")
 @click.option("--home/--one-to-one", default=None, help="Forward no port to HOST, or all (the default).")
-@click.option("--address", default="", help="Another public address, from 192.0.2.211 to 192.0.2.254.")
+@one("--address", "Another public address, from 192.0.2.211 to 192.0.2.254", default="")
 def nat(directory: Path | None, host: str, home: bool | None, address: str) -> None:
     """Put HOST behind a NAT router of its own, or change that router."""
     place = _open(directory)

@@ -14,6 +14,7 @@ from cluster.objects import AnyObject, StoreObject
 from cluster.objects.formats import Format
 from cluster.spec import ServiceSpec
 from cluster.values.version import shoal_version_in
+from shoal.cli.forms import flag, one
 from shoal.cli.output import eprint, print_line, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine, Json, OlderEngine
@@ -43,9 +44,9 @@ _UNPROTECTED = "--allow-unprotected"
 @click.command()
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @click.argument("nodes", metavar="[NODE]...", nargs=-1)
-@click.option("-l", "--login", default="", help="Log in by ssh as this user: root, or one with sudo.")
-@click.option("--dry-run", is_flag=True, help="Only show the order, obstacles, and what will differ.")
-@click.option(_UNPROTECTED, is_flag=True, help="Go back although passwords, expiries or policies end there.")
+@one("-l --login", "Log in by ssh as this user: root, or one with sudo", default="")
+@flag("--dry-run", "Only show the order, obstacles, and what will differ")
+@flag(_UNPROTECTED, "Go back although passwords, expiries or policies end there")
 @pass_session
 def upgrade(
     session: Session,
