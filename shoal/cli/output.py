@@ -36,6 +36,12 @@ def eprint(sentence: str) -> None:
     click.echo(plain(sentence), err=True)
 
 
+def print_warnings(*sentences: str) -> None:
+    """Print each as a warning on standard error."""
+    for sentence in sentences:
+        eprint(f"warning: {sentence}")
+
+
 def eprint_lines(message: str) -> None:
     """Print a remark that may have several lines. The later ones are indented, so none passes for another."""
     first, *rest = message.split("\n")
@@ -74,22 +80,18 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
 
 def size(count: int | float) -> str:
     """Format bytes in decimal units, as docker does: `12.3MB`."""
-    value = float(count)
-    for unit in ("B", "kB", "MB", "GB"):
-        if value < 1000:
-            return f"{value:.3g}{unit}"
-        value /= 1000
-    return f"{value:.3g}TB"
+    return _scaled(count, 1000, ("B", "kB", "MB", "GB", "TB"), 3)
 
 
 def binary_size(count: int) -> str:
     """Format bytes in binary units, as docker shows memory: `12.34MiB`."""
-    value = float(count)
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if value < 1024:
-            return f"{value:.4g}{unit}"
-        value /= 1024
-    return f"{value:.4g}TiB"
+    return _scaled(count, 1024, ("B", "KiB", "MiB", "GiB", "TiB"), 4)
+
+
+def _scaled(value: float, step: int, units: Sequence[str], digits: int) -> str:
+    while value >= step and len(units) > 1:
+        value, units = value / step, units[1:]
+    return f"{value:.{digits}g}{units[0]}"
 
 
 def parse_time(text: str) -> datetime | None:

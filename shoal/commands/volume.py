@@ -12,7 +12,7 @@ from shoal.cli.archive_files import archive_source, archive_target, download
 from shoal.cli.formats import Columns, format_option, inspect_option, pretty_option, show_list
 from shoal.cli.forms import Group, flag, many, one
 from shoal.cli.inspecting import show_objects
-from shoal.cli.output import eprint, print_line, size
+from shoal.cli.output import eprint, print_line, print_warnings, size
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json, segment
@@ -47,8 +47,7 @@ def _tell_result(name: str, answer: Json) -> None:
             f"the data before is set aside: `shoal restore set-aside {name} {kept}` brings it back, "
             f"`shoal volume rm {name} --set-aside {kept}` deletes it"
         )
-    for warning in answer.get("Warnings", ()):
-        eprint(f"warning: {warning}")
+    print_warnings(*answer.get("Warnings", ()))
 
 
 def _node(session: Session, node: str) -> str:
@@ -108,9 +107,7 @@ def _copy(copy: Json) -> str:
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool) -> None:
     """Show volumes in full: copies, failovers, data that is set aside, problems."""
-    volumes = []
-    for name in names:
-        volumes.append(session.engine.get(_path(name)))
+    volumes = [session.engine.get(_path(name)) for name in names]
     show_objects(form, [_readable(each) for each in volumes] if pretty else volumes, pretty=pretty)
 
 

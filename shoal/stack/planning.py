@@ -93,8 +93,7 @@ def show(session: Session, proposal: ProposalJson, form: str = "table", asked: S
     if form == "json":
         print_json(answer)
     else:
-        for sentence in answer["Sentences"]:
-            print_line(sentence)
+        print_line(*answer["Sentences"])
     check_volumes(answer, allowed=session.allow_empty_volumes)
 
 

@@ -10,7 +10,7 @@ from click.core import ParameterSource
 
 from cluster.errors import Unavailable
 from shoal.cli.forms import Command, Group, flag, one, options
-from shoal.cli.output import eprint, print_line, table
+from shoal.cli.output import eprint, print_line, print_warnings, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json, json_lines
 from shoal.commands.address_options import address_options
@@ -183,8 +183,7 @@ def _follow(session: Session, path: str, body: Json) -> Json:
             if "Error" in line:
                 raise Unavailable(line["Error"])
             if "Status" not in line:
-                for warning in line["Warnings"]:
-                    eprint(f"warning: {warning}")
+                print_warnings(*line["Warnings"])
                 return line
             print_line(line["Status"])
     raise Unavailable(f"the connection broke off. If the restore is not finished, {_NEXT}")

@@ -8,7 +8,7 @@ from cluster.states import Availability, Role
 from shoal.cli.formats import inspect_option, pretty_option
 from shoal.cli.forms import Group, flag, many, one
 from shoal.cli.inspecting import show_objects
-from shoal.cli.output import eprint, print_line
+from shoal.cli.output import print_line, print_warnings
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
@@ -134,8 +134,7 @@ def rm(session: Session, names: tuple[str, ...], force: bool) -> None:
 
     def remove(name: str) -> None:
         answer = session.engine.delete(f"/nodes/{session.node_id(name)}", force=force)
-        for warning in (answer or {}).get("Warnings", ()):
-            eprint(f"warning: {warning}")
+        print_warnings(*(answer or {}).get("Warnings", ()))
 
     remove_each(names, remove)
 

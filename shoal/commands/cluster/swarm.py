@@ -9,7 +9,7 @@ from cluster.defaults import CLUSTER_PORT
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.values import text_file
 from shoal.cli.forms import flag, many, one
-from shoal.cli.output import eprint, print_line
+from shoal.cli.output import eprint, print_line, print_warnings
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
 from shoal.commands.address_options import address_options
@@ -190,8 +190,7 @@ def join(
     info = session.engine.get("/info")["Swarm"]
     role = "manager" if info.get("ControlAvailable") else "worker"
     print_line(f"This node joined a swarm as a {role}.")
-    for warning in join_check.warnings(session.engine) if check else ():
-        eprint(f"warning: {warning}")
+    print_warnings(*(join_check.warnings(session.engine) if check else ()))
 
 
 @swarm.command()
@@ -199,8 +198,7 @@ def join(
 @pass_session
 def leave(session: Session, force: bool) -> None:
     """Leave the cluster."""
-    for warning in (session.engine.post("/swarm/leave", force=force) or {}).get("Warnings", ()):
-        eprint(f"warning: {warning}")
+    print_warnings(*(session.engine.post("/swarm/leave", force=force) or {}).get("Warnings", ()))
     print_line("Node left the swarm.")
 
 

@@ -31,39 +31,28 @@ def image() -> None:
 @pass_session
 def list_images(session: Session, form: str, quiet: bool, cluster: bool, no_trunc: bool) -> None:
     """List images."""
-    if cluster:
-        _list_of_cluster(session.engine.get("/shoal/images"), form, quiet, no_trunc)
-        return
-    images = session.engine.get("/images/json")
+    images = session.engine.get("/shoal/images" if cluster else "/images/json")
     if quiet:
-        for entry in images:
-            print_line(entry["Id"])
+        print_line(*(entry["Reference" if cluster else "Id"] for entry in images))
     elif form == "json":
         print_json(images)
+    elif cluster:
+        header = ["IMAGE", "PLATFORM", "PUBLISHED", "SIZE", "HOLDERS", "SERVICES"]
+        table(header, [_cluster_row(entry, no_trunc) for entry in images])
     else:
         rows = [row for entry in images for row in _rows(entry, no_trunc)]
         table(["REPOSITORY", "TAG", "IMAGE ID", "CREATED", "SIZE"], sorted(rows))
 
 
-def _list_of_cluster(images: list[Json], form: str, quiet: bool, whole: bool) -> None:
-    if quiet:
-        for image in images:
-            print_line(image["Reference"])
-    elif form == "json":
-        print_json(images)
-    else:
-        rows = [
-            [
-                image["Reference"] if whole else short(image["Reference"]),
-                f"{image['Platform']['OS']}/{image['Platform']['Architecture'] or 'arm'}",
-                ago(datetime.fromisoformat(image["PublishedAt"])),
-                size(image["Size"]),
-                holders(image),
-                ", ".join(image["Services"]),
-            ]
-            for image in images
-        ]
-        table(["IMAGE", "PLATFORM", "PUBLISHED", "SIZE", "HOLDERS", "SERVICES"], rows)
+def _cluster_row(image: Json, whole: bool) -> list[str]:
+    return [
+        image["Reference"] if whole else short(image["Reference"]),
+        f"{image['Platform']['OS']}/{image['Platform']['Architecture'] or 'arm'}",
+        ago(datetime.fromisoformat(image["PublishedAt"])),
+        size(image["Size"]),
+        holders(image),
+        ", ".join(image["Services"]),
+    ]
 
 
 def holders(image: Json) -> str:

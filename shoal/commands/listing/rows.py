@@ -9,9 +9,9 @@ from cluster.values.records import Record, Sourced
 from cluster.values.reference import Reference
 from shoal.cli.formats import Columns
 from shoal.cli.output import ago, parse_time
+from shoal.cli.session import ID_WIDTH
 from shoal.client.engine.requests import Json
 
-ID_WIDTH = 12
 _ERROR_WIDTH = 30
 _PIECES = re.compile(r"(\d+)")
 

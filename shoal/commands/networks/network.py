@@ -2,6 +2,7 @@
 
 import sys
 import textwrap
+from itertools import chain
 from typing import Any
 
 import click
@@ -65,9 +66,7 @@ _create_options = options(
 @pass_session
 def create(session: Session, /, name: str, **flags: Any) -> None:
     """Create a network."""
-    subnets, gateways, ranges = (
-        [text for given in flags[key] for text in given] for key in ("subnet", "gateway", "ip_range")
-    )
+    subnets, gateways, ranges = (list(chain(*flags[key])) for key in ("subnet", "gateway", "ip_range"))
     plan = address_plan(subnets, gateways, ranges, pairs(flags["aux_address"], "--aux-address"))
     spec = NetworkSpec(
         name=name,
@@ -128,11 +127,11 @@ def connect(session: Session, /, network_name: str, container: str, **flags: Any
     addresses = {
         "IPv4Address": flags["ip"],
         "IPv6Address": flags["ip6"],
-        "LinkLocalIPs": [text for given in flags["link_local_ip"] for text in given],
+        "LinkLocalIPs": list(chain(*flags["link_local_ip"])),
     }
     settings = {
         "Links": flags["link"],
-        "Aliases": [text for given in flags["alias"] for text in given],
+        "Aliases": list(chain(*flags["alias"])),
         "DriverOpts": pairs(flags["driver_opt"], "--driver-opt"),
         "GwPriority": flags["gw_priority"],
     }
@@ -166,9 +165,7 @@ def prune(session: Session, force: bool, filters: tuple[str, ...]) -> None:
         click.confirm("Remove all networks that no container uses?", abort=True, err=True)
     done = session.engine.request("POST", "/networks/prune", query={"filters": wanted} if wanted else None)
     if removed := done.get("NetworksDeleted"):
-        print_line("Deleted Networks:")
-        for name in removed:
-            print_line(name)
+        print_line("Deleted Networks:", *removed)
 
 
 @network.command(name="rotate-keys", options_metavar="")

@@ -9,7 +9,7 @@ import click
 
 from cluster.errors import InvalidArgument
 from shoal.cli.forms import Group, flag, many
-from shoal.cli.output import eprint, print_data, print_line
+from shoal.cli.output import eprint, print_data, print_line, print_warnings
 from shoal.cli.progress import wait_for_services
 from shoal.cli.seconds import wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
@@ -82,8 +82,7 @@ def read_stack(
         ]
         existing = list_services(session.engine, loaded.namespace.filter)
         loaded = with_profiles(loaded, active, set(map(name_of, existing)))
-    for warning in loaded.warnings:
-        eprint(f"warning: {warning}")
+    print_warnings(*loaded.warnings)
     return with_values(loaded, source.folder, allowed=allow_commands)
 
 
@@ -153,8 +152,7 @@ def deploy(
         eprint("interrupted: what is deployed stays, and a step that runs goes on. The same command resumes")
         raise
     finally:
-        for warning in failover_warnings(session.engine, loaded):  # last, where it is read
-            eprint(f"warning: {warning}")
+        print_warnings(*failover_warnings(session.engine, loaded))  # last, where it is read
 
 
 stack.add_command(lists.list_stacks)
@@ -194,7 +192,6 @@ def config(arguments: tuple[str, ...], files: tuple[str, ...], skip_interpolatio
         merged, remarks, readable = examined.files, examined.remarks, examined.readable
     if quiet or not readable:
         remarks.check()
-    for warning in (*remarks.warnings, *(str(mistake) for mistake in remarks.mistakes)):
-        eprint(f"warning: {warning}")
+    print_warnings(*remarks.warnings, *(str(mistake) for mistake in remarks.mistakes))
     if not quiet:
         print_data(yaml_text(merged.config))

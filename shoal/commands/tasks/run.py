@@ -10,7 +10,7 @@ from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.protocol.one_offs import RUN_TIMEOUT
 from cluster.seams import SECOND
 from shoal.cli.forms import flag, many, one
-from shoal.cli.output import eprint
+from shoal.cli.output import eprint, print_warnings
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
 from shoal.client.engine.errors import OlderEngine
@@ -72,8 +72,7 @@ def run(
     engine = session.engine
     made = _create(engine, session.service(name if has_slot else service)["Spec"]["Name"], body)
     try:
-        for warning in made["Warnings"]:
-            eprint(f"warning: {warning}")
+        print_warnings(*made["Warnings"])
         with exit_on_signals():
             _wait_for_node(engine, made["ID"])
             return _attend(engine, made["ID"], terminal)

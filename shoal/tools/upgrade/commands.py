@@ -95,10 +95,9 @@ def upgrade(
     if dry_run:
         rows = [[each.name, each.address, each.role, each.trouble or "well"] for each in plan.machines]
         table(["HOSTNAME", "ADDRESS", "ROLE", "STATE"], rows)
-        for line in (*_section("Managers", plan.managers.splitlines()), *_section("In the way", obstacles)):
-            print_line(line)
-        for line in () if back and obstacles else (*notes, *(["", *way_back] if way_back else [])):
-            print_line(line)
+        print_line(*_section("Managers", plan.managers.splitlines()), *_section("In the way", obstacles))
+        if not (back and obstacles):
+            print_line(*notes, *(["", *way_back] if way_back else []))
         if obstacles:
             raise ShoalError("this release would be refused")
         return
