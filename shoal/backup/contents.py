@@ -1,8 +1,10 @@
 """Reads from the cluster what a backup stores."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from functools import partial
 
+from cluster.engine_json import Json
+from cluster.extensions.backup import DUMP
 from cluster.rbac import STACK
 from shoal.backup.dumps import read_dump
 from shoal.backup.images import list_images
@@ -10,7 +12,6 @@ from shoal.backup.manifest import DumpPart, ImagePart, Missing, VolumePart
 from shoal.backup.node import ThisNode
 from shoal.backup.restic import Stored
 from shoal.backup.run import Inventory, Source
-from shoal.backup.services import dump_command, mounts_left_out
 from shoal.backup.volumes import VolumeSource, list_volumes, read_volume
 
 
@@ -66,3 +67,25 @@ def _part(volume: VolumeSource) -> VolumePart:
         options=volume.options,
         labels=volume.labels,
     )
+
+
+def dump_command(service: Json) -> tuple[str, ...]:
+    """Return a service's dump command, which is empty if it has none."""
+    return DUMP.get(service["Spec"].get("Labels")) or ()
+
+
+def mounts_left_out(service: Json) -> Iterator[Missing]:
+    """Yield a service's bind mounts, anonymous volumes and cluster volumes."""
+    spec = service["Spec"]
+    for mount in (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ():
+        kind, source = (mount.get("Type") or "volume").lower(), mount.get("Source")
+        if kind == "bind":
+            what, reason = f"bind mount {source}", "backups have no bind mounts"
+        elif kind == "cluster":
+            what, reason = f"cluster volume {source}", "backups have no cluster volumes"
+        elif kind == "volume" and not source:
+            what, reason = "anonymous volume", "backups have only named volumes"
+        else:
+            continue
+        name, target = spec["Name"], mount.get("Target")
+        yield Missing(f"mount:{name}:{target}", f"{what} of {name} at {target}", reason)

@@ -17,8 +17,7 @@ from shoal.client.engine.requests import Engine, json_lines
 from shoal.client.observing import nodes_by_id
 from shoal.compose.builds import Build
 from shoal.compose.syntax.node import ComposeError
-from shoal.deploy.context import IGNORE, Listing, ignored_in
-from shoal.deploy.context_upload import Upload
+from shoal.deploy.context import IGNORE, Listing, Upload, ignored_in
 
 Tell = Callable[[str], None]
 _IMAGE, _SERVICE = "docker-image://", "service:"

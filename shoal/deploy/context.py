@@ -1,4 +1,4 @@
-"""List the part of a build's context that its Dockerfile reads, by the rules of `.dockerignore`.
+"""List and send the part of a build's context that its Dockerfile reads, by the rules of `.dockerignore`.
 
 A listing is the same on Linux, macOS and Windows, but for the modes: Windows has none, so everything gets
 0755, as with docker.
@@ -8,11 +8,11 @@ import hashlib
 import os
 import posixpath
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from cluster.api.builds import MAX_BYTES, MAX_FILES, Entry
+from cluster.api.builds import FILE_HEADER, MAX_BYTES, MAX_FILES, Entry
 from cluster.errors import Conflict, InvalidArgument
 from cluster.values import text_file
 from worker.build.syntax.patterns import Ignored, components
@@ -176,3 +176,37 @@ def reading(path: Path) -> Iterator[None]:
 
 def _version(info: os.stat_result) -> tuple[int, ...]:
     return info.st_mode, info.st_size, info.st_mtime_ns, info.st_ino
+
+
+class Upload:
+    """An upload has each wanted content once, and is read like a file. `read` raises Changed."""
+
+    def __init__(self, listings: Iterable[Listing], wanted: Collection[str]) -> None:
+        digests = set(wanted)
+        self._files = {
+            entry.content: (listing.folder / entry.path, entry)
+            for listing in listings
+            for entry in listing.entries
+            if entry.kind == "file" and entry.content in digests
+        }
+        self.count = len(self._files)
+        self.size = sum(entry.size for _, entry in self._files.values())
+        self.length = self.size + self.count * FILE_HEADER.size
+        self._pieces = self._read()
+
+    def read(self, _size: int = -1) -> bytes:
+        """Return the next block, of a size that suits the network; nothing at the end."""
+        block = bytearray()
+        while len(block) < _CHUNK and (piece := next(self._pieces, b"")):
+            block += piece
+        return bytes(block)
+
+    def _read(self) -> Iterator[bytes]:
+        for path, entry in self._files.values():
+            yield FILE_HEADER.pack(bytes.fromhex(entry.content), entry.size, entry.mode)
+            digest = hashlib.sha256()
+            for piece in pieces(path, entry.size):
+                digest.update(piece)
+                yield piece
+            if digest.hexdigest() != entry.content:
+                raise Changed(path)

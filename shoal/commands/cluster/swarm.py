@@ -4,16 +4,18 @@ import sys
 from typing import Any
 
 import click
+import msgspec
 
 from cluster.defaults import CLUSTER_PORT
-from cluster.errors import InvalidArgument, Unavailable
+from cluster.errors import InvalidArgument, ShoalError, Unavailable
+from cluster.protocol.diagnosis import ClusterDiagnosis
+from cluster.protocol.reachability import losses, sentences
 from cluster.values import text_file
 from shoal.cli.forms import flag, many, one
 from shoal.cli.output import eprint, print_line, print_warnings
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.requests import Json
+from shoal.client.engine.requests import Engine, Json
 from shoal.commands.address_options import address_options
-from shoal.commands.cluster import join_check
 from shoal.commands.cluster.swarm_ca import ca
 from shoal.commands.cluster.swarm_settings import settings_flags, with_settings
 
@@ -190,7 +192,8 @@ def join(
     info = session.engine.get("/info")["Swarm"]
     role = "manager" if info.get("ControlAvailable") else "worker"
     print_line(f"This node joined a swarm as a {role}.")
-    print_warnings(*(join_check.warnings(session.engine) if check else ()))
+    if check:
+        print_warnings(*path_warnings(session.engine))
 
 
 @swarm.command()
@@ -251,3 +254,23 @@ def _print_join(session: Session, role: str) -> None:
         f"    shoal swarm join --token {token} {managers[0]['Addr']}",
         "",
     )
+
+
+def path_warnings(engine: Engine) -> list[str]:
+    """Return the problems of the node's paths, with their advice. A loss counts if it is there twice: tunnels
+    and packet rules for a new node take a moment."""
+    try:
+        report = _probe(engine)
+        lost = losses(report)
+        if any(lost):
+            report = _probe(engine)
+            lost = lost.also_in(losses(report))
+    except ShoalError as error:
+        return [f"the paths to the other nodes were not probed ({error}): try `shoal doctor --cluster`"]
+    names = {node.id: node.hostname or node.id for node in report.nodes}
+    public = {node.id: node.public_address for node in report.nodes}
+    return list(sentences(lost, names.__getitem__, public.__getitem__, report.data_port))
+
+
+def _probe(engine: Engine) -> ClusterDiagnosis:
+    return msgspec.convert(engine.get("/shoal/cluster/diagnosis", brief=True), ClusterDiagnosis)

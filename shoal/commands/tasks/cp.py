@@ -1,12 +1,17 @@
 """`shoal cp` copies files between this machine and a task on any node, by the rules of `docker cp`."""
 
 import io
+import lzma
 import os
 import shutil
 import sys
 import tarfile
+import zlib
+from bz2 import BZ2File
+from collections.abc import Iterator
+from gzip import GzipFile
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import IO, Any, NamedTuple
 
 import click
 
@@ -18,12 +23,48 @@ from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
 from shoal.client.engine.tunnel import Channel
 from shoal.client.engine.tunnel_loss import explained_tunnel
-from shoal.commands.tasks.decompression import plain_tar
 from shoal.commands.tasks.unpacking import unpack
 
 _SEPARATORS = ("/", os.sep)
 _BROKEN_PIPE = 141
 """A shell reports this exit code for a program that SIGPIPE has ended."""
+
+
+class _Rewound(io.RawIOBase):
+    """This file is a stream whose first bytes were read already."""
+
+    def __init__(self, head: bytes, rest: IO[bytes]) -> None:
+        self._head, self._rest = io.BytesIO(head), rest
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        data = self._head.read(len(buffer)) or self._rest.read(len(buffer))
+        buffer[: len(data)] = data
+        return len(data)
+
+
+def plain_tar(source: IO[bytes], size: int) -> Iterator[bytes]:
+    """Yield a tar that may be in gzip, bzip2 or xz, in plain pieces of at most `size`. Raises ShoalError."""
+    head = source.read(tarfile.BLOCKSIZE)
+    whole = io.BufferedReader(_Rewound(head, source))
+    magic = b"" if head[257:262] == b"ustar" else head  # a plain tar begins with a file's name
+    reader: io.BufferedIOBase = whole
+    if magic.startswith(b"\x1f\x8b"):
+        reader = GzipFile(fileobj=whole)
+    elif magic.startswith(b"BZh"):
+        reader = BZ2File(whole)
+    elif magic.startswith(b"\xfd7zXZ\0"):
+        reader = lzma.LZMAFile(whole)  # noqa: SIM115 - closed below
+    elif magic.startswith(b"\x28\xb5\x2f\xfd"):
+        raise ShoalError("the tar is compressed with zstd: pipe it through `zstd -d`")
+    try:
+        with reader:
+            while data := reader.read(size):
+                yield data
+    except (EOFError, OSError, zlib.error, lzma.LZMAError) as error:
+        raise ShoalError(f"can't read the tar: {error}") from error
 
 
 class Side(NamedTuple):

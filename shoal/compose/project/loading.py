@@ -17,9 +17,8 @@ from shoal.compose.compose_file import ComposeFiles, PartReader, Source, read_tr
 from shoal.compose.project import braces, confidential, connections, settings, storage
 from shoal.compose.project.building import UNBUILT, read_builds
 from shoal.compose.project.discovery import PROJECT_NAME, absolute, discover, listed, project_name
-from shoal.compose.project.inactive import storage_of
 from shoal.compose.project.origin import origin
-from shoal.compose.project.selection import used_payloads, with_profiles
+from shoal.compose.project.selection import storage_of, used_payloads, with_profiles
 from shoal.compose.project.service import ServiceReader, refused
 from shoal.compose.project.translation import Translation
 from shoal.compose.project.tree import Trees

@@ -2,21 +2,22 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+import re
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import NamedTuple
 
 import aiohttp
+import msgspec
 from aiohttp import web
 
 from cluster.api.event_ring import EventsLost
 from cluster.api.events import FILTERS, INDEX_HEADER, is_lost, lost_line
-from cluster.api.request import parse_filters
+from cluster.api.request import parse_filters, without_old_fields
 from cluster.api.rules import VIEWER
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.seams import SECOND, Clock
 from cluster.values.timestamps import parse_timestamp
-from shoal.daemon.api.events_format import content_type, writer
 from shoal.daemon.api.merged_events import merged
 from shoal.daemon.manager.proxy import ManagerProxy
 from worker.api.caller import ASKS
@@ -26,6 +27,14 @@ from worker.events import EngineEvents
 
 _PAST_SECONDS = 3.0
 """What already happened is told whole on a busy machine, too, where `until` is only just to come."""
+JSON_LINES = "application/jsonl"
+JSON_SEQUENCE = "application/json-seq"
+_OFFERED = (JSON_LINES, "application/x-ndjson", JSON_SEQUENCE)
+_FORMATS_SINCE = (1, 52)
+"""dockerd negotiates the format of event streams since this version of the API."""
+_OLD_FIELDS = ("status", "id", "from")
+_RECORD = b"\x1e"
+"""What each text of a sequence begins with (RFC 7464)."""
 
 
 class BrokenOff(Exception):
@@ -161,3 +170,34 @@ async def _write(
     except (BrokenOff, ConnectionError):  # or the client has gone
         if request.transport is not None:
             request.transport.close()
+
+
+def content_type(request: web.Request) -> str:
+    """Return the offered format that the client prefers, or the default of its API version."""
+    liked = _accepted(request.headers.getall("Accept", ()))
+    named = max((kind for kind in _OFFERED if liked.get(kind)), key=liked.__getitem__, default=None)
+    return named or (JSON_LINES if without_old_fields(request, _FORMATS_SINCE) else "application/json")
+
+
+def _accepted(headers: Iterable[str]) -> dict[str, float]:
+    """How much a client likes each kind, from 0 to 1."""
+    liked = {}
+    for part in ",".join(headers).split(","):
+        kind, _, parameters = part.partition(";")
+        quality = re.search(r"(?:^|;)\s*q=([01](?:\.\d{0,3})?)\s*(?:;|$)", parameters)
+        liked[kind.strip().lower()] = float(quality[1]) if quality else 1.0
+    return liked
+
+
+def writer(request: web.Request) -> Callable[[bytes], bytes]:
+    """Return the function that converts an event's line to the client's format."""
+    begin = _RECORD if content_type(request) == JSON_SEQUENCE else b""
+    if not without_old_fields(request, _FORMATS_SINCE):
+        return lambda line: begin + line
+
+    def without(line: bytes) -> bytes:
+        event = msgspec.json.decode(line, type=dict[str, msgspec.Raw])
+        kept = {name: value for name, value in event.items() if name not in _OLD_FIELDS}
+        return begin + msgspec.json.encode(kept) + b"\n"
+
+    return without

@@ -2,7 +2,8 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from pathlib import Path
 
 import aiohttp
 import msgspec
@@ -15,7 +16,6 @@ from cluster.protocol.messages import UsersChanged
 from cluster.rbac import Caller
 from cluster.seams import SECOND, Clock
 from manager.rpc.join import posting
-from shoal.daemon.auth.last_uses import LastUses
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.membership import Membership, MembershipStore, write_file
 
@@ -26,6 +26,42 @@ FRESH = 2 * SECOND
 _LATEST = SECOND // 10
 _TIMEOUT_SECONDS = 3.0
 _ASKING = aiohttp.ClientTimeout(total=_TIMEOUT_SECONDS, sock_connect=1.0)
+LAG = 60 * SECOND
+"""The file may lag this far behind, so that a request costs no write."""
+
+
+class LastUses:
+    """Remembers when each user last asked this node, also over a restart: Unix times in ns by name."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._written = self._read()
+        self._times = dict(self._written)
+
+    def note(self, name: str, now: int) -> None:
+        """Note a request of this user's."""
+        self._times[name] = now
+
+    async def of(self, names: Collection[str]) -> dict[str, int]:
+        """Return the times of these users, forget all others, and write the file if it is too far behind."""
+        self._times = {name: time for name, time in self._times.items() if name in names}
+        times = dict(self._times)
+        if any(time - self._written.get(name, 0) > LAG for name, time in times.items()):
+            self._written = times
+            try:
+                await asyncio.to_thread(write_file, self._file, msgspec.json.encode(times))
+            except OSError as error:
+                log.warning("can't write the times of users' last requests", extra={"reason": str(error)})
+        return times
+
+    def _read(self) -> dict[str, int]:
+        try:
+            return msgspec.json.decode(self._file.read_bytes(), type=dict[str, int])
+        except FileNotFoundError:
+            return {}
+        except (OSError, *UNREADABLE) as error:
+            log.warning("can't read the times of users' last requests", extra={"reason": str(error)})
+            return {}
 
 
 class _Kept(msgspec.Struct, frozen=True):

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -22,7 +22,6 @@ from shoal.daemon.membership import LOCKED, Membership
 from shoal.daemon.swarm.address_change import Moving
 from shoal.daemon.swarm.join import join
 from shoal.daemon.swarm.member import Member
-from shoal.daemon.swarm.node_state import NodeState
 from shoal.daemon.swarm.recovery import Recovery
 from shoal.daemon.swarm.renewal import Renewal
 from shoal.daemon.swarm.requests import InitRequest, JoinRequest, addresses
@@ -41,6 +40,57 @@ STATE_LOST = (
 READY_TIMEOUT = 5 * SECOND
 """How long init and join wait for the managers to count this node as ready."""
 T = TypeVar("T")
+
+
+class NodeState(NamedTuple):
+    """This snapshot holds a node's state in its cluster, for GET /info and the header of /_ping."""
+
+    membership: Membership | None
+    pending: str
+    """This is "pending" while a join is under way."""
+    locked: bool
+    failure: str
+    """This says why the manager does not run, or why the node has left."""
+    silence: str
+    """This says why the agent has no session."""
+    exit_reason: str = ""
+    """This says why the previous manager process failed, if that was recently."""
+
+    @property
+    def ping(self) -> str:
+        """Return the Swarm header of /_ping."""
+        if self.membership is None:
+            return self.pending or "inactive"
+        return "locked" if self.locked else f"active/{self.membership.role.value}"
+
+    def info(self, seen: dict[str, Any] | None) -> dict[str, Any]:
+        """Return the Swarm part of GET /info; `seen` is the answer of this node's manager."""
+        membership = self.membership
+        if membership is None or self.pending:
+            return _outside(self.pending or "inactive", "", self.failure)
+        if self.locked:
+            return _outside("locked", membership.address, LOCKED)
+        if seen is not None:
+            return {**seen, "NodeAddr": membership.address, "Error": seen["Error"] or self.exit_reason}
+        return {
+            "NodeID": membership.node_id,
+            "NodeAddr": membership.address,
+            "LocalNodeState": "error" if self.failure else "active",
+            "ControlAvailable": False,
+            "Error": self.failure or self.silence,
+            "RemoteManagers": [{"NodeID": m.node_id, "Addr": m.address} for m in membership.managers],
+        }
+
+
+def _outside(state: str, address: str, error: str) -> dict[str, Any]:
+    return {
+        "NodeID": "",
+        "NodeAddr": address,
+        "LocalNodeState": state,
+        "ControlAvailable": False,
+        "Error": error,
+        "RemoteManagers": None,
+    }
 
 
 class SwarmNode:

@@ -19,8 +19,7 @@ from manager.api.workloads.builds import build_limits
 from shoal.compose.builds import Build
 from shoal.deploy import context
 from shoal.deploy.building import in_order
-from shoal.deploy.context import Changed, Listing, ignored_in
-from shoal.deploy.context_upload import Upload
+from shoal.deploy.context import Changed, Listing, Upload, ignored_in
 from worker.build.sources.context import leave_out
 from worker.build.sources.file_dates import BuildQueue, Dates, redated
 from worker.build.sources.stack_files import StackFiles, check_listings

@@ -9,7 +9,7 @@ import pytest
 from cluster.errors import InvalidArgument
 from cluster.spec import ContainerSpec, IPAMConfig, PortConfig
 from shoal.client.typed import changed
-from shoal.commands.networks.subnets import address_plan
+from shoal.commands.networks.network import address_plan
 from shoal.commands.services import service_flags
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.beside_docker.cluster import furnish

@@ -8,7 +8,7 @@ from shoal.tools.doctor.checks import examine
 from shoal.tools.doctor.findings import Finding, Level, fit
 from shoal.tools.doctor.machine import Machine, ManagerProcess, Obstacle
 from shoal.tools.doctor.trials import ON_OVERLAY
-from shoal.tools.doctor.trials.catalogue import TRIALS
+from shoal.tools.doctor.trials.runner import TRIALS
 from tests.unit.doctor.samples import WHOLE
 
 

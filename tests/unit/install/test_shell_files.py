@@ -8,8 +8,7 @@ import click
 import pytest
 
 from shoal.cli.main import shoal
-from shoal.tools.install.man_pages import man_pages
-from shoal.tools.install.shell_files import remove, write
+from shoal.tools.install.shell_files import man_pages, remove, write
 
 
 def test_each_command_has_its_page() -> None:

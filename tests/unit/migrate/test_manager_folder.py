@@ -10,10 +10,9 @@ from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
 from shoal.released.commands import sealed
-from shoal.tools.migrate.manager_folder import secretbox
 from shoal.tools.migrate.manager_folder.journal import entries
 from shoal.tools.migrate.manager_folder.reading import read
-from shoal.tools.migrate.manager_folder.sealed import unsealed
+from shoal.tools.migrate.manager_folder.sealed import opened, unsealed
 from shoal.tools.migrate.manager_folder.wire import Damaged, fields
 from shoal.tools.migrate.reading import Answers
 from shoal.tools.migrate.swarm import portable
@@ -80,7 +79,7 @@ def test_a_malformed_record_is_damaged(record: bytes) -> None:
 
 @pytest.mark.parametrize(("key", "nonce", "box"), [(31, 24, 16), (32, 0, 40), (32, 24, 15), (32, 24, 0)])
 def test_a_key_nonce_or_box_of_the_wrong_size_opens_nothing(key: int, nonce: int, box: int) -> None:
-    assert secretbox.opened(bytes(key), bytes(nonce), bytes(box)) is None
+    assert opened(bytes(key), bytes(nonce), bytes(box)) is None
 
 
 def test_the_command_gives_the_secrets_too(run: Run, tmp_path: Path) -> None:
@@ -112,9 +111,9 @@ def test_secretbox_is_nacls() -> None:
 @given(st.binary(max_size=300), st.binary(min_size=32, max_size=32), st.binary(min_size=24, max_size=24))
 def test_a_box_opens_with_its_key_only(message: bytes, key: bytes, nonce: bytes) -> None:
     box = sealed(key, nonce, message)
-    assert secretbox.opened(key, nonce, box) == message
-    assert secretbox.opened(bytes(byte ^ 1 for byte in key), nonce, box) is None
-    assert secretbox.opened(key, nonce, bytes([box[0] ^ 1]) + box[1:]) is None
+    assert opened(key, nonce, box) == message
+    assert opened(bytes(byte ^ 1 for byte in key), nonce, box) is None
+    assert opened(key, nonce, bytes([box[0] ^ 1]) + box[1:]) is None
 
 
 @given(st.lists(st.tuples(st.integers(1, 99), st.integers(0, (1 << 64) - 1) | st.binary(max_size=200))))

@@ -18,7 +18,7 @@ import pytest
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from shoal.cli.signals import exit_on_signals
 from shoal.client.engine.requests import json_body
-from shoal.commands.tasks.decompression import plain_tar
+from shoal.commands.tasks.cp import plain_tar
 from shoal.commands.tasks.unpacking import unpack
 from tests.unit.tunnels.tars import tar_of, unpacked
 from worker.containers import archive

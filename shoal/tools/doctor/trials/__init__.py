@@ -14,7 +14,7 @@ SECONDS = 15.0
 
 
 def run(names: Sequence[str], data_root: Path, seconds: float = SECONDS) -> tuple[Mapping[str, str], str]:
-    """Run the named trials (`shoal.tools.doctor.trials.catalogue`).
+    """Run the named trials (`shoal.tools.doctor.trials.runner`).
 
     Returns of each why it failed, or "", without those that did not end in time; and why some are not there.
     """

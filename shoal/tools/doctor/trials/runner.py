@@ -8,10 +8,11 @@ import os
 import select
 import sys
 import time
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from netplane.kernel import netns
-from shoal.tools.doctor.trials.catalogue import TRIALS
+from shoal.tools.doctor.trials import containers, network
 from shoal.tools.doctor.trials.leftovers import sweep
 from worker import syscalls
 
@@ -19,6 +20,24 @@ _NICE = 10  # containers and managers go first
 _AT_ONCE = 4
 _MAX_REASON_LENGTH = 500
 """Characters of a reason."""
+TRIALS: Mapping[str, Callable[[Path], str]] = {
+    "overlayfs": containers.overlayfs,
+    "container": containers.container,
+    "packet rules": network.host_rules,
+    "service addresses": network.sandbox_rule_set,
+    "published ports": network.mesh_rules,
+    "vxlan": network.vxlan,
+    "wireguard": network.wireguard_in_kernel,
+    "wireguard-go": network.wireguard_go,
+    "eBPF at connect()": network.connect_programs,
+    "eBPF past bridges": network.past_bridges,
+    "bridge filter": network.bridge_rules,
+    "macvlan": network.macvlan,
+    "ipvlan": network.ipvlan,
+    "vlan": network.vlan,
+    "sctp": network.sctp,
+}
+"""By the names that doctor reports. Each takes the data root, and returns or raises why it failed, or ""."""
 
 
 def _begin(name: str, data_root: Path) -> int:

@@ -6,9 +6,10 @@ import re
 from collections.abc import Iterable
 
 from cryptography.fernet import Fernet, InvalidToken
+from nacl.exceptions import CryptoError
+from nacl.secret import SecretBox
 
 from cluster.errors import InvalidArgument
-from shoal.tools.migrate.manager_folder import secretbox
 from shoal.tools.migrate.manager_folder.wire import Damaged, parse
 from worker.protobuf import messages
 
@@ -18,6 +19,14 @@ _HEADER = re.compile(r"^(raft-dek|raft-dek-pending): (\S+)$", re.MULTILINE)
 _UNLOCK_KEY = "SWMKEY-1-"
 
 
+def opened(key: bytes, nonce: bytes, box: bytes) -> bytes | None:
+    """Decrypt NaCl's secretbox (XSalsa20 and Poly1305); None if the key is wrong or the box is damaged."""
+    try:
+        return SecretBox(key).decrypt(box, nonce)
+    except CryptoError:
+        return None
+
+
 def unsealed(record: bytes, keys: Iterable[bytes]) -> bytes:
     """Decrypt a record with the first key that fits. Raises Damaged."""
     envelope = parse(_Record, record)
@@ -25,9 +34,9 @@ def unsealed(record: bytes, keys: Iterable[bytes]) -> bytes:
     if algorithm == _PLAIN:
         return bytes(data)
     for key in keys:
-        opened = secretbox.opened(key, nonce, data) if algorithm == _SECRETBOX else _fernet(key, data)
-        if opened is not None:
-            return opened
+        plain = opened(key, nonce, data) if algorithm == _SECRETBOX else _fernet(key, data)
+        if plain is not None:
+            return plain
     raise Damaged("a record can't be decrypted: it is damaged, or its key is another one")
 
 
