@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from cluster.values.records import Record
-from shoal.cli.forms import flag, one
+from shoal.cli.forms import flag, one, options
 from shoal.cli.output import print_data, print_json, table
 from shoal.cli.text import plain
 
@@ -29,18 +29,20 @@ class Columns(NamedTuple):
         return cls(spelt | headings, "\t".join(f"{{{{.{name}}}}}" for name in spelt))
 
 
-format_option = one(
-    "--format form",
-    "table, json, 'table TEMPLATE', or a Go template for each line, such as '{{.ID}}'",
-    default=TABLE,
-    show_default=True,
+format_option = options(  # `options` keeps the released name of the parameter
+    one(
+        "--format form",
+        "table, json, 'table TEMPLATE', or a Go template for each line, such as '{{.ID}}'",
+        default=TABLE,
+        show_default=True,
+    )
 )
 
 
 no_trunc_option = flag("--no-trunc", "Show ids in full")
 whole_ids_option = flag("--no-trunc", "Show ids in full, as this list always does", expose_value=False)
-inspect_option = one(
-    "-f --format form", "json, or a Go template for each, such as '{{.Spec.Name}}'", default=""
+inspect_option = options(
+    one("-f --format form", "json, or a Go template for each, such as '{{.Spec.Name}}'", default="")
 )
 pretty_option = flag("--pretty", "Print it in a form that is easy to read")
 json_option = flag("--json as_json", "Print all details as JSON")

@@ -11,7 +11,7 @@ import click
 from cluster.api.consistency import CONFIRMED, parse
 from cluster.errors import InvalidArgument, NotFound, Unavailable
 from cluster.volumes.empty_volumes import FLAG
-from shoal.cli.forms import flag, one
+from shoal.cli.forms import flag, one, options
 from shoal.cli.output import FORMATS, eprint
 from shoal.client.engine.endpoint import (
     Endpoint,
@@ -166,7 +166,7 @@ empty_volumes_option = flag(
 )
 
 
-format_option = one(
-    "--format form", "Output format", click.Choice(FORMATS), default="table", show_default=True
+format_option = options(  # `options` keeps the released name of the parameter
+    one("--format form", "Output format", click.Choice(FORMATS), default="table", show_default=True)
 )
 """This adds `--format table|json` to a command that lists."""
