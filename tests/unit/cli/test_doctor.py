@@ -101,4 +101,4 @@ def test_the_last_line_is_the_verdict(
     assert result.out.splitlines()[-1].startswith(words)
     again = json.loads(run("doctor", "--format", "json").out)
     assert again["Fit"] is (status == 0)
-    assert again["Findings"][0].keys() == {"area", "subject", "level", "detail", "cost", "remedy"}
+    assert again["Findings"][0].keys() == {"area", "subject", "level", "detail", "cost", "remedy", "port"}

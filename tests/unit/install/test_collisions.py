@@ -67,6 +67,6 @@ def test_a_package_that_another_project_took_away_is_named(home: Path) -> None:
 
 
 def test_a_clone_is_fine_beside_folders_of_such_names(tmp_path: Path) -> None:
-    home = Path(collisions.__file__).parents[2]
+    home = Path(collisions.__file__).parents[3]
     (tmp_path / "worker").mkdir()  # no package: without __init__.py, ours is found
     assert collisions.collision(home, [str(tmp_path)]) == ""
