@@ -124,7 +124,8 @@ class NetPlane:
         """This event is set when `encryption`, `taken_ports` or `subnets` changed, so that the node reports
         them to the managers."""
         self._clock = clock
-        self._run_dir = run_dir
+        self.run_dir = run_dir
+        """This folder has the state that a reboot may lose."""
         self._cgroup = cgroup
         self._spare = spare
         self._storage = Storage(state_dir, run_dir)
@@ -187,7 +188,7 @@ class NetPlane:
         kernel = self._kernel = Opened.open()
         ran_before = self._storage.namespaces.exists() or bool(sysctl.read("ipv4/conf/shoal0/forwarding"))
         self._storage.open()
-        self._sysctls = HostSysctls(self._run_dir, no_drop=self._forward_no_drop, ran_before=ran_before)
+        self._sysctls = HostSysctls(self.run_dir, no_drop=self._forward_no_drop, ran_before=ran_before)
         self._sysctls.prepare()
         self._records = ClusterRecords()
         self._withdrawn: set[str] = set()
@@ -205,7 +206,7 @@ class NetPlane:
             self._records,
             self._withdrawn,
             self._fresh,
-            RelaySupervisor(self._run_dir),
+            RelaySupervisor(self.run_dir),
             self._mesh_ports,
             self._cgroup,
         )
@@ -257,10 +258,10 @@ class NetPlane:
         )
         self._own = OwnNetworks(shared)
         self._encrypted = EncryptedNetworks(shared, self._encryption, changed)
-        self._relays = Relays(shared, self._run_dir, self._look_around)
+        self._relays = Relays(shared, self.run_dir, self._look_around)
         self._http = HttpIngress(
             shared,
-            self._run_dir,
+            self.run_dir,
             self._own_http_ports,
             changed,
             state_dir=self._state_dir,
@@ -328,11 +329,6 @@ class NetPlane:
         await self._other_rules.look()
 
     # --- settings -----------------------------------------------------------------------------------------
-
-    @property
-    def run_dir(self) -> Path:
-        """Return the folder of the state that a reboot may lose."""
-        return self._run_dir
 
     @property
     def defaults(self) -> NodeDefaults:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from cluster.files import text_or_empty
 from worker.runtime.defaults import ContainerDefaults
+from worker.runtime.mounts.mountinfo import mount_of
 from worker.runtime.security import apparmor
 
 _V1 = Path("/sys/fs/cgroup")
@@ -101,13 +102,7 @@ def open_files() -> int:
 
 def backing_filesystem(path: Path) -> str:
     """Return the type of the file system that holds a path, as Linux names it; "" if unknown."""
-    best, kind = "", ""
-    for line in text_or_empty("/proc/self/mountinfo").splitlines():
-        before, _, after = line.partition(" - ")
-        place = before.split()[4]
-        if len(place) >= len(best) and path.is_relative_to(place):
-            best, kind = place, after.split()[0]
-    return kind
+    return mount_of(path, text_or_empty("/proc/self/mountinfo")).kind
 
 
 def _on(name: str) -> bool:

@@ -29,7 +29,7 @@ def count(engine: Engine, clock: Clock, connections: Collection[str] = ()) -> No
         memory_total=total,
         disk=(room.f_blocks - room.f_bfree) * room.f_frsize,
         disk_total=room.f_blocks * room.f_frsize,
-        tasks=dict(_tasks(engine, connections)),
+        tasks=_tasks(engine, connections),
     )
 
 
@@ -43,8 +43,8 @@ def by_service(requests: Mapping[Requested, int]) -> dict[str, RequestUsage]:
     return totals
 
 
-def _tasks(engine: Engine, connections: Collection[str]) -> list[tuple[str, TaskUsage]]:
-    usages = []
+def _tasks(engine: Engine, connections: Collection[str]) -> dict[str, TaskUsage]:
+    usages = {}
     for config, state in engine.runtime.list():
         task_id = task_id_of(config)
         if not task_id or not state.running:
@@ -53,21 +53,16 @@ def _tasks(engine: Engine, connections: Collection[str]) -> list[tuple[str, Task
         used = stats.usage(cgroups, path, state.pid, engine.machine.cpus, engine.machine.memory)
         networks = used["networks"].values()
         read, written = stats.block_io(used["blkio_stats"])
-        usages.append(
-            (
-                task_id,
-                TaskUsage(
-                    cpu=used["cpu_stats"]["cpu_usage"]["total_usage"],
-                    memory=stats.own_memory(used["memory_stats"]),
-                    memory_without_cache=stats.memory_without_cache(used["memory_stats"]),
-                    received=sum(each["rx_bytes"] for each in networks),
-                    sent=sum(each["tx_bytes"] for each in networks),
-                    read=read,
-                    written=written,
-                    pids=used["pids_stats"]["current"],
-                    connections=open_connections(state.pid) if task_id in connections else None,
-                ),
-            )
+        usages[task_id] = TaskUsage(
+            cpu=used["cpu_stats"]["cpu_usage"]["total_usage"],
+            memory=stats.own_memory(used["memory_stats"]),
+            memory_without_cache=stats.memory_without_cache(used["memory_stats"]),
+            received=sum(each["rx_bytes"] for each in networks),
+            sent=sum(each["tx_bytes"] for each in networks),
+            read=read,
+            written=written,
+            pids=used["pids_stats"]["current"],
+            connections=open_connections(state.pid) if task_id in connections else None,
         )
     return usages
 

@@ -2,7 +2,7 @@
 
 import os
 import tempfile
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import IO, Annotated, Any, NoReturn
@@ -193,3 +193,25 @@ def mount_with_options(kind: str, options: list[tuple[str, str]], target: str) -
 
 def executor(self: Executor, programs: Programs, layout: Any) -> None:
     Executor.__init__(self, lambda id: programs, layout)
+
+
+def with_network(
+    config: ContainerConfig,
+    *,
+    netns: Path | None,
+    resolv_conf: str,
+    hosts: str,
+    hostname: str,
+    namespaces: Mapping[str, str],
+    env: tuple[str, ...],
+) -> ContainerConfig:
+    """Return the config with the network and namespaces for one start."""
+    return replace(
+        config,
+        netns=netns,
+        resolv_conf=resolv_conf,
+        hosts=hosts,
+        hostname=hostname,
+        namespaces=dict(namespaces),
+        env=env,
+    )

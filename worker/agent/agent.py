@@ -8,6 +8,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
 from cluster.extensions.http import HttpKeys
 from cluster.objects import Config, NodeDescription, Secret, Task, TaskStatus
@@ -449,13 +450,7 @@ class Agent:
             await self._reporter.run(channel)
 
     async def _close_channel_tasks(self) -> None:
-        for task in self._channel_tasks:
-            task.cancel()
-        if self._channel_tasks:
-            await asyncio.wait(self._channel_tasks)
-        for task in self._channel_tasks:
-            if not task.cancelled():
-                task.exception()  # a broken channel also ended the session, which said so
+        await cancel_and_wait(*self._channel_tasks)  # a broken channel also ended the session, which said so
         self._channel_tasks = []
 
 

@@ -83,7 +83,7 @@ class _Handlers:
         return entry[1].running or self._containers.restarting(entry[0].id)
 
     async def inspect(self, request: web.Request) -> web.Response:
-        config, state = self._find(request)
+        config, state = self._containers.find(request.match_info["name"])
         shown = inspect_json(
             self._engine,
             config,
@@ -97,7 +97,7 @@ class _Handlers:
         return answer(old_clients.container(shown, api_version(request)) | sizes)
 
     async def logs(self, request: web.Request) -> web.StreamResponse:
-        config, _ = self._find(request)
+        config, _ = self._containers.find(request.match_info["name"])
         stdout, stderr = flag(request, "stdout"), flag(request, "stderr")
         if not (stdout or stderr):
             raise InvalidArgument("Bad parameters: you must choose at least one stream")
@@ -125,6 +125,3 @@ class _Handlers:
                 await response.write(line if config.tty else frame(entry.stream, line))
         await response.write_eof()
         return response
-
-    def _find(self, request: web.Request) -> ConfigAndState:
-        return self._containers.find(request.match_info["name"])

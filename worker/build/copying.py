@@ -160,10 +160,8 @@ class _Copier:
                 self._merge(source, name, info, target, path, f"{place}/{name}")
             elif stat.S_ISREG(info.st_mode):
                 file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=source)
-                try:
+                with closing_fd(file):
                     self._put_file(file, info, target, name, f"{place}/{name}")
-                finally:
-                    os.close(file)
             elif not stat.S_ISSOCK(info.st_mode):
                 self._make_way(target, name, path)
                 if stat.S_ISLNK(info.st_mode):

@@ -54,10 +54,8 @@ def _link_target(root: Root, path: str) -> str | None:
         opened = root.open(path, os.O_PATH | os.O_NOFOLLOW)
     except (FileNotFoundError, NotADirectoryError):
         return None
-    try:
+    with closing_fd(opened):
         return os.readlink("", dir_fd=opened) if stat.S_ISLNK(os.fstat(opened).st_mode) else None
-    finally:
-        os.close(opened)
 
 
 def find(root: Root, source: str, *, parents: bool = False, where: str = CONTEXT) -> list[str]:
@@ -132,10 +130,8 @@ def _names(root: Root, path: str) -> list[str]:
         if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
             raise
         return []
-    try:
+    with closing_fd(folder):
         return sorted(os.listdir(folder))
-    finally:
-        os.close(folder)
 
 
 _LARGE = 1 << 16

@@ -12,6 +12,7 @@ from typing import TypeVar
 
 from cluster.cancellation import whole
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from worker import syscalls
 from worker.runtime.mounts import idmapped
 from worker.runtime.rootfs import opened, private_directory, remove_tree
@@ -153,7 +154,5 @@ def inside(root: Path, path: str) -> Path:
             descriptor = files.open(f"/{path}", os.O_PATH)
         except OSError as error:
             raise InvalidArgument(f"{path}: {error.strerror}") from error
-        try:
+        with closing_fd(descriptor):
             return Path(os.readlink(f"/proc/self/fd/{descriptor}"))
-        finally:
-            os.close(descriptor)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.errors import InvalidArgument
-from worker.buildkit import filemode
+from worker import filemode
 from worker.buildkit.filesync import DATA, ERROR, FINISH, REQUEST, STAT
 from worker.buildkit.messages import wire
 from worker.images.tar import attributes

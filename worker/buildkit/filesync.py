@@ -17,7 +17,7 @@ from urllib.parse import quote_plus
 
 from cluster.errors import InvalidArgument
 from cluster.files import closing_fd
-from worker.buildkit import filemode
+from worker import filemode
 from worker.buildkit.file_writer import IncomingFile, Writer
 from worker.buildkit.messages import wire
 from worker.runtime.rootfs import Root, change_mode, opened

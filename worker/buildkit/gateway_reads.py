@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from cluster.errors import NotImplementedHere
+from worker import filemode
 from worker.build.sources import context
 from worker.build.workspace import inside
-from worker.buildkit import filemode
 from worker.buildkit.messages import wire
 
 CAPABILITIES = (

@@ -14,25 +14,17 @@ from pathlib import PurePosixPath
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.files import closing_fd
-from worker import syscalls
+from worker import filemode, syscalls
 from worker.images.tar import attributes
 from worker.images.tar.rootdir import split
 from worker.images.tar.tarstream import Entry, Kind, TarReader
+from worker.images.tar.upper import TAR_TYPES
 from worker.runtime.rootfs import Root, change_mode
 
 Write = Callable[[bytes], object]
 _CHUNK = 256 << 10
 _OF_THE_KERNEL = (0x9FA0, 0x62656572)
 """These are the magic numbers of proc and sysfs, whose files can't be read to a size."""
-_GO_KINDS = {
-    stat.S_IFDIR: 1 << 31,
-    stat.S_IFLNK: 1 << 27,
-    stat.S_IFBLK: 1 << 26,
-    stat.S_IFCHR: 1 << 26 | 1 << 21,
-    stat.S_IFIFO: 1 << 25,
-    stat.S_IFSOCK: 1 << 24,
-}
-_GO_BITS = ((stat.S_ISUID, 1 << 23), (stat.S_ISGID, 1 << 22), (stat.S_ISVTX, 1 << 20))
 
 
 @dataclass(frozen=True)
@@ -54,7 +46,7 @@ def path_stat(root: Root, path: str) -> PathStat:
     base = PurePosixPath(path).name or "/"
     if link:
         link = os.path.normpath(os.path.join("/", os.path.dirname(path), link))
-    return PathStat(base, info.st_size, _go_mode(info.st_mode), info.st_mtime_ns, link)
+    return PathStat(base, info.st_size, filemode.of(info), info.st_mtime_ns, link)
 
 
 def top_name(path: str) -> str:
@@ -95,10 +87,8 @@ def _located(root: Root, path: str) -> Iterator[tuple[int, str]]:
         else:
             parent = root.open(os.path.dirname(clean), os.O_RDONLY | os.O_DIRECTORY)
             name = os.path.basename(clean)
-        try:
+        with closing_fd(parent):
             yield parent, name
-        finally:
-            os.close(parent)
     except (FileNotFoundError, NotADirectoryError) as error:
         raise NotFound(f"Could not find the file {path} in container") from error
     except OSError as error:
@@ -156,7 +146,7 @@ class _Archive:
             flags = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
             with _naming(path):
                 directory = os.open(name, flags, dir_fd=parent)
-            try:
+            with closing_fd(directory):
                 with _naming(path):
                     member.pax_headers = attributes.headers(directory, self._root.outside(0, 0)[0])
                     mounted = device not in (None, info.st_dev)
@@ -164,8 +154,6 @@ class _Archive:
                 self._write(_header(member))
                 for each in sorted(names):
                     self.add(directory, each, f"{path.rstrip('/')}/{each}", info.st_dev)
-            finally:
-                os.close(directory)
 
     def _add_file(self, parent: int, name: str, member: tarfile.TarInfo) -> None:
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
@@ -197,15 +185,7 @@ def _header(member: tarfile.TarInfo) -> bytes:
 
 def _member(path: str, info: os.stat_result) -> tarfile.TarInfo | None:
     """Built by hand: tarfile would look owners' names up on this machine."""
-    kinds = {
-        stat.S_IFREG: tarfile.REGTYPE,
-        stat.S_IFDIR: tarfile.DIRTYPE,
-        stat.S_IFLNK: tarfile.SYMTYPE,
-        stat.S_IFCHR: tarfile.CHRTYPE,
-        stat.S_IFBLK: tarfile.BLKTYPE,
-        stat.S_IFIFO: tarfile.FIFOTYPE,
-    }
-    kind = kinds.get(stat.S_IFMT(info.st_mode))
+    kind = TAR_TYPES.get(stat.S_IFMT(info.st_mode))
     if kind is None:
         return None  # a socket
     member = tarfile.TarInfo(path if kind != tarfile.DIRTYPE else f"{path.rstrip('/')}/")
@@ -217,14 +197,6 @@ def _member(path: str, info: os.stat_result) -> tarfile.TarInfo | None:
     elif kind in (tarfile.CHRTYPE, tarfile.BLKTYPE):
         member.devmajor, member.devminor = os.major(info.st_rdev), os.minor(info.st_rdev)
     return member
-
-
-def _go_mode(mode: int) -> int:
-    bits = mode & 0o777 | _GO_KINDS.get(stat.S_IFMT(mode), 0)
-    for ours, theirs in _GO_BITS:
-        if mode & ours:
-            bits |= theirs
-    return bits
 
 
 @dataclass(frozen=True)
@@ -245,10 +217,8 @@ def extract(root: Root, path: str, read: Callable[[int], bytes], how: Extraction
         raise NotFound(f"Could not find the file {path} in container") from error
     except NotADirectoryError as error:
         raise InvalidArgument("extraction point is not a directory") from error
-    try:
+    with closing_fd(top):
         _check_writable(root, top)
-    finally:
-        os.close(top)
     directories: dict[str, Entry] = {}
     with root.making_files():
         try:
@@ -390,11 +360,9 @@ def _put_unnamed(parent: int, name: str, entry: Entry, reader: TarReader) -> boo
         file = os.open(".", os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600, dir_fd=parent)
     except OSError:
         return False  # any other cause also stops the file with a name
-    try:
+    with closing_fd(file):
         reader.write_to(file, entry)
         os.link(f"/proc/self/fd/{file}", name, dst_dir_fd=parent)
-    finally:
-        os.close(file)
     return True
 
 
@@ -403,7 +371,5 @@ def _put_link(root: Root, top: str, parent: int, name: str, entry: Entry) -> Non
     if not target:
         raise InvalidArgument(f"{entry.name} is a hard link to nothing")
     above = root.open("/".join((top.rstrip("/"), *target[:-1])) or "/", os.O_RDONLY | os.O_DIRECTORY)
-    try:
+    with closing_fd(above):
         os.link(target[-1], name, src_dir_fd=above, dst_dir_fd=parent, follow_symlinks=False)
-    finally:
-        os.close(above)

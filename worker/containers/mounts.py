@@ -1,7 +1,6 @@
 """Resolves a standalone container's `-v`, `--mount`, `--tmpfs` and `--volumes-from`."""
 
 from collections.abc import Callable, Iterable, Sequence
-from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
@@ -12,7 +11,7 @@ from worker.containers.request import HostConfig, Settings
 from worker.images.model import Image
 from worker.model.container import ContainerConfig, MountKind, MountPoint
 from worker.model.id_map import IdMap
-from worker.volumes.mounts import resolve_mounts
+from worker.volumes.mounts import normal_target, resolve_mounts
 from worker.volumes.store import VolumeStore
 
 _PROPAGATIONS = {"private", "rprivate", "shared", "rshared", "slave", "rslave"}
@@ -40,10 +39,12 @@ def resolve(
     `find` gives another container, `image` one that is on this node; `ids` are those of its user namespace.
     """
     own = wanted_mounts(host)
-    taken = {_normal(mount.target) for mount in own}
-    lent = [point for point in _lent(host.volumes_from or (), find) if _normal(point.target) not in taken]
-    taken |= {_normal(point.target) for point in lent}
-    anonymous = [target for target in settings.volumes or {} if _normal(target) not in taken]
+    taken = {normal_target(mount.target) for mount in own}
+    lent = [
+        point for point in _lent(host.volumes_from or (), find) if normal_target(point.target) not in taken
+    ]
+    taken |= {normal_target(point.target) for point in lent}
+    anonymous = [target for target in settings.volumes or {} if normal_target(target) not in taken]
     images = {mount.source: image(mount.source) for mount in own if mount.type == "image"}
     owner = (0, 0) if ids is None else ids.root
     points = resolve_mounts(identifier, own, anonymous, volumes, images, owner)
@@ -67,7 +68,7 @@ def _lent(names: Iterable[str], find: Callable[[str], ContainerConfig]) -> list[
         for point in lender.mounts:
             if point.kind is not MountKind.TMPFS:
                 read_only = point.read_only or mode == "ro"
-                by_target[_normal(point.target)] = replace(point, read_only=read_only, copy_up=False)
+                by_target[normal_target(point.target)] = replace(point, read_only=read_only, copy_up=False)
     return list(by_target.values())
 
 
@@ -122,7 +123,3 @@ def _tmpfs(target: str, text: str) -> Mount:
             rest.append([name, value] if value else [name])
     options = TmpfsOptions(size_bytes=size, mode=mode, options=rest or None)
     return Mount(type="tmpfs", target=target, read_only=read_only, tmpfs_options=options)
-
-
-def _normal(target: str) -> str:
-    return str(PurePosixPath(target))

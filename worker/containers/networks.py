@@ -17,7 +17,6 @@ from worker.containers import links
 from worker.containers.attachable import Attachable
 from worker.containers.record import Record, record_of
 from worker.containers.request import CreateRequest, HostConfig, PortBinding, Settings
-from worker.containers.settings import with_network
 from worker.endpoints import EndpointIPAMConfig, EndpointSettings, attachment, tell_hosts_running
 from worker.engine import Engine
 from worker.model.container import ContainerConfig, ContainerState
@@ -198,7 +197,7 @@ class Networks:
                 sandbox = await self._private(spec, config, record, NOWHERE)
         else:
             sandbox = await self._engine.network.create_sandbox(spec)
-        return with_network(
+        return replace(
             config,
             netns=sandbox.netns,
             resolv_conf=sandbox.resolv_conf,
@@ -306,12 +305,12 @@ class Networks:
                         f"connectivity on endpoint {config.name}: {taken}{error}"
                     ) from error
 
-    def _share(self, config: ContainerConfig, name: str, namespaces: Mapping[str, str]) -> ContainerConfig:
+    def _share(self, config: ContainerConfig, name: str, namespaces: dict[str, str]) -> ContainerConfig:
         other, state = self._find(name)
         if not state.running:
             raise Conflict(f"cannot join network of a non running container: {other.id}")
         _check_ids(config, other, "network")
-        return with_network(
+        return replace(
             config,
             netns=other.netns,
             resolv_conf=other.resolv_conf,

@@ -1,7 +1,6 @@
 """Pure functions turn a user's container settings and the image into the runtime's configuration."""
 
-from collections.abc import Collection, Mapping
-from pathlib import Path
+from collections.abc import Collection
 from posixpath import normpath
 
 from msgspec.structs import replace
@@ -66,7 +65,9 @@ def completed(settings: Settings, image: ImageConfig) -> Settings:
         user=settings.user or image.user,
         labels={**image.labels, **settings.labels},
         volumes={**{path: {} for path in image.volumes}, **(settings.volumes or {})} or None,
-        exposed_ports={_port(port): {} for port in (*image.exposed_ports, *(settings.exposed_ports or ()))}
+        exposed_ports={
+            with_protocol(port): {} for port in (*image.exposed_ports, *(settings.exposed_ports or ()))
+        }
         or None,
         stop_signal=settings.stop_signal or image.stop_signal,
         stop_timeout=image.stop_timeout if settings.stop_timeout is None else settings.stop_timeout,
@@ -75,7 +76,7 @@ def completed(settings: Settings, image: ImageConfig) -> Settings:
     )
 
 
-def _port(text: str) -> str:
+def with_protocol(text: str) -> str:
     return text if "/" in text else f"{text}/tcp"
 
 
@@ -394,25 +395,3 @@ def _environment(own: list[str], image: ImageConfig) -> list[str]:
     if "PATH" not in named and not any(text.startswith("PATH=") for text in inherited):
         inherited.append(DEFAULT_PATH)
     return own + inherited
-
-
-def with_network(
-    config: ContainerConfig,
-    *,
-    netns: Path | None,
-    resolv_conf: str,
-    hosts: str,
-    hostname: str,
-    namespaces: Mapping[str, str],
-    env: tuple[str, ...],
-) -> ContainerConfig:
-    """Return the config with the network and namespaces for one start."""
-    return replace(
-        config,
-        netns=netns,
-        resolv_conf=resolv_conf,
-        hosts=hosts,
-        hostname=hostname,
-        namespaces=dict(namespaces),
-        env=env,
-    )

@@ -57,10 +57,6 @@ class _Job:
             listener(status, current, total)
 
 
-def _unheard(status: str, current: int, total: int) -> None:
-    pass
-
-
 class SharedWork:
     """SharedWork runs one task per key for all callers, and cancels it when the last one leaves."""
 
@@ -71,7 +67,7 @@ class SharedWork:
         self,
         key: Hashable,
         start: Callable[[Report], Coroutine[object, object, _T]],
-        listener: Report = _unheard,
+        listener: Report = lambda *_: None,
     ) -> _T:
         """Return the result of the work for `key`, starting it unless it runs already.
 

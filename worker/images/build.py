@@ -17,8 +17,6 @@ from worker.images.oci.digest import digest_of
 from worker.images.oci.layout import ExportedImage, blob_name, documents
 from worker.images.tar import attributes
 
-_COPY_BYTES = 1 << 20
-
 
 def write_archive(rootfs: Path, out: Path, ref: str, config: ImageConfig) -> str:
     """Write `rootfs` as a one-layer image named `ref` into the tar `out`; returns the image id.
@@ -30,7 +28,8 @@ def write_archive(rootfs: Path, out: Path, ref: str, config: ImageConfig) -> str
     with tempfile.TemporaryFile(dir=out.parent) as layer:
         write_layer(rootfs, layer)
         size = layer.tell()
-        diff_id = _digest_of_file(layer)
+        layer.seek(0)
+        diff_id = f"sha256:{hashlib.file_digest(layer, 'sha256').hexdigest()}"
         document = encode_config(config, [diff_id])
         image = ExportedImage(document, (reference,), ((diff_id, size),))
         with tarfile.open(out, "w", format=tarfile.PAX_FORMAT) as archive:
@@ -80,14 +79,6 @@ def anonymous(path: Path) -> Callable[[tarfile.TarInfo], tarfile.TarInfo]:
         return member
 
     return apply
-
-
-def _digest_of_file(file: IO[bytes]) -> str:
-    file.seek(0)
-    state = hashlib.sha256()
-    while chunk := file.read(_COPY_BYTES):
-        state.update(chunk)
-    return f"sha256:{state.hexdigest()}"
 
 
 def _add(archive: tarfile.TarFile, name: str, content: IO[bytes], size: int) -> None:

@@ -1,7 +1,6 @@
 """The catalog lists the images and their names in one small file, which every change replaces."""
 
 import logging
-from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
@@ -142,18 +141,14 @@ class Catalog:
     def _spelled(self, reference: Reference) -> ImageRecord | None:
         if reference.digest:
             wanted = str(reference.with_digest(reference.digest))
-            return self._first(record for record in self._records.values() if wanted in record.digests)
-        return self._first(record for record in self._records.values() if str(reference) in record.tags)
+            return next((record for record in self._records.values() if wanted in record.digests), None)
+        return next((record for record in self._records.values() if str(reference) in record.tags), None)
 
     def as_kept(self, text: str) -> Reference:
         """Return a reference in the spelling under which an image is stored."""
         reference = Reference.parse(text)
         other = reference.other_spelling
         return other if self._spelled(reference) is None and self._spelled(other) is not None else reference
-
-    @staticmethod
-    def _first(records: Iterable[ImageRecord]) -> ImageRecord | None:
-        return next(iter(records), None)
 
     def made_of(self, image_id: str, parent: str) -> None:
         """Record an image's parent."""

@@ -51,10 +51,6 @@ def nothing() -> None:
     """Do nothing; this is the default for a change that touches no other files."""
 
 
-def _untold(action: str, image: str, attributes: Mapping[str, str]) -> None:
-    pass
-
-
 class ImageIndex:
     """The index holds the state that an ImageStore's parts share, and makes every change to it."""
 
@@ -70,7 +66,7 @@ class ImageIndex:
         self._leases: Counter[str] = Counter()
         self.in_use: Counter[str] = Counter()
         self.changing = asyncio.Lock()
-        self.notice: Notice = _untold
+        self.notice: Notice = lambda *_: None
 
     async def open(self) -> None:
         """Clean up after a crash, and load the images. Raises ShoalError if the catalog is damaged."""

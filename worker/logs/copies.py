@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 
-from cluster.cancellation import whole
+from cluster.cancellation import cancel_and_wait, whole
 from cluster.log_drivers.loki import LOKI
 from cluster.seams import Clock
 from worker.logs import json_file
@@ -70,10 +70,7 @@ class LogCopies:
 
     async def close(self) -> None:
         """Stop copying; the next `begin` resumes at the stored position."""
-        for task in self._tasks.values():
-            task.cancel()
-        if self._tasks:
-            await asyncio.wait(self._tasks.values())
+        await cancel_and_wait(*self._tasks.values())
 
 
 async def _after(before: asyncio.Task[None] | None, run: Callable[[], Awaitable[None]], id: str) -> None:

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cluster import log_drivers
+from cluster.cancellation import cancel_and_wait
 from cluster.errors import Unavailable
 from cluster.log_drivers.driver import Target
 from cluster.log_drivers.fluentd import acknowledged, asynchronous
@@ -161,10 +162,7 @@ class LogForwarders:
 
     async def close(self) -> None:
         """Stop forwarding; the next `begin` resumes at the stored position."""
-        for task in self._tasks.values():
-            task.cancel()
-        if self._tasks:
-            await asyncio.wait(self._tasks.values())
+        await cancel_and_wait(*self._tasks.values())
 
     async def _send(
         self, config: ContainerConfig, read: Read, note: Path, before: asyncio.Task[None] | None

@@ -17,6 +17,7 @@ from pathlib import Path
 import msgspec
 
 from cluster import log_drivers
+from cluster.files import closing_fd
 from cluster.log_drivers.options import check_log_options, file_options, log_size
 from cluster.seams import SECOND, Clock
 from cluster.values.booleans import truth
@@ -82,10 +83,8 @@ def reopen(control: Path) -> bool:
         if error.errno == errno.ENXIO:
             return False
         raise
-    try:
+    with closing_fd(descriptor):
         os.write(descriptor, b"2 0 0\n")
-    finally:
-        os.close(descriptor)
     return True
 
 

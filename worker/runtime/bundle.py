@@ -298,16 +298,9 @@ def _resources(config: ContainerConfig, host: Host) -> dict[str, Any]:
     cpu: dict[str, object] = {}
     if wanted.nano_cpus:
         cpu |= {"quota": wanted.nano_cpus * CPU_PERIOD // 1_000_000_000, "period": CPU_PERIOD}
-    if wanted.cpu_period:
-        cpu["period"] = wanted.cpu_period
-    if wanted.cpu_quota:
-        cpu["quota"] = wanted.cpu_quota
-    if wanted.cpu_shares:
-        cpu["shares"] = wanted.cpu_shares
-    if wanted.cpuset_cpus:
-        cpu["cpus"] = wanted.cpuset_cpus
-    if wanted.cpuset_mems:
-        cpu["mems"] = wanted.cpuset_mems
+    shares = {"period": wanted.cpu_period, "quota": wanted.cpu_quota, "shares": wanted.cpu_shares}
+    cpuset = {"cpus": wanted.cpuset_cpus, "mems": wanted.cpuset_mems}
+    cpu |= {name: value for name, value in (*shares.items(), *cpuset.items()) if value}
     if cpu:
         resources["cpu"] = cpu
     if wanted.blkio_weight:

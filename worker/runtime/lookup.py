@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 
+from cluster.files import closing_fd
 from worker.model.container import ContainerConfig, ContainerState
 from worker.runtime.directory import Layout
 from worker.runtime.exec_process import exec_credentials
@@ -48,10 +49,8 @@ class ContainerLookup:
     def resize(self, id: str, height: int, width: int) -> None:
         """Set the size of a container's terminal; may block for a moment."""
         control = os.open(self._layout.of(id).control, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
-        try:
+        with closing_fd(control):
             os.write(control, f"1 {height} {width}\n".encode())
-        finally:
-            os.close(control)
 
     def opened_root(self, id: str, *, mounts: bool = True) -> AbstractContextManager[Root]:
         """Open a container's files, with volumes if `mounts`. Blocks. It must not start meanwhile."""

@@ -134,12 +134,10 @@ class Root:
             if error.errno == errno.ELOOP:
                 return ""
             raise
-        try:
+        with closing_fd(descriptor):
             if not stat.S_ISREG(os.fstat(descriptor).st_mode):
                 return ""
             return os.read(descriptor, limit).decode(errors="replace")
-        finally:
-            os.close(descriptor)
 
     def is_directory(self, path: str) -> bool:
         """Return whether a path is a directory."""
@@ -147,10 +145,8 @@ class Root:
             descriptor = self.open(path, os.O_PATH)
         except OSError:
             return False
-        try:
+        with closing_fd(descriptor):
             return stat.S_ISDIR(os.fstat(descriptor).st_mode)
-        finally:
-            os.close(descriptor)
 
     def make_directories(self, path: str, uid: int = 0, gid: int = 0, mode: int = 0o755) -> None:
         """Create the directory and its parents; those created belong to uid:gid."""
@@ -162,11 +158,9 @@ class Root:
             except FileNotFoundError:
                 self._make_directory(parent, part, uid, gid, mode)
                 continue
-            try:
+            with closing_fd(descriptor):
                 if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
                     raise InvalidArgument(f"cannot make directory {path}: {done} is not a directory")
-            finally:
-                os.close(descriptor)
 
     def _make_directory(self, parent: str, name: str, uid: int, gid: int, mode: int) -> None:
         if name == "..":
@@ -210,14 +204,12 @@ def copy_up(root: Root, path: str, volume: Path) -> None:
         if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
             return
         raise
-    try:
+    with closing_fd(descriptor):
         source = Path(f"/proc/self/fd/{descriptor}")
         _copy_attributes(source, volume)
         copied: dict[tuple[int, int], Path] = {}
         for name in os.listdir(descriptor):
             _copy_tree(source / name, volume / name, copied)
-    finally:
-        os.close(descriptor)
 
 
 def _copy_tree(source: Path, target: Path, copied: dict[tuple[int, int], Path]) -> None:

@@ -33,15 +33,11 @@ Observer = Callable[[ContainerConfig, ContainerState | None, ContainerState | No
 """An observer gets each change at once: the old state (None: created) and the new (None: removed)."""
 
 
-def _nobody(config: ContainerConfig, old: ContainerState | None, new: ContainerState | None) -> None:
-    pass
-
-
 class ContainerTable:
     """The table holds a node's containers. `observer` misses no change, unlike `watch`; it must not block."""
 
     def __init__(self) -> None:
-        self.observer: Observer = _nobody
+        self.observer: Observer = lambda *_: None
         self._entries: dict[str, Entry] = {}
         self._watchers: WeakSet[_Watcher] = WeakSet()  # one that is never read from ends nowhere
 

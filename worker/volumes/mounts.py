@@ -36,9 +36,9 @@ def resolve_mounts(
             else _resolve(container, mount, volumes, owner)
             for mount in mounts
         ]
-        taken = {_normal(point.target) for point in points}
+        taken = {normal_target(point.target) for point in points}
         for target in sorted(set(image_volumes)):
-            if _normal(target) not in taken:
+            if normal_target(target) not in taken:
                 points.append(_resolve(container, Mount(type="volume", target=target), volumes, owner))
     except BaseException:
         volumes.release(container, remove_own=True)
@@ -56,7 +56,7 @@ def anonymous_targets(points: Iterable[MountPoint], volumes: VolumeStore) -> tup
     return tuple(targets)
 
 
-def _normal(target: str) -> str:
+def normal_target(target: str) -> str:
     return str(PurePosixPath(target))
 
 

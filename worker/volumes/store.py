@@ -75,10 +75,6 @@ class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
 Notice = Callable[[str, Volume], None]
 
 
-def _untold(action: str, volume: Volume) -> None:
-    pass
-
-
 class VolumeStore:
     """The store holds this node's volumes. It tracks their users by container id; none in use is removed.
 
@@ -98,7 +94,7 @@ class VolumeStore:
         self._root, self._clock, self._rng, self._sweep, self._unmount = root, clock, rng, sweep, unmount
         self._volumes: dict[str, Volume] = {}
         self._users: dict[str, set[str]] = {}
-        self.notice: Notice = _untold
+        self.notice: Notice = lambda *_: None
         """This callback receives the events "create" and "destroy"."""
         private_directory(root)
         for home in sorted(root.iterdir()):

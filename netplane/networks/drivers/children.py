@@ -2,13 +2,14 @@
 
 import hashlib
 import ipaddress
-import os
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping
+from contextlib import closing
 
 from cluster.errors import Forbidden
+from cluster.files import closing_fd
 from netplane.errors import InvalidNetwork
-from netplane.kernel import interfaces, links
+from netplane.kernel import interfaces, links, netns
 from netplane.kernel.links import Link
 from netplane.kernel.netlink import child
 from netplane.kernel.netlink.wire import ROUTE, NetlinkSocket
@@ -85,15 +86,10 @@ class _Children(ABC):
         settings = segment.child
         assert settings is not None, "such networks have children"
         name = _TRIAL_PREFIX + hashlib.blake2b(segment.network_id.encode(), digest_size=5).hexdigest()
-        here = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
-        host = NetlinkSocket(ROUTE)
-        try:
+        with closing_fd(netns.current()) as here, closing(NetlinkSocket(ROUTE)) as host:
             interfaces.make_child(
                 name, 0, segment, settings, mtu=segment.mtu, mac="", namespace=here, host=host
             )
-        finally:
-            host.close()
-            os.close(here)
         links.delete_links([name])
 
     def close(self, network: LocalNetwork, others: Collection[LocalNetwork]) -> None:

@@ -86,7 +86,7 @@ def container_config(
         stdin_once=task.one_off is not None,
         read_only=spec.read_only,
         mounts=tuple(mounts),
-        netns=_path(network.netns),
+        netns=Path(network.netns) if network.netns else None,
         resolv_conf=network.resolv_conf,
         hosts=network.hosts,
         stop_signal=spec.stop_signal or image.config.stop_signal,
@@ -236,7 +236,3 @@ def _selinux(privileges: Privileges | None) -> dict[str, str]:
 
 def _decoded(profile: str) -> str:
     return base64.b64decode(profile).decode()
-
-
-def _path(text: str) -> Path | None:
-    return Path(text) if text else None

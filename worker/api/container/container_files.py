@@ -18,6 +18,7 @@ from aiohttp import web
 from cluster.api.request import flag
 from cluster.api.rules import ADMIN, NODE_VIEWER
 from cluster.errors import InvalidArgument
+from cluster.files import closing_fd
 from cluster.spec import Mount
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import DRIVER
@@ -147,12 +148,9 @@ class _Handlers:
     @staticmethod
     async def _receive(request: web.Request, write_end: int) -> None:
         """Pass the body on. A broken pipe says that the other side has failed: it has the reason."""
-        try:
-            with suppress(BrokenPipeError):
-                async for chunk in request.content.iter_chunked(_CHUNK):
-                    await pipe.write(write_end, chunk)
-        finally:
-            os.close(write_end)
+        with closing_fd(write_end), suppress(BrokenPipeError):
+            async for chunk in request.content.iter_chunked(_CHUNK):
+                await pipe.write(write_end, chunk)
 
     @staticmethod
     def _owner(root: Root, config: ContainerConfig) -> tuple[int, int]:

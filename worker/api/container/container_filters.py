@@ -10,12 +10,11 @@ from cluster.values.ports import Protocol, container_port
 from cluster.values.reference import Reference
 from cluster.values.regexp import compiled
 from worker.api.container.container_json import told_health
+from worker.containers.lookup import ConfigAndState
 from worker.containers.networks import host_ports
 from worker.containers.record import record_of
 from worker.engine import Engine
 from worker.model.container import ContainerConfig, ContainerState, ContainerStatus, HealthStatus
-
-ConfigAndState = tuple[ContainerConfig, ContainerState]
 
 KNOWN_FILTERS = {
     "ancestor", "before", "exited", "expose", "health", "id", "is-task", "isolation", "label", "name",

@@ -16,6 +16,7 @@ from netplane.model import HostPort, Sandbox
 from worker.api.container.host_config import host_config
 from worker.api.container.standalone_json import asked_host_config, asked_settings
 from worker.containers.record import Record, record_of
+from worker.containers.settings import with_protocol
 from worker.endpoints import EndpointSettings
 from worker.engine import Engine
 from worker.model.container import (
@@ -382,9 +383,8 @@ def _open_at(sandbox: Sandbox | None, port: HostPort) -> Sequence[str]:
 
 
 def _port_map(sandbox: Sandbox | None, record: Record | None) -> Mapping[str, Any]:
-    result: dict[str, list[dict[str, str]] | None] = {}
-    for text in (record.settings.exposed_ports or {}) if record else ():
-        result[text if "/" in text else f"{text}/tcp"] = None
+    exposed = (record.settings.exposed_ports or {}) if record else {}
+    result: dict[str, list[dict[str, str]] | None] = dict.fromkeys(map(with_protocol, exposed))
     for port in sandbox.ports if sandbox else ():
         number = "" if port.direct else str(port.published)
         bindings = result.get(f"{port.target}/{port.protocol}") or []

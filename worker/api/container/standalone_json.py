@@ -5,6 +5,7 @@ from typing import Any
 import msgspec
 
 from worker.containers.record import Record
+from worker.containers.settings import with_protocol
 
 _LEFT_OUT = ("Mounts", "Tmpfs", "Sysctls", "StorageOpt", "Init", "Annotations")
 """What dockerd leaves out of HostConfig when it is not set. False and 0 are settings."""
@@ -30,15 +31,8 @@ def asked_host_config(record: Record, runtime: str) -> dict[str, Any]:
     if (shown["PidsLimit"] or 0) <= 0:
         shown["PidsLimit"] = 0 if record.pids_updated else None
     shown["Runtime"] = record.host.runtime or runtime
-    shown["PortBindings"] = _bindings(record)
+    shown["PortBindings"] = {with_protocol(port): each for port, each in shown["PortBindings"].items()}
     return shown
-
-
-def _bindings(record: Record) -> dict[str, Any]:
-    by_port: dict[str, Any] = {}
-    for port, bindings in record.host.port_bindings.items():
-        by_port[port if "/" in port else f"{port}/tcp"] = msgspec.to_builtins(bindings)
-    return by_port
 
 
 def asked_settings(record: Record) -> dict[str, Any]:

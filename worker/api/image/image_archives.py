@@ -1,7 +1,6 @@
 """These routes export and import whole images: `docker save`, `docker push`, `docker import`."""
 
 import contextlib
-from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 
 from aiohttp import web
@@ -117,12 +116,7 @@ async def import_image(engine: Engine, request: web.Request) -> web.StreamRespon
         history=(HistoryEntry(created=now, comment=message or "Imported from -"),),
     )
     config = apply_changes(base, request.query.getall("changes", []))
-
-    async def body() -> AsyncIterator[bytes]:
-        async for chunk in request.content.iter_chunked(_PIECE):
-            yield chunk
-
-    image = await engine.images.import_files(body(), config, name)
+    image = await engine.images.import_files(request.content.iter_chunked(_PIECE), config, name)
     stream = JSONStream(request)
     await stream.send({"status": image.id})
     return await stream.finish()

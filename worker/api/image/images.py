@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from aiohttp import web
@@ -121,15 +121,12 @@ class _Handlers:
     async def load(self, request: web.Request) -> web.StreamResponse:
         platforms = asked_platforms(request) if api_version(request) >= PLATFORMS else ()
         quiet = flag(request, "quiet")  # nothing is said before the end: such clients may not read it
-
-        async def body() -> AsyncIterator[bytes]:
-            async for chunk in request.content.iter_chunked(1 << 18):
-                yield chunk
+        body = request.content.iter_chunked(1 << 18)
 
         async def work(progress: Progress) -> None:
             told: list[dict[str, Any]] = []
             try:
-                await self._images.load(body(), told.append if quiet else progress, platforms)
+                await self._images.load(body, told.append if quiet else progress, platforms)
             finally:
                 for line in told:
                     if "stream" in line:

@@ -149,9 +149,7 @@ def predefined(machine: Platform, target: Platform, stage: str) -> dict[str, str
     """Return the arguments that every build has before its first FROM."""
     arguments = {"TARGETSTAGE": stage or "default"}
     for kind, platform in (("BUILD", machine), ("TARGET", target)):
-        arguments[f"{kind}PLATFORM"] = "/".join(
-            filter(None, (platform.os, platform.architecture, platform.variant))
-        )
+        arguments[f"{kind}PLATFORM"] = str(platform)
         arguments[f"{kind}OS"] = platform.os
         arguments[f"{kind}ARCH"] = platform.architecture
         arguments[f"{kind}VARIANT"] = platform.variant

@@ -120,10 +120,10 @@ def _io_unified(path: Path) -> list[dict[str, Any]]:
 
 
 def _version_1(path: str, cpus: int, total_memory: int) -> dict[str, Any]:
-    accounting, memory = _v1("cpuacct", path), _v1("memory", path)
-    pids, block = _v1("pids", path), _v1("blkio", path)
+    accounting, memory = ROOT / "cpuacct" / path, ROOT / "memory" / path
+    pids, block = ROOT / "pids" / path, ROOT / "blkio" / path
     used = _pairs(accounting / "cpuacct.stat")
-    throttled = _pairs(_v1("cpu", path) / "cpu.stat")
+    throttled = _pairs(ROOT / "cpu" / path / "cpu.stat")
     each = [int(text) for text in text_or_empty(accounting / "cpuacct.usage_percpu").split()]
     return {
         "pids_stats": {"current": _number(pids / "pids.current"), "limit": _limit(pids / "pids.max", 0)},
@@ -152,10 +152,6 @@ def _version_1(path: str, cpus: int, total_memory: int) -> dict[str, Any]:
             "limit": _limit(memory / "memory.limit_in_bytes", total_memory),
         },
     }
-
-
-def _v1(controller: str, path: str) -> Path:
-    return ROOT / controller / path
 
 
 def _io_v1(path: Path) -> list[dict[str, Any]]:

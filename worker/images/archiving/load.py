@@ -171,17 +171,12 @@ def keep(source: IO[bytes], target: Path, stop: threading.Event) -> tuple[str, i
     source.seek(0)
     digest, size = hashlib.sha256(), 0
     with target.open("wb") as file:
-        for piece in _pieces(source) if kept else _compressed(source):
+        for piece in iter(partial(source.read, _SPOOL), b"") if kept else _compressed(source):
             if stop.is_set():
                 raise Stopped
             digest.update(piece)
             size += file.write(piece)
     return f"sha256:{digest.hexdigest()}", size
-
-
-def _pieces(source: IO[bytes]) -> Iterator[bytes]:
-    while piece := source.read(_SPOOL):
-        yield piece
 
 
 def _compressed(source: IO[bytes]) -> Iterator[bytes]:

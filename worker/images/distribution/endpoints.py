@@ -40,7 +40,8 @@ class Endpoints:
         self._networks: list[_Network] = [ipaddress.ip_network("127.0.0.0/8")]
         for entry in insecure:
             self._add_insecure(entry)
-        self._mirrors = tuple(_mirror(url) for url in mirrors)
+        self.mirrors = tuple(_mirror(url) for url in mirrors)
+        """These are the mirrors of docker.io, also for `docker info`."""
 
     def _add_insecure(self, entry: str) -> None:
         if "://" in entry or not entry:
@@ -76,17 +77,12 @@ class Endpoints:
         if domain == DEFAULT_DOMAIN:
             mirrors = [
                 Endpoint(url, verify=not self.insecure(urlsplit(url).netloc), mirror=True)
-                for url in self._mirrors
+                for url in self.mirrors
             ]
             return [*mirrors, Endpoint(f"https://{_DOCKER_HUB}")]
         if self.insecure(domain, addresses):
             return [Endpoint(f"https://{domain}", verify=False), Endpoint(f"http://{domain}", verify=False)]
         return [Endpoint(f"https://{domain}")]
-
-    @property
-    def mirrors(self) -> tuple[str, ...]:
-        """Return the mirrors of docker.io, for `docker info`."""
-        return self._mirrors
 
 
 def host_of(domain: str) -> str:

@@ -5,7 +5,7 @@ import io
 import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import IO
 
 _SIZE = 1 << 20
@@ -30,7 +30,8 @@ def piped(write: Callable[[IO[bytes]], object]) -> Iterator[Callable[[int], byte
             write(file)
 
     with ThreadPoolExecutor(1, "layer") as thread, open(reader, "rb") as source:
-        _widen(reader)
+        with suppress(OSError):  # a user's limit (pipe(7)); it only costs time
+            fcntl.fcntl(reader, fcntl.F_SETPIPE_SZ, _SIZE)
         writing = thread.submit(work)
         try:
             yield source.read
@@ -39,10 +40,3 @@ def piped(write: Callable[[IO[bytes]], object]) -> Iterator[Callable[[int], byte
             failure = writing.exception()
             if failure is not None and not isinstance(failure, BrokenPipeError):
                 raise failure  # the reader only met its end
-
-
-def _widen(pipe: int) -> None:
-    try:
-        fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, _SIZE)
-    except OSError:
-        return  # a user's limit (pipe(7)); it only costs time

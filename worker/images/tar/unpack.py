@@ -258,12 +258,10 @@ class _Writer:
             self._make_way(parent, name)
             os.mkdir(name, 0o700, dir_fd=parent)
         fd = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
-        try:
+        with closing_fd(fd):
             self._own_directory(fd, entry)
             if opaque:
                 os.setxattr(fd, _OPAQUE_ATTRIBUTE, b"y")
-        finally:
-            os.close(fd)
         self._directory_times[tuple(parts)] = entry.mtime
 
     def _own_directory(self, fd: int, entry: Entry) -> None:
@@ -279,7 +277,7 @@ class _Writer:
             above = os.dup(self._root.parent(target, create=False))
         except FileNotFoundError:
             raise _missing_target(entry) from None
-        try:
+        with closing_fd(above):
             mode = _mode(above, target[-1])
             if mode is None:
                 raise _missing_target(entry)
@@ -288,8 +286,6 @@ class _Writer:
             parent = self._root.parent(parts, create=True)
             self._make_way(parent, parts[-1])
             os.link(target[-1], parts[-1], src_dir_fd=above, dst_dir_fd=parent, follow_symlinks=False)
-        finally:
-            os.close(above)
 
     def _white_out(self, parts: list[str]) -> None:
         name = parts[-1]
@@ -308,10 +304,8 @@ class _Writer:
         """Hide what lower layers have; what this layer itself has stays."""
         if stat.S_ISDIR(_mode(parent, name) or 0):
             fd = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
-            try:
+            with closing_fd(fd):
                 os.setxattr(fd, _OPAQUE_ATTRIBUTE, b"y")
-            finally:
-                os.close(fd)
             return
         with contextlib.suppress(FileExistsError):
             os.mknod(name, stat.S_IFCHR, 0, dir_fd=parent)

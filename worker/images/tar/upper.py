@@ -12,7 +12,7 @@ from worker.images.tar import attributes
 
 _OPAQUE_ATTRIBUTE = "trusted.overlay.opaque"
 _COPY = 1 << 20
-_KINDS = {
+TAR_TYPES = {
     stat.S_IFREG: tarfile.REGTYPE,
     stat.S_IFDIR: tarfile.DIRTYPE,
     stat.S_IFLNK: tarfile.SYMTYPE,
@@ -73,7 +73,7 @@ def _member(
     path: str, name: str, info: os.stat_result, linked: dict[tuple[int, int], str]
 ) -> tarfile.TarInfo:
     member = tarfile.TarInfo(name)
-    member.type = _KINDS[stat.S_IFMT(info.st_mode)]
+    member.type = TAR_TYPES[stat.S_IFMT(info.st_mode)]
     member.mode, member.mtime = stat.S_IMODE(info.st_mode), info.st_mtime
     member.uid, member.gid = info.st_uid, info.st_gid
     if member.type == tarfile.SYMTYPE:

@@ -8,6 +8,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from cluster.files import closing_fd
 from worker.model.container import ContainerConfig, MountKind, MountPoint
 from worker.runtime import rootfs
 from worker.runtime.directory import Layout
@@ -79,7 +80,7 @@ def _fill_subpath(root: rootfs.Root, point: MountPoint, volume: Path) -> None:
             descriptor = opened.open_beneath(point.subpath, os.O_RDONLY | os.O_DIRECTORY)
         except OSError:
             return  # it is a file, or mounting it will say what is wrong
-    try:
+    with closing_fd(descriptor):
         directory = Path(f"/proc/self/fd/{descriptor}")
         if not any(directory.iterdir()):
             try:
@@ -88,8 +89,6 @@ def _fill_subpath(root: rootfs.Root, point: MountPoint, volume: Path) -> None:
             except BaseException:
                 _empty(directory)
                 raise
-    finally:
-        os.close(descriptor)
 
 
 def _make_places(point: MountPoint, volume: Path) -> None:

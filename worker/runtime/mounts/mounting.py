@@ -138,11 +138,9 @@ def _bind_below(base: Path, subpath: str, place: Path, what: str) -> Path:
             raise InvalidArgument(
                 f"cannot access path {base / subpath}: {os.strerror(error.errno or 0).lower()}"
             ) from error
-        try:
+        with closing_fd(descriptor):
             make_place(place, directory=stat.S_ISDIR(os.fstat(descriptor).st_mode))
             syscalls.mount(f"/proc/self/fd/{descriptor}", str(place), "", syscalls.MS_BIND | syscalls.MS_REC)
-        finally:
-            os.close(descriptor)
     return place
 
 

@@ -125,10 +125,8 @@ def _bind(source: int, root: rootfs.Root, point: MountPoint) -> None:
         place = root.open(point.target, os.O_PATH)
     except (OSError, InvalidArgument):
         return
-    try:
+    with closing_fd(place):
         syscalls.mount(f"/proc/self/fd/{source}", f"/proc/self/fd/{place}", "", syscalls.MS_BIND)
-    finally:
-        os.close(place)
     if point.read_only:
         _make_read_only(root, point.target)
 

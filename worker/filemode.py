@@ -1,4 +1,4 @@
-"""Converts file types and permissions to and from Go's os.FileMode, which BuildKit uses."""
+"""Converts file types and permissions to and from Go's os.FileMode, which BuildKit and `docker cp` use."""
 
 import os
 import stat
