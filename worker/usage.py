@@ -8,7 +8,7 @@ from cluster.protocol.usage import NodeUsage, RequestUsage, TaskUsage
 from cluster.seams import Clock
 from netplane.model import Requested
 from worker.containers.inspection import stats
-from worker.containers.inspection.connections import open_connections
+from worker.containers.inspection.stats import open_connections
 from worker.engine import Engine
 from worker.model.task_ids import task_id_of
 from worker.node import memory

@@ -7,12 +7,13 @@ back. A change is noted before it is made.
 import contextlib
 import json
 import logging
-from collections.abc import Collection, Mapping
+import re
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 import msgspec
 
-from netplane.kernel import sysctl, sysctl_files
+from netplane.kernel import sysctl
 from netplane.kernel.forwarding import (
     DECISION,
     SETTING,
@@ -33,6 +34,11 @@ _OF_A_LINK = {"ip": "ipv4/conf/*/forwarding", "ip6": "ipv6/conf/*/force_forwardi
 
 Changes = dict[str, tuple[str, str]]
 """These sysctls had the first value, and have the second because of Shoal. They are put back in order."""
+_FOLDERS = ("lib", "usr/lib", "usr/local/lib", "run", "etc")
+"""A file in a later one's sysctl.d hides the file of that name in an earlier one's."""
+_LAST = ("etc/sysctl.conf", "etc/ufw/sysctl.conf")
+_ASSIGNMENT = re.compile(r"\s*-?net[./]([^\s=]+)\s*=\s*(\S+)")
+_ALIASES = {"ipv4/conf/all/forwarding": "ipv4/ip_forward"}
 
 
 class Ledger(msgspec.Struct):
@@ -196,10 +202,35 @@ def _is_on(switch: str) -> bool:
 
 
 def _configured() -> set[str]:
-    values: Mapping[str, str] = sysctl_files.configured()
+    values: Mapping[str, str] = configured()
     return {family for family, switch in SWITCHES.items() if values.get(switch) == "1"}
 
 
 def _forwarding_links(family: str) -> tuple[str, ...]:
     on = (name.split("/")[2] for name, value in sysctl.matching(_OF_A_LINK[family]).items() if value != "0")
     return tuple(sorted(set(on) - {"all", "default", "lo"}))
+
+
+def configured(root: Path = Path("/")) -> dict[str, str]:
+    """Return the values that the host sets below `net`, by names such as `ipv4/ip_forward`.
+
+    Its files are those of sysctl.d(5) and sysctl.conf(5), and ufw's.
+    """
+    values: dict[str, str] = {}
+    for path in _files(root):
+        with contextlib.suppress(OSError):  # sysctl goes on, too
+            values |= assignments(path.read_bytes())
+    return values
+
+
+def assignments(content: bytes) -> dict[str, str]:
+    """Return what one file sets below `net`. The last line for a name wins; other lines are passed over."""
+    matches = map(_ASSIGNMENT.match, content.decode("utf-8-sig", errors="replace").splitlines())
+    names = ((match[1].replace(".", "/"), match[2]) for match in matches if match)
+    return {_ALIASES.get(name, name): value for name, value in names}
+
+
+def _files(root: Path) -> Iterator[Path]:
+    by_name = {path.name: path for folder in _FOLDERS for path in root.glob(f"{folder}/sysctl.d/*.conf")}
+    yield from (by_name[name] for name in sorted(by_name))
+    yield from (root / name for name in _LAST)

@@ -15,12 +15,12 @@ from netplane.kernel import netns
 from netplane.model import Interface, SandboxRecord, Segment, default_interface, default_interface6
 from netplane.names.dns import upstream
 from netplane.names.dns.server import ResolverConfig
-from netplane.names.dns.services import build_services
 from netplane.names.dns.upstream import Servers
 from netplane.names.dns.zone import (
     Resident,
     Tiers,
     Zone,
+    build_services,
     by_service,
     containers_part,
     merge,

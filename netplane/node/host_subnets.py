@@ -2,16 +2,23 @@
 
 import asyncio
 import logging
+import socket
 import time
 from collections.abc import Callable
+from ipaddress import IPv4Network, collapse_addresses
 
 from cluster.objects import NodeSubnet
+from cluster.objects.claims import Use
 from netplane.errors import NetworkError
-from netplane.networks.host_subnets import read_subnets
+from netplane.kernel import links
+from netplane.networks import claims
+from netplane.networks.overlay import is_overlay
 
 log = logging.getLogger("shoal.netplane")
 
 _LOOK_SECONDS = 10.0
+_MAX_ROUTES = 100
+"""Routes that are told; a router has a million."""
 
 
 class HostSubnets:
@@ -46,3 +53,39 @@ class HostSubnets:
                 log.warning("this node's subnets can't be read, and will be tried again: %s", error)
             # With a million routes a look takes seconds.
             await asyncio.sleep(max(_LOOK_SECONDS, 100 * took))
+
+
+def read_subnets() -> tuple[NodeSubnet, ...]:
+    """Return the host's connected subnets, except the overlays', the widest of its other routes, and its
+    other claims. This is slow if there are many routes."""
+    seen = claims.surroundings()
+    connected = {
+        (subnet, link)
+        for version in (4, 6)
+        for link, subnet in links.connected_subnets(version)
+        if link and not is_overlay(link)
+    }
+    near = {subnet for subnet, _ in connected}
+    own = {name for _, name in socket.if_nameindex() if is_overlay(name)}
+    claimed = seen.claims()
+    far = {*links.routed_subnets(own), *(each.subnet for each in claimed if each.use is Use.ROUTE)} - near
+    if len(far) > _MAX_ROUTES:  # only then: a narrow route is a conflict, the wide one around it is none
+        four = {each for each in far if isinstance(each, IPv4Network)}
+        far = {*collapse_addresses(four), *(far - four)}
+    return (
+        *(
+            NodeSubnet(subnet=str(subnet), link=link, network=link in seen.bridges.values())
+            for subnet, link in sorted(connected, key=str)
+        ),
+        *(
+            NodeSubnet(subnet=str(each))
+            for each in sorted(far, key=lambda subnet: (subnet.version, subnet.prefixlen, subnet))[
+                :_MAX_ROUTES
+            ]
+        ),
+        *(
+            NodeSubnet(subnet=str(each.subnet), use=each.use.value)
+            for each in dict.fromkeys((*claimed, *seen.peers()))
+            if each.use not in (Use.LINK, Use.ROUTE)
+        ),
+    )

@@ -1,14 +1,14 @@
 """Holds a node's HTTPS certificates, and omits those that would keep the others from loading."""
 
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from cryptography import x509
 
 from cluster.errors import InvalidArgument
-from cluster.pki.http_certificates import certificate_of, rewritten
+from cluster.extensions.http import ACME, HttpRoute, acme_secret
+from cluster.pki.http_certificates import certificate_of, covering, listed_names, rewritten
 from netplane.model import Routed
-from netplane.relays.http_served import served_hosts
 
 log = logging.getLogger("shoal.netplane")
 
@@ -71,3 +71,35 @@ def _read(text: str) -> x509.Certificate | str:
         return certificate_of(text.encode())
     except InvalidArgument as error:
         return str(error)
+
+
+def served_hosts(
+    routes: Iterable[HttpRoute], certificates: Mapping[str, x509.Certificate], *, teams: bool
+) -> dict[str, tuple[str, ...]]:
+    """Return the host names of each secret that has some: those of the routes that name it.
+
+    Args:
+        certificates: by the names of their secrets, in lower case.
+        teams: the cluster has teams. Without them, a host name that has no certificate of its own gets the
+            ones that cover it.
+
+    The names in a certificate don't decide: whoever makes one can list the names of another team in it.
+    """
+    served: dict[str, set[str]] = {}
+    bare: set[str] = set()
+    for route in routes:
+        for host in route.hosts:
+            secret = acme_secret(host) if route.tls == ACME else route.tls.lower()
+            if secret in certificates:
+                served.setdefault(secret, set()).add(host)
+            else:
+                bare.add(host)
+    if not teams:
+        by_name: dict[str, list[str]] = {}
+        for host in bare.difference(*served.values()):
+            for name in covering(host):
+                by_name.setdefault(name, []).append(host)
+        for secret, certificate in certificates.items() if by_name else ():
+            for name in listed_names(certificate):
+                served.setdefault(secret, set()).update(by_name.get(name, ()))
+    return {secret: tuple(sorted(hosts)) for secret, hosts in sorted(served.items()) if hosts}

@@ -19,6 +19,7 @@ from netplane.relays.http_config import ACCOUNT, KNOWN, RETIRING, STEERED, Liste
 from netplane.relays.http_counts import (
     COMMAND,
     Counts,
+    Refusals,
     counts,
     counts_twice,
     never_falling,
@@ -28,7 +29,6 @@ from netplane.relays.http_counts import (
 )
 from netplane.relays.http_launch import PROGRAM
 from netplane.relays.http_layout import OWNERS, ROUTES, STATE, Layout, commands, map_commands, place
-from netplane.relays.http_refusals import Refusals
 from netplane.relays.http_stuck import end_stuck
 from netplane.relays.supervisor import ExitWatch, Patience
 

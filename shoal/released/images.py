@@ -14,8 +14,8 @@ from worker.build.sources.context_cache import CachedContext
 from worker.build.sources.fetching import is_remote
 from worker.build.syntax.stages import Stage
 from worker.buildkit.progress import Progress, StageProgress
+from worker.images import archives
 from worker.images.archives import Archives
-from worker.images.archiving import importing
 from worker.images.archiving.save import tar_header, tar_padding
 from worker.images.changes import exec_form
 from worker.images.cluster_copies import ClusterCopies
@@ -88,7 +88,7 @@ async def archive_of_files(
 ) -> AsyncIterator[bytes]:
     """Yield an archive with one layer, on top of the layers `below`, which the store must have."""
     plain = await loader.spool(stream, staging)
-    diff_id, size = await threads.run(lambda: importing._digest(plain)), plain.stat().st_size
+    diff_id, size = await threads.run(lambda: archives._digest(plain)), plain.stat().st_size
     layers = (*((each, 0) for each in below), (diff_id, size))
     image = ExportedImage(encode_config(config, [*below, diff_id]), (reference,) if reference else (), layers)
     yield tar_header(blob_name(diff_id), size)

@@ -45,7 +45,7 @@ from manager.keys.sealing import Damaged, WrongKey, seal, unseal
 from manager.notifications.mail import read_account
 from manager.raft.peers import wire as raft
 from manager.serving.port import client_hello_protocols
-from netplane.kernel import announcing, sysctl_files
+from netplane.kernel import announcing, host_sysctls
 from netplane.names.dns import wire as dns
 from netplane.names.dns.answers import answers
 from netplane.names.dns.cache import Cache
@@ -368,7 +368,7 @@ TARGETS: dict[str, Target] = {
             for extension in registry.EXTENSIONS
         ),
     ),
-    "sysctl.conf": Target(sysctl_files.assignments, (), (b"# a router\n-net.ipv4.ip_forward = 1\n",)),
+    "sysctl.conf": Target(host_sysctls.assignments, (), (b"# a router\n-net.ipv4.ip_forward = 1\n",)),
     "htpasswd": Target(users_of, (ShoalError,), (b"# staff\nann:$2y$05$" + b"a" * 53 + b"\n",)),
     "docker-store": Target(_docker_store, (ShoalError,), (STORE,)),
     "docker-journal": Target(_docker_journal, (ShoalError,), (journal([changes(STORE)], bytes(32)),)),

@@ -11,8 +11,7 @@ from pathlib import Path
 
 from cluster.errors import InvalidArgument
 from worker.build import copying, tree
-from worker.build.copying import CopyOptions
-from worker.build.linking import Links
+from worker.build.copying import CopyOptions, Links
 from worker.build.sources.fetching import Fetcher, is_remote
 from worker.build.sources.redaction import redacted
 from worker.build.syntax.dockerfile import Instruction, inline, raw_words

@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator
 from pathlib import Path
 
 from cluster.files import closing_fd
-from worker.containers.stream import STDERR, STDOUT
+from worker.logs.format import STDERR, STDOUT
 from worker.runtime.oci import OCIRuntime
 
 _MAX_PACKET = 64 << 10

@@ -1,10 +1,13 @@
-"""Removes from a node's disk what can be got again, oldest first."""
+"""Removes from a node's disk what can be got again, oldest first, and says what is left."""
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+import os
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
+from stat import S_ISDIR
 from threading import Event
 from typing import Protocol
 
@@ -14,11 +17,11 @@ from cluster.objects import Task, TaskStatus
 from cluster.protocol.images import Unused
 from cluster.seams import SECOND, Clock
 from cluster.values.cluster_images import is_cluster_image
+from cluster.values.quantities import amount
 from cluster.values.reference import Reference
 from worker.agent.execution.task_images import credential
 from worker.api.image.images import image_users
 from worker.build.builder import Builder
-from worker.disk.contents import described, described_inodes, kept_images, measure
 from worker.disk.watch import inodes_of, scarcer, space_of
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.model import Image
@@ -36,6 +39,13 @@ _MAX_ASKED = 500
 
 Removable = tuple[int, Callable[[], Awaitable[None]]]
 """This pairs the time (ns) of a thing's arrival or last use with its removal."""
+_FOLDERS = {
+    "images": "images and build steps",
+    "containers": "containers and their logs",
+    "task-logs": "logs of removed tasks",
+    "volumes": "volumes",
+    "swarm": "the cluster's state",
+}
 
 
 class Agents(Protocol):
@@ -181,3 +191,54 @@ class Cleanup:
                     if Reference.parse(container.image).name in (source.name, source.other_spelling.name):
                         return credential(task, source)
         return None
+
+
+def measure(root: Path, used: int, stop: Event, *, inodes: bool = False) -> dict[str, int]:
+    """Return the bytes or `inodes` of each kind, of `used` on the whole disk. Blocks until `stop` at most.
+
+    It names kinds only, since every user may read a node's description.
+    """
+    sizes = dict.fromkeys((*_FOLDERS.values(), "other data of Shoal"), 0)
+    device = root.stat().st_dev
+    for entry in root.iterdir():
+        sizes[_FOLDERS.get(entry.name, "other data of Shoal")] += _size(str(entry), device, stop, inodes)
+    return {**sizes, "files outside of Shoal": max(0, used - sum(sizes.values()))}
+
+
+def _size(top: str, device: int, stop: Event, inodes: bool) -> int:
+    """Mounts are left out: a container's root would count its image again."""
+    total, paths = 0.0, [top]
+    while paths and not stop.is_set():
+        with suppress(OSError):  # it was removed meanwhile, or is no folder
+            status = os.lstat(path := paths.pop())
+            if status.st_dev == device:
+                folder = S_ISDIR(status.st_mode)
+                total += (1 if inodes else status.st_blocks * 512) / (
+                    1 if folder else max(1, status.st_nlink)
+                )
+                paths += [f"{path}/{name}" for name in os.listdir(path)] if folder else ()
+    return round(total)
+
+
+def described(free: int, sizes: Mapping[str, int]) -> str:
+    """Say what is free and what is in use, the largest kind first."""
+    largest = sorted(sizes, key=lambda kind: -sizes[kind])
+    used = ", ".join(f"{amount(sizes[kind])} {kind}" for kind in largest if sizes[kind] >= 1 << 20)
+    return f"{amount(free)} free" + (f"; in use: {used}" if used else "")
+
+
+def described_inodes(free: int, counts: Mapping[str, int]) -> str:
+    """Say how many inodes are free and what has the others, the largest kind first."""
+    largest = sorted(counts, key=lambda kind: -counts[kind])
+    used = ", ".join(f"{counts[kind]} by {kind}" for kind in largest if counts[kind])
+    return f"too many files, {free} inodes free; in use: {used}"
+
+
+def kept_images(unconfirmed: int, held: int) -> str:
+    """Return an addition to `described` that says why the cleanup has left images, or ""."""
+    reasons = (
+        (unconfirmed, "that no registry confirms, as when it is down or this node has no login for it"),
+        (held, "held for the cluster's services and rollbacks"),
+    )
+    kept = ", and ".join(f"{count} {why}" for count, why in reasons if count)
+    return f"; images that stay: {kept}" if kept else ""

@@ -1,18 +1,25 @@
 """Implements `docker load`, `save` and `import`."""
 
+import hashlib
+import tarfile
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from pathlib import Path
 
-from worker.images.archiving.importing import archive_of_files
+from cluster.values.reference import Reference
 from worker.images.archiving.load import Loader
-from worker.images.archiving.save import write_images
+from worker.images.archiving.save import tar_header, tar_padding, write_images
+from worker.images.background import Threads
 from worker.images.factory import new_name
 from worker.images.index import ImageIndex
 from worker.images.model import Image
-from worker.images.oci.config import ImageConfig
+from worker.images.oci.config import ImageConfig, encode_config
 from worker.images.oci.digest import digest_of
+from worker.images.oci.layout import ExportedImage, blob_name, documents
 from worker.images.oci.manifest import Platform
 from worker.images.private import PrivateTo
 from worker.images.progress import Progress, ignore
+
+_COPY = 1 << 20
 
 
 class Archives:
@@ -88,3 +95,33 @@ class Archives:
             await self._index.threads.run(lambda: self._index.layers.discard(staging))
         self._index.tell_tag(image, reference)
         return image
+
+
+async def archive_of_files(
+    stream: AsyncIterator[bytes],
+    staging: Path,
+    loader: Loader,
+    threads: Threads,
+    config: ImageConfig,
+    reference: Reference | None,
+) -> AsyncIterator[bytes]:
+    """Yield a `docker save` archive of an image whose only layer is the tar in `stream` (plain, gzip, zstd).
+    Raises InvalidImage."""
+    plain = await loader.spool(stream, staging)
+    diff_id = await threads.run(lambda: _digest(plain))
+    size = plain.stat().st_size
+    document = encode_config(config, [diff_id])
+    image = ExportedImage(document, (reference,) if reference is not None else (), ((diff_id, size),))
+    yield tar_header(blob_name(diff_id), size)
+    with plain.open("rb") as file:
+        while chunk := await threads.run(lambda: file.read(_COPY)):
+            yield chunk
+    yield tar_padding(size)
+    for name, content in documents([image]).items():
+        yield tar_header(name, len(content)) + content + tar_padding(len(content))
+    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def _digest(path: Path) -> str:
+    with path.open("rb") as file:
+        return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"

@@ -8,11 +8,13 @@ import asyncio
 import logging
 import os
 from collections.abc import Callable, Coroutine
+from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from cluster.seams import SECOND, Clock
+from worker.inotify import IN_MOVED_TO, IN_Q_OVERFLOW, Inotify
 from worker.model.container import (
     ContainerConfig,
     ContainerState,
@@ -20,7 +22,6 @@ from worker.model.container import (
     HealthStatus,
     ProcessIdentity,
 )
-from worker.runtime.exits import read_exit_code
 from worker.runtime.launch import Launcher
 from worker.runtime.table import ContainerTable, Entry
 
@@ -178,3 +179,26 @@ class ExitWatcher:
 def _report(task: asyncio.Task[None]) -> None:
     if not task.cancelled() and task.exception() is not None:
         log.error("clearing up after a container failed", exc_info=task.exception())
+
+
+def watch_exits(
+    inotify: Inotify, directory: Path, ended: Callable[[str], None], overflow: Callable[[], None]
+) -> Callable[[], None]:
+    """Call `ended(id)` for each exit file, `overflow()` on lost events; return a function to stop."""
+
+    def notice(mask: int, name: str) -> None:
+        if mask & IN_Q_OVERFLOW:
+            overflow()
+        elif "." not in name:  # conmon writes ID.random and renames it
+            ended(name)
+
+    return inotify.watch(directory, IN_MOVED_TO, notice)
+
+
+def read_exit_code(path: Path) -> int | None:
+    """Return the exit code in an exit file; None when there is none yet."""
+    try:
+        text = path.read_text().strip()
+    except FileNotFoundError:
+        return None
+    return int(text) if text else None

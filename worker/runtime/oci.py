@@ -33,8 +33,7 @@ from worker.runtime import checkpoint, launch, restore, rootfs
 from worker.runtime.commands.execs import Execs
 from worker.runtime.defaults import BUILTIN_RUNTIMES, ContainerDefaults
 from worker.runtime.directory import Layout
-from worker.runtime.exit_watch import UNKNOWN_EXIT_CODE, BeforeExit, ExitWatcher
-from worker.runtime.exits import read_exit_code, watch_exits
+from worker.runtime.exit_watch import UNKNOWN_EXIT_CODE, BeforeExit, ExitWatcher, read_exit_code, watch_exits
 from worker.runtime.launch import ContainerStartFailed, Launched, Launcher
 from worker.runtime.logs import RuntimeLogs
 from worker.runtime.mounts import idmapped, mounting

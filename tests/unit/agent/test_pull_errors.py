@@ -2,7 +2,7 @@
 
 import pytest
 
-from worker.agent.execution.pull_errors import told
+from worker.agent.execution.task_images import told
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.errors import AccessDenied, RegistryError, RegistryUnauthorized
 

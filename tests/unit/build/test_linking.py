@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from worker.build.copying import CopyOptions, copy
-from worker.build.linking import LARGE, Links
+from worker.build.copying import LARGE, CopyOptions, Links, copy
 from worker.build.syntax.modes import parse
 from worker.runtime.rootfs import opened
 

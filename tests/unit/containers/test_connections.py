@@ -3,7 +3,7 @@
 import os
 import socket
 
-from worker.containers.inspection.connections import open_connections, taken
+from worker.containers.inspection.stats import open_connections, taken
 
 LINES = """\
    0: 00000000:0050 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 1 1

@@ -7,7 +7,7 @@ import pytest
 from cluster.defaults import SHARED_DISK
 from cluster.errors import InvalidArgument
 from tests.fakes.clock import ManualClock
-from worker.disk.contents import described, described_inodes, kept_images, measure
+from worker.disk.cleanup import described, described_inodes, kept_images, measure
 from worker.disk.marks import Marks, checked, marks
 from worker.disk.watch import REST, DiskWatch, scarcer
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from worker.images.distribution.proxies import proxy_for
+from worker.images.distribution.transport import proxy_for
 
 PROXY = "http://proxy.example:3128"
 

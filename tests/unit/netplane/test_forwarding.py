@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from netplane.kernel import sysctl_files
+from netplane.kernel import host_sysctls
 from netplane.kernel.forwarding import Forwarding, Origin, while_off, while_on
 from netplane.kernel.host_sysctls import read_ledger
 from netplane.rules import transit
@@ -74,7 +74,7 @@ def test_the_order_of_the_files(tmp_path: Path) -> None:
     ):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"net.ipv4.ip_forward={value}\n" if value else "")
-        assert sysctl_files.configured(tmp_path) == {FORWARD: result}, name
+        assert host_sysctls.configured(tmp_path) == {FORWARD: result}, name
 
 
 @given(
@@ -88,5 +88,5 @@ def test_the_last_line_that_is_no_comment_wins(
 ) -> None:
     text = "".join(f"{start}{name}{equals}{value}{end}" for start, value in lines)
     values = [value for start, value in lines if start.strip() not in ("#", ";")]
-    parsed = sysctl_files.assignments(text.encode(errors="surrogateescape"))
+    parsed = host_sysctls.assignments(text.encode(errors="surrogateescape"))
     assert parsed == ({FORWARD: values[-1]} if values else {})

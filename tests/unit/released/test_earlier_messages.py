@@ -18,7 +18,7 @@ from manager.orchestrator.jobs.job_outcome import NO_LEADER, OVERLAP, STOPPED
 from manager.orchestrator.restart import NOT_REPLACED
 from netplane.firewalls.needs import between_nodes
 from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM
-from worker.agent.execution.pull_errors import told
+from worker.agent.execution.task_images import told
 
 
 @pytest.mark.parametrize(

@@ -9,11 +9,10 @@ from cluster.telemetry.tracing import Tracer, of_task
 from cluster.values.cluster_images import pinned, short
 from cluster.values.logins import bound, login_for
 from cluster.values.reference import Reference
-from worker.agent.execution.pull_errors import told
 from worker.agent.executor import NoImage, TaskRejected
 from worker.images.background import SharedWork
 from worker.images.distribution.auth import RegistryAuth
-from worker.images.errors import RegistryError
+from worker.images.errors import AccessDenied, RegistryError, RegistryUnauthorized
 from worker.images.model import Image
 from worker.images.private import may_use
 from worker.images.store import ImageStore
@@ -95,3 +94,14 @@ class TaskImages:
 def credential(task: Task, reference: Reference) -> RegistryAuth | None:
     """Return the service's credential if it is for the registry of `reference`. Raises InvalidArgument."""
     return RegistryAuth.decode(login_for(bound(task.registry_auth, task.spec.image), reference.name))
+
+
+def told(error: Exception, image: str, auth: RegistryAuth | None, service: str) -> str:
+    """Return the registry's error and, if access was denied, how to give the service a credential."""
+    said = f"No such image: {image}: {error}"
+    if not isinstance(error, RegistryUnauthorized | AccessDenied):
+        return said
+    give = f"`docker service update --with-registry-auth {service}` or `shoal service refresh-auth {service}`"
+    if auth is not None:
+        return f"{said}; the service's credential was refused, it may have expired: log in again, then {give}"
+    return f"{said}; the service was given no credential for this registry: log in, then {give}"

@@ -1,20 +1,24 @@
 """These routes drive a container's lifecycle: create, start, stop, kill, wait, rename, update, remove."""
 
+import asyncio
+from typing import Any
+
 from aiohttp import web
 from msgspec.structs import replace
 
-from cluster.api.request import api_version, body, flag, integer, without_old_fields
+from cluster.api.request import api_version, body, flag, integer, parse_filters, without_old_fields
 from cluster.api.rules import ADMIN, NODE_VIEWER, OPERATOR
-from cluster.errors import InvalidArgument
-from cluster.seams import SECOND
+from cluster.cancellation import whole
+from cluster.errors import InvalidArgument, ShoalError
+from cluster.seams import SECOND, SystemClock
 from worker.api import old_clients, old_fields
-from worker.api.container.pruning import pruned
 from worker.api.http import add_route, answer
 from worker.api.shielded import while_client_waits
 from worker.containers.containers import Containers
 from worker.containers.request import CreateRequest, NetworkingConfig, UpdateRequest
 from worker.engine import Engine
 from worker.runtime.stopping import parse_signal
+from worker.volumes.store import size_of
 
 _PORTS_ARE_BOUND = (1, 52)
 """The first version in which a port without a binding is told as a mistake."""
@@ -27,6 +31,7 @@ _DEVICES = (
     "blkio_device_write_iops",
 )  # fmt: skip
 _CONDITIONS = ("not-running", "next-exit", "removed")
+_PRUNE_FILTERS = {"until", "label", "label!"}
 
 
 def routes(app: web.Application, engine: Engine, containers: Containers) -> None:
@@ -163,3 +168,27 @@ def _signal(request: web.Request) -> str:
     if signal:
         parse_signal(signal)
     return signal
+
+
+async def pruned(engine: Engine, containers: Containers, request: web.Request) -> dict[str, Any]:
+    """Remove the matching stopped containers and return the response body.
+
+    Those of tasks are left to their services, which keep them for their logs. A build removes its own.
+    """
+    wanted = parse_filters(request, _PRUNE_FILTERS)
+    before = wanted.until(SystemClock().now())
+    removed, freed = [], 0
+    for config, state in list(engine.runtime.list()):
+        if not config.record or config.build_step or state.running or not wanted.labels(config.labels):
+            continue
+        if containers.restarting(config.id) or (before is not None and config.created_at >= before):
+            continue
+        size = await asyncio.to_thread(size_of, engine.runtime.upper(config.id))
+        try:
+            await whole(containers.remove(config.id))
+        except ShoalError:
+            continue  # it was started meanwhile, or removed by somebody else
+        removed.append(config.id)
+        freed += size
+    engine.events.tell("container", "prune", "", {"reclaimed": str(freed)})
+    return {"ContainersDeleted": removed or None, "SpaceReclaimed": freed}
