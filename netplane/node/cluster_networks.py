@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Collection, Coroutine, Mapping
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 
 from cluster.networks.encryption import tunnel_address
 from cluster.protocol.dataplane import DataplaneChanges, EndpointRecord, ServiceRecord
@@ -50,51 +50,41 @@ class Known:
     addresses: dict[str, str]
 
 
+@dataclass(eq=False)
 class ClusterNetworks:
-    """This class applies the managers' network records while the node is in a cluster."""
+    """This class applies the managers' network records while the node is in a cluster.
 
-    def __init__(
-        self,
-        shared: Shared,
-        clock: Clock,
-        *,
-        own: OwnNetworks,
-        encrypted: EncryptedNetworks,
-        relays: Relays,
-        http: HttpIngress,
-        taken_ports: TakenPorts,
-        shoal_ports: ShoalPorts,
-        subnets: HostSubnets,
-        fresh: set[str],
-        spare: float,
-        look_around: Callable[[], Coroutine[None, None, None]],
-    ) -> None:
-        """Args: fresh: the ids of tasks that just began to serve, and get connections only if no others
-        serve. spare: the seconds for which a task is fresh. look_around: checks whether other firewalls block
-        the traffic between nodes.
-        """
-        self._shared = shared
-        self._clock = clock
-        self._work = shared.work
-        self._records = shared.records
-        self._overlays = shared.overlays
-        self._sandboxes = shared.sandboxes
-        self._balancers = shared.balancers
-        self._withdrawn = shared.withdrawn
-        self._own = own
-        self._encrypted = encrypted
-        self._relays = relays
-        self._http = http
-        self._taken_ports = taken_ports
-        self._shoal_ports = shoal_ports
-        self._subnets = subnets
-        self._fresh = fresh
-        self._look_around = look_around
+    Args:
+        fresh: the ids of tasks that just began to serve, and get connections only if no others serve.
+        spare: the seconds for which a task is fresh.
+        look_around: checks whether other firewalls block the traffic between nodes.
+    """
+
+    shared: Shared
+    clock: Clock
+    _: KW_ONLY
+    own: OwnNetworks
+    encrypted: EncryptedNetworks
+    relays: Relays
+    http: HttpIngress
+    taken_ports: TakenPorts
+    shoal_ports: ShoalPorts
+    subnets: HostSubnets
+    fresh: set[str]
+    spare: float
+    look_around: Callable[[], Coroutine[None, None, None]]
+
+    def __post_init__(self) -> None:
+        self._work = self.shared.work
+        self._records = self.shared.records
+        self._overlays = self.shared.overlays
+        self._sandboxes = self.shared.sandboxes
+        self._balancers = self.shared.balancers
+        self._withdrawn = self.shared.withdrawn
         self._known = asyncio.Event()  # set, and replaced, whenever networks may have appeared
         self._touched = Touched()
         self._trying = False  # to make networks that the kernel refused
         self._trials_expiry: asyncio.Task[None] | None = None
-        self.spare = spare
         self.tunnel: Tunnel | None = None
         """This is the node's VXLAN endpoint; None while the node is in no cluster."""
 
@@ -112,12 +102,12 @@ class ClusterNetworks:
             if tunnel == self.tunnel:
                 return
             self.tunnel = tunnel
-            self._encrypted.join(tunnel)
+            self.encrypted.join(tunnel)
             await self._work.run(self._balancers.connecting.join)
             self._records.here = node_id
-            await self._shoal_ports.join(cluster_port, port)
-            self._work.later(self._look_around())
-            await self._subnets.look()
+            await self.shoal_ports.join(cluster_port, port)
+            self._work.later(self.look_around())
+            await self.subnets.look()
             # Before the first records there is nothing to do, and what an earlier run left must go on.
             if self._records.networks:
                 self._touched.add_whole(self._records.networks)
@@ -130,14 +120,14 @@ class ClusterNetworks:
             await self._settle()
             await self._work.run(self._balancers.connecting.leave)
             await self._prune()
-            await self._encrypted.apply()
-            await self._shared.apply_host()
+            await self.encrypted.apply()
+            await self.shared.apply_host()
             self.tunnel = None
-            self._encrypted.leave()
+            self.encrypted.leave()
             await self._work.run(self._tell_where_nodes_are)
-            await self._shoal_ports.leave()
+            await self.shoal_ports.leave()
             self._withdrawn.clear()
-            self._fresh.clear()
+            self.fresh.clear()
 
     async def probe(
         self, nodes: Mapping[str, str], token: bytes, *, brief: bool = False, meet: Meet | None = None
@@ -180,10 +170,10 @@ class ClusterNetworks:
 
         Raises NetworkNotFound, NetworkNotReady, NetworkUnfit, InvalidNetwork.
         """
-        deadline = self._clock.monotonic() + _NETWORK_TIMEOUT
+        deadline = self.clock.monotonic() + _NETWORK_TIMEOUT
         while True:
             known = self._records.networks.get(network_id)
-            if (segment := await self._own.segment(network_id, known)) is not None:
+            if (segment := await self.own.segment(network_id, known)) is not None:
                 return segment
             overlay = self._overlays.segment(network_id)
             if overlay is not None and (overlay.gateway or not overlay.ingress):
@@ -192,11 +182,11 @@ class ClusterNetworks:
                 if objection := await self._retry(network_id):
                     raise NetworkUnfit(objection)
                 continue
-            if (local := self._shared.local.find(network_id)) is not None:
+            if (local := self.shared.local.find(network_id)) is not None:
                 raise InvalidNetwork(f"network {local.name} takes no attachments; use its mode instead")
             if self.tunnel is None:
                 raise NetworkNotFound(network_id)
-            left = deadline - self._clock.monotonic()
+            left = deadline - self.clock.monotonic()
             if left <= 0:
                 raise NetworkNotReady(f"network {network_id} has not reached this node")
             with contextlib.suppress(TimeoutError):
@@ -205,7 +195,7 @@ class ClusterNetworks:
     async def drop_unused(self, record: SandboxRecord) -> None:
         """Remove the networks that a sandbox was the last to use: overlays that were withdrawn from this
         node, and instances of swarm-scoped networks with node-local IPAM."""
-        await self._own.leave_unused_parts()
+        await self.own.leave_unused_parts()
         gone = {
             each
             for each in record.networks
@@ -214,7 +204,7 @@ class ClusterNetworks:
         if gone and gone - self._sandboxes.networks_in_use():
             async with self._work.lock:
                 await self._prune()
-                await self._shared.apply_host()
+                await self.shared.apply_host()
 
     async def _prune(self) -> None:
         await self._work.run(self._overlays.prune, self._records, self._sandboxes.networks_in_use())
@@ -242,7 +232,7 @@ class ClusterNetworks:
             beginning = self._records.beginning(changes) if not changes.full else set()
             self._touched.add(self._records.apply(changes))
             if beginning and self.spare:
-                self._fresh |= beginning
+                self.fresh |= beginning
                 self._work.later(self._let_in(beginning))
             here = (
                 {each.spec.task_id for each in self._sandboxes.records.values()} if self._withdrawn else set()
@@ -254,11 +244,11 @@ class ClusterNetworks:
                 await self._settle()
             finally:
                 if changes.full:
-                    await self._http.know()
+                    await self.http.know()
             if changes.full:
                 await self._prune()
         if not self._sandboxes.changing:
-            await self._own.leave_unused_parts()
+            await self.own.leave_unused_parts()
 
     async def visited(self) -> Collection[str]:
         """Return the scale-to-zero services that had traffic since the last call."""
@@ -302,17 +292,17 @@ class ClusterNetworks:
     async def _settle(self) -> None:
         """Carry out what was touched, and let go of flows to addresses that lost their new connections."""
         touched = self._touched
-        self._shared.names.forget(touched.networks, touched)
+        self.shared.names.forget(touched.networks, touched)
         failure: NetworkError | None = None
         try:
             await self._make_ways(touched)
         except NetworkError as error:
             failure = error  # no reason to send connections to tasks that are gone
         lost = await self._work.run(self._lead, touched)
-        self._taken_ports.follow()
-        self._relays.watch_proxy()
-        self._relays.follow()
-        await self._http.follow()
+        self.taken_ports.follow()
+        self.relays.watch_proxy()
+        self.relays.follow()
+        await self.http.follow()
         if lost.addresses:
             self._work.later(self._choose_again(lost))
         known, self._known = self._known, asyncio.Event()
@@ -327,16 +317,16 @@ class ClusterNetworks:
 
     async def _make_ways(self, touched: Touched) -> None:
         if touched.keys or touched.whole:
-            await self._encrypted.apply()
+            await self.encrypted.apply()
         if self.tunnel is not None and (touched.whole or touched.addresses):
             in_use = self._sandboxes.networks_in_use()
             await self._work.run(self._overlays.apply, self.tunnel, self._records, touched, in_use)
 
     def _lead(self, touched: Touched) -> LostBackends:
         """Connections to who serves. All in one visit to the worker thread: each may wait for a CPU twice."""
-        self._balancers.apply(touched, self._shared.networks.segments())
+        self._balancers.apply(touched, self.shared.networks.segments())
         self._tell_where_nodes_are()
-        if (routes := self._shared.routes) is not None:  # after the rules, which mark packets for them
+        if (routes := self.shared.routes) is not None:  # after the rules, which mark packets for them
             if touched.whole:
                 routes.apply()
             else:
@@ -381,7 +371,7 @@ class ClusterNetworks:
         """
         await asyncio.sleep(self.spare)
         async with self._work.lock:
-            self._fresh -= tasks
+            self.fresh -= tasks
             self._touched.add_services(self._records.services_of(tasks))
         while True:
             try:

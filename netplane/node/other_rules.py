@@ -1,5 +1,7 @@
 """Checks how the host's other firewalls treat Shoal's traffic."""
 
+from dataclasses import dataclass
+
 from cluster.networks.encryption import tunnel_port
 from netplane.firewalls.inspection import Firewalls
 from netplane.firewalls.needs import Need, between_nodes, for_volumes, in_the_tunnel
@@ -10,47 +12,36 @@ from netplane.node.shoal_ports import ShoalPorts
 from netplane.trace.kernel import SystemKernel
 
 
+@dataclass(eq=False)
 class OtherRules:
     """This class opens other firewalls where Shoal may, and otherwise warns about them."""
 
-    def __init__(
-        self,
-        shared: Shared,
-        firewalls: Firewalls,
-        cluster: ClusterNetworks,
-        shoal_ports: ShoalPorts,
-        http: HttpIngress | None = None,
-    ) -> None:
-        self._shared = shared
-        self._firewalls = firewalls
-        self._cluster = cluster
-        self._shoal_ports = shoal_ports
-        self._http = http
+    shared: Shared
+    firewalls: Firewalls
+    cluster: ClusterNetworks
+    shoal_ports: ShoalPorts
+    http: HttpIngress | None = None
 
     async def look(self) -> None:
         """Check the firewalls against the traffic that the node needs now."""
-        nodes, proxies = await self._from_other_nodes(), self._shared.balancers.host.proxies
-        await self._firewalls.look(nodes, proxies, [port for _, port in self._shoal_ports.of_ingress])
-        if self._http is not None:
-            self._http.tell_blocked(
-                tuple((each.what, each.remedy) for each in self._firewalls.closed_ingress)
-            )
+        nodes, proxies = await self._from_other_nodes(), self.shared.balancers.host.proxies
+        await self.firewalls.look(nodes, proxies, [port for _, port in self.shoal_ports.of_ingress])
+        if self.http is not None:
+            self.http.tell_blocked(tuple((each.what, each.remedy) for each in self.firewalls.closed_ingress))
 
     async def _from_other_nodes(self) -> list[Need]:
         """What the cluster's other nodes send to this one."""
-        tunnel, records = self._cluster.tunnel, self._shared.records
+        tunnel, records = self.cluster.tunnel, self.shared.records
         if tunnel is None:
             return []
         others = (each.address for each in records.peers.values() if each.address not in ("", tunnel.address))
         peer = next(others, "")
-        ports = set(self._shoal_ports.of_cluster)
+        ports = set(self.shoal_ports.of_cluster)
         encrypted = any(network.encrypted for network in records.networks.values())
         if not encrypted:
             ports -= {("udp", tunnel_port(tunnel.port, epoch)) for epoch in (0, 1)}
-        listening = SystemKernel(self._shared.backends).listening
+        listening = SystemKernel(self.shared.backends).listening
         ports = {each for each in ports if each[0] == "udp" or await listening(None, *each)}  # a manager's
         needs = [between_nodes(port, protocol, peer) for protocol, port in sorted(ports)]
-        needs += [
-            for_volumes(protocol, port, peer) for protocol, port in sorted(self._shoal_ports.of_volumes)
-        ]
+        needs += [for_volumes(protocol, port, peer) for protocol, port in sorted(self.shoal_ports.of_volumes)]
         return [*needs, in_the_tunnel(tunnel.port)] if encrypted else needs

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Protocol
 
 from msgspec.structs import replace
@@ -102,51 +103,43 @@ class NodeEvents(Protocol):
         """Handle the node's removal from the cluster."""
 
 
+@dataclass(eq=False, kw_only=True)
 class Agent:
-    """The agent implements `session.SessionHandler`. Call `start` once, then `run` beside a session."""
+    """The agent implements `session.SessionHandler`. Call `start` once, then `run` beside a session.
 
-    def __init__(
-        self,
-        *,
-        executor: Executor,
-        network: NetworkPlane,
-        logs: LogSource,
-        state: AgentState,
-        events: NodeEvents,
-        describe: Callable[[], NodeDescription],
-        address: str,
-        data_path_address: str,
-        clock: Clock,
-        trust_root: Callable[[], str] = lambda: "",
-        examiner: Examiner | None = None,
-        meter: Meter | None = None,
-        visited: RequestedServices | None = None,
-        carry_out: CSIHandler | None = None,
-        certify: Callable[[Mapping[str, str], str], None] | None = None,
-        set_ingress: Callable[[NodeIngress], Awaitable[None]] | None = None,
-        volumes: Volumes | None = None,
-        moves: Migrations | None = None,
-        users: Users | None = None,
-        floating: Callable[[], None] = lambda: None,
-        images_changed: Callable[[], None] = lambda: None,
-        tunnel: Callable[[TunnelWanted], None] = lambda _: None,
-        set_passwords: Callable[[Mapping[str, Mapping[str, str]]], None] | None = None,
-    ) -> None:
-        """`trust_root` returns the root certificates that this node trusts (PEM). `examiner` answers `shoal
-        doctor --cluster`. `meter` measures the node's usage. `visited` returns the requested services that
-        may be scaled to zero. `carry_out` calls the node's CSI drivers. `certify` receives the HTTPS
-        certificates and keys by secret name, and the thumbprint of the cluster's ACME account.
-        `set_ingress` receives the cluster's settings of the HTTP ingress. `floating` is called when the node
-        is to report on floating addresses, and `images_changed` on cluster images."""
-        self._trust_root = trust_root
-        self._executor = executor
-        self._network = network
-        self._state = state
-        self._events = events
-        self._describe = describe
-        self._address = address
-        self._data_path_address = data_path_address
-        self._clock = clock
+    `trust_root` returns the root certificates that this node trusts (PEM). `examiner` answers `shoal doctor
+    --cluster`. `meter` measures the node's usage. `visited` returns the requested services that may be scaled
+    to zero. `carry_out` calls the node's CSI drivers. `certify` receives the HTTPS certificates and keys by
+    secret name, and the thumbprint of the cluster's ACME account. `set_ingress` receives the cluster's
+    settings of the HTTP ingress. `floating` is called when the node is to report on floating addresses, and
+    `images_changed` on cluster images.
+    """
+
+    executor: Executor
+    network: NetworkPlane
+    logs: LogSource
+    state: AgentState
+    events: NodeEvents
+    describe: Callable[[], NodeDescription]
+    address: str
+    data_path_address: str
+    clock: Clock
+    trust_root: Callable[[], str] = lambda: ""
+    examiner: Examiner | None = None
+    meter: Meter | None = None
+    visited: RequestedServices | None = None
+    carry_out: CSIHandler | None = None
+    certify: Callable[[Mapping[str, str], str], None] | None = None
+    set_ingress: Callable[[NodeIngress], Awaitable[None]] | None = None
+    volumes: Volumes | None = None
+    moves: Migrations | None = None
+    users: Users | None = None
+    floating: Callable[[], None] = lambda: None
+    images_changed: Callable[[], None] = lambda: None
+    tunnel: Callable[[TunnelWanted], None] = lambda _: None
+    set_passwords: Callable[[Mapping[str, Mapping[str, str]]], None] | None = None
+
+    def __post_init__(self) -> None:
         self._drivers: dict[str, TaskDriver] = {}
         self._held: dict[str, Assigned] = {}  # after a restart: not started, they wait for the managers
         self._running: dict[str, asyncio.Task[None]] = {}
@@ -154,20 +147,10 @@ class Agent:
         self._reporter = Reporter()
         self._records = DataplaneRecords()
         self._peers_sure = True
-        self._logs = LogServer(logs)
-        self._diagnosing = DiagnosisResponder(examiner, clock)
-        self._metering = UsageResponder(meter)
-        self._visited = visited
-        self._volume_orders = CSIRequests(carry_out)
-        self._certify = certify
-        self._set_ingress = set_ingress
-        self._volumes = volumes
-        self._moves = moves
-        self._users = users
-        self._floating = floating
-        self._images_changed = images_changed
-        self._tunnel = tunnel
-        self._set_passwords = set_passwords
+        self._logs = LogServer(self.logs)
+        self._diagnosing = DiagnosisResponder(self.examiner, self.clock)
+        self._metering = UsageResponder(self.meter)
+        self._volume_orders = CSIRequests(self.carry_out)
         self._channel_tasks: list[asyncio.Task[None]] = []
         self._described = NodeDescription()
         self._seeking = self._hellos_differ = False
@@ -179,12 +162,12 @@ class Agent:
 
     async def start(self) -> None:
         """Restore the saved state: first the network records, then the tasks."""
-        self._state.open()
-        records = self._state.load_dataplane()
+        self.state.open()
+        records = self.state.load_dataplane()
         if records is not None:
             self._records.apply(records)
-            await self._network.apply(records)
-        for assigned in map(Assigned.after_restart, self._state.load()):
+            await self.network.apply(records)
+        for assigned in map(Assigned.after_restart, self.state.load()):
             # It lacks its secrets; and after a power loss the journal may have lost that it ran and ended.
             if assigned.status.state < TaskState.STARTING:
                 self._held[assigned.task.id] = assigned
@@ -201,7 +184,7 @@ class Agent:
                 if running is not None:
                     await running
                 if self._drivers.pop(task_id, None) is not None:
-                    self._state.forget(task_id)
+                    self.state.forget(task_id)
         finally:
             await self._let_go()
 
@@ -228,7 +211,7 @@ class Agent:
         """Wait after `halt` until no task runs; with `writers`, only until none has traffic or writes to a
         volume or path."""
         if writers and self._drivers:
-            await self._clock.sleep(UNHEALTHY_GRACE)
+            await self.clock.sleep(UNHEALTHY_GRACE)
         for driver in list(self._drivers.values()):
             if driver.writes or not writers:
                 await driver.halted()
@@ -245,7 +228,7 @@ class Agent:
             driver.remove()
         if self._running:
             await asyncio.wait(list(self._running.values()))
-        self._state.clear()
+        self.state.clear()
 
     @property
     def networks(self) -> dict[str, NetworkRecord]:
@@ -265,18 +248,18 @@ class Agent:
 
     def hello(self) -> Hello:
         """Return the Hello message that introduces this node."""
-        before, self._described = self._described, self._describe()
+        before, self._described = self._described, self.describe()
         self._hellos_differ |= self._seeking and before != self._described
         self._seeking = True
         return Hello(
             description=self._described,
-            address=self._address,
-            data_path_address=self._data_path_address,
-            trust_root=self._trust_root(),
+            address=self.address,
+            data_path_address=self.data_path_address,
+            trust_root=self.trust_root(),
             diagnosis=self._diagnosing.possible,
             usage=self._metering.possible,
             stays=True,
-            users=self._users is not None,
+            users=self.users is not None,
             peer_sums=peer_digests.sums(self._records.peers) if self._peers_sure else b"",
         )
 
@@ -289,13 +272,13 @@ class Agent:
         self._metering.close()
         self._channel = channel
         self._channel_tasks = [asyncio.create_task(self._report_until_closed(channel))]
-        if self._visited is not None:
-            self._channel_tasks.append(asyncio.create_task(tell_visits(channel, self._visited, self._clock)))
-        if self._users is not None:
-            self._users.session_opened()
-            self._channel_tasks.append(asyncio.create_task(tell_uses(channel, self._users, self._clock)))
-        if self._volumes is not None:
-            self._volumes.reconnected()
+        if self.visited is not None:
+            self._channel_tasks.append(asyncio.create_task(tell_visits(channel, self.visited, self.clock)))
+        if self.users is not None:
+            self.users.session_opened()
+            self._channel_tasks.append(asyncio.create_task(tell_uses(channel, self.users, self.clock)))
+        if self.volumes is not None:
+            self.volumes.reconnected()
         if (
             self._hellos_differ
         ):  # several managers were asked, and the one that answered may have an older one
@@ -329,29 +312,29 @@ class Agent:
             case UsageRequest():
                 self._metering.begin(self._channel, message)
             case FloatingWanted():
-                self._floating()
+                self.floating()
             case ImagesChanged():
-                self._images_changed()
+                self.images_changed()
             case TunnelWanted():
-                self._tunnel(message)
+                self.tunnel(message)
             case VolumeOrder():
                 self._volume_orders.begin(message, self._channel)
-            case VolumesChanged() if self._volumes is not None:
-                self._volumes.changed(message.sync)
-            case VolumeWanted() if self._volumes is not None:
-                self._volumes.wanted(message.transfer, message.volume, still=message.still, peer=message.peer)
-            case TaskWanted() if self._moves is not None:
-                self._moves.wanted(message)
-            case UsersChanged() if self._users is not None:
-                self._users.told(message)
+            case VolumesChanged() if self.volumes is not None:
+                self.volumes.changed(message.sync)
+            case VolumeWanted() if self.volumes is not None:
+                self.volumes.wanted(message.transfer, message.volume, still=message.still, peer=message.peer)
+            case TaskWanted() if self.moves is not None:
+                self.moves.wanted(message)
+            case UsersChanged() if self.users is not None:
+                self.users.told(message)
             case RoleChanged(role=role):
-                self._events.role_changed(role)
+                self.events.role_changed(role)
             case Removed(message=text):
-                self._events.removed(text)
+                self.events.removed(text)
 
     def managers_changed(self, managers: Sequence[ManagerAddress]) -> None:
         """Pass the list of managers to the daemon, which stores it on disk."""
-        self._events.managers_changed(managers)
+        self.events.managers_changed(managers)
 
     def peers(self) -> int:
         """Return how many peer nodes this node knows."""
@@ -361,11 +344,11 @@ class Agent:
         """Return addresses of former managers and of peers on shared networks (all, by the routing mesh)."""
         nodes = [peer.address for peer in self._records.peers.values()]
         hosts = [f"[{address}]" if ":" in address else address for address in nodes]
-        return [*self._events.former_managers(), *(f"{host}:{port}" for host in hosts for port in ports)]
+        return [*self.events.former_managers(), *(f"{host}:{port}" for host in hosts for port in ports)]
 
     async def redescribe(self) -> None:
         """Tell the leader if the node's description changed since the last hello."""
-        description = self._describe()
+        description = self.describe()
         if description != self._described and self._channel_tasks:
             self._described = description
             await self._channel.send(DescriptionChanged(description=description))
@@ -378,22 +361,22 @@ class Agent:
             self.configs.clear()
         self.secrets.update((secret.id, secret) for secret in message.secrets)
         self.configs.update((config.id, config) for config in message.configs)
-        if message.ingress is not None and self._set_ingress is not None:
-            await self._set_ingress(message.ingress)
+        if message.ingress is not None and self.set_ingress is not None:
+            await self.set_ingress(message.ingress)
         keys = message.http or (HttpKeys() if message.full else None)
-        if keys is not None and self._set_passwords is not None:
-            self._set_passwords(keys.passwords)
-        if keys is not None and self._certify is not None:
+        if keys is not None and self.set_passwords is not None:
+            self.set_passwords(keys.passwords)
+        if keys is not None and self.certify is not None:
             secrets = (self.secrets.get(id) for id in keys.secrets)
             pems = {secret.spec.name: _text(secret) for secret in secrets if secret is not None}
-            self._certify(pems, keys.acme_account)
+            self.certify(pems, keys.acme_account)
         if not message.dataplane.empty:
             self._peers_sure = False
             changes = peer_digests.whole(self._records.peers, message.dataplane)
             self._peers_sure = True
             self._records.apply(changes)
-            await self._network.apply(changes)
-            self._state.save_dataplane(self._records.full())
+            await self.network.apply(changes)
+            self.state.save_dataplane(self._records.full())
         for task in message.tasks:
             self._assign_task(task)
         gone = set(message.removed_tasks)
@@ -417,7 +400,7 @@ class Agent:
             driver.update(task)
             if driver.status.state > task.status.state:
                 self._reporter.put(task.id, driver.status)  # the leader's news of it is old
-        self._state.save(task, self._drivers[task.id].status)
+        self.state.save(task, self._drivers[task.id].status)
 
     def _begin_held(self) -> None:
         for assigned in self._held.values():
@@ -427,13 +410,13 @@ class Agent:
     def _begin_forgotten(self) -> None:
         """Take up containers of tasks that this agent does not remember, as its memory is not synced: they
         are stopped and removed like those of any task that is no longer assigned."""
-        for task_id in self._executor.remains():
+        for task_id in self.executor.remains():
             if task_id not in self._drivers:
                 log.warning("found a container of a task that is not assigned here", extra={"task": task_id})
                 self._begin(Task(id=task_id), TaskStatus(state=TaskState.RUNNING))
 
     def _begin(self, task: Task, status: TaskStatus) -> None:
-        driver = TaskDriver(task, status, self._executor, self._clock, self._report, self._drivers.values())
+        driver = TaskDriver(task, status, self.executor, self.clock, self._report, self._drivers.values())
         self._drivers[task.id] = driver
         if self._halting:
             driver.halt()
@@ -442,7 +425,7 @@ class Agent:
         running.add_done_callback(lambda _: self._ended.put_nowait(task.id))
 
     def _report(self, task: Task, status: TaskStatus) -> None:
-        self._state.save(task, status)
+        self.state.save(task, status)
         self._reporter.put(task.id, status)
 
     async def _report_until_closed(self, channel: Channel) -> None:

@@ -21,12 +21,13 @@ from worker.api.container import (
     container_lifecycle,
     container_stats,
 )
-from worker.api.container.container_filters import KNOWN_FILTERS, ConfigAndState, matcher
+from worker.api.container.container_filters import KNOWN_FILTERS, matcher
 from worker.api.container.container_json import container_summary, health_summary, inspect_json
 from worker.api.disk_usage import container_sizes
 from worker.api.http import add_route, answer, frame
 from worker.containers import links
 from worker.containers.containers import Containers
+from worker.containers.lookup import ConfigAndState
 from worker.engine import Engine
 from worker.logs.attributes import in_a_line
 from worker.logs.reader import LogQuery

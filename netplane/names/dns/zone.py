@@ -197,7 +197,7 @@ def build_services(
     ports: Ports,
     takes: Callable[[EndpointRecord], bool],
 ) -> dict[bytes, tuple[tuple[int, str], ...]]:
-    """Return SRV names (lower-case) with their ports and hosts. `takes`: whether a task gets connections.
+    """Return SRV names (RFC 2782; lower-case) with ports and hosts. `takes`: whether a task gets connections.
 
     `_80._tcp.web`, and `_http._tcp.web` for a port called http, → the service at its virtual address, or all
     serving tasks in dnsrr mode; `….tasks.web` → all serving tasks. Each also with `.network` appended. The

@@ -194,7 +194,7 @@ async def test_the_engines_parts_are_made_as_before(tmp_path: Path) -> None:
     engine = fake_engine(tmp_path, clock := ManualClock(), EngineRuntime(clock))
     parts = {name: getattr(engine, name) for name in ("images", "runtime", "network", "volumes")}
     executor = TaskExecutor(**parts, networks=dict, secrets=dict, configs=dict, describe=Mock(), clock=clock)
-    assert not executor._following.managers.present
+    assert not executor.following.managers.present
     runner = AgentRunner(engine, store := MembershipStore(tmp_path / "swarm"), clock, RNG)
     swarm = SwarmNode(store, runner, Mock(), Mock(), ["--log-level=debug"], clock, RNG)
     swarm.removed("by an admin")

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -61,49 +62,34 @@ __all__ = ["TaskExecutor", "credential"]
 _KILLED = 128 + 9
 
 
+@dataclass(eq=False, kw_only=True)
 class TaskExecutor:
-    """This class implements `executor.Executor` on the real host."""
+    """This class implements `executor.Executor` on the real host.
 
-    def __init__(
-        self,
-        *,
-        images: ImageStore,
-        runtime: Runtime,
-        network: NetPlane,
-        volumes: VolumeStore,
-        networks: Callable[[], Mapping[str, NetworkRecord]],
-        secrets: Callable[[], Mapping[str, Secret]],
-        configs: Callable[[], Mapping[str, Config]],
-        describe: Callable[[], NodeDescription],
-        cdi_folders: Callable[[], Sequence[str]],
-        clock: Clock,
-        tracer: Tracer,
-        following: ReplicatedVolumes,
-        moves: LiveMigrations,
-        one_offs: OneOffs,
-        keep_log: Callable[[Task], Awaitable[None]],
-        cluster_volumes: ClusterVolumes = no_volumes,
-        teams: Callable[[], Collection[str]] = frozenset,
-    ) -> None:
-        """`teams` tells which stacks are a team's."""
-        self._images = images
-        self._task_images = TaskImages(images, tracer, teams)
-        self._runtime = runtime
-        self._network = network
-        self._volumes = volumes
-        self._networks = networks
-        self._secrets = secrets
-        self._configs = configs
-        self._describe = describe
-        self._cdi_folders = cdi_folders
-        self._clock = clock
-        self._tracer = tracer
-        self._cluster_volumes = cluster_volumes
-        self._following = following
-        self._moves = moves
-        self._one_offs = one_offs
-        self._keep_log = keep_log
-        self._health = ContainerHealth(runtime, network, clock)
+    `teams` tells which stacks are a team's.
+    """
+
+    images: ImageStore
+    runtime: Runtime
+    network: NetPlane
+    volumes: VolumeStore
+    networks: Callable[[], Mapping[str, NetworkRecord]]
+    secrets: Callable[[], Mapping[str, Secret]]
+    configs: Callable[[], Mapping[str, Config]]
+    describe: Callable[[], NodeDescription]
+    cdi_folders: Callable[[], Sequence[str]]
+    clock: Clock
+    tracer: Tracer
+    following: ReplicatedVolumes
+    moves: LiveMigrations
+    one_offs: OneOffs
+    keep_log: Callable[[Task], Awaitable[None]]
+    cluster_volumes: ClusterVolumes = no_volumes
+    teams: Callable[[], Collection[str]] = frozenset
+
+    def __post_init__(self) -> None:
+        self._task_images = TaskImages(self.images, self.tracer, self.teams)
+        self._health = ContainerHealth(self.runtime, self.network, self.clock)
         self._ports: dict[str, tuple[PortConfig, ...]] = {}
 
     async def prepare(self, task: Task) -> None:
@@ -112,21 +98,21 @@ class TaskExecutor:
         if spec is None:
             raise TaskRejected("the task has no container to run")
         assigned, trace = task.status.timestamp, of_task(task.trace, task.id)
-        self._tracer.past("assign", trace, assigned, self._clock.now(), {"shoal.node": task.node_id})
+        self.tracer.past("assign", trace, assigned, self.clock.now(), {"shoal.node": task.node_id})
         access = await asyncio.to_thread(
             granted,
             task.service_labels,
-            remapped=self._runtime.defaults.ids is not None,
-            cdi_folders=self._cdi_folders(),
+            remapped=self.runtime.defaults.ids is not None,
+            cdi_folders=self.cdi_folders(),
         )
-        template = Template(task, self._describe())
+        template = Template(task, self.describe())
         image = await self._task_images.get(task, spec.image)
         try:
-            await self._following.prepare(task)
+            await self.following.prepare(task)
         except (ShoalError, OSError) as error:
             raise TaskRejected(f"copying its volumes: {error}") from error
         try:
-            with self._images.held(image):
+            with self.images.held(image):
                 await self._create(task, spec, image, template, access)
         except OSError as error:
             await self._discard(task)
@@ -141,35 +127,35 @@ class TaskExecutor:
     ) -> None:
         await self._clear(container_id(task.id))
         variables = {k: v for k, v in own_environment(spec, template).items() if v is not None}
-        payloads = TaskFiles(task, self._secrets(), self._configs(), variables, template)
+        payloads = TaskFiles(task, self.secrets(), self.configs(), variables, template)
         files, secrets = payloads.in_memory(), payloads.variables()
-        volumes = await self._cluster_volumes(task) if task.volumes else {}
+        volumes = await self.cluster_volumes(task) if task.volumes else {}
         access = with_devices(access, task, volumes)
         mounts = await self._resolve_mounts(task, spec, image, template, volumes)
         trace = of_task(task.trace, task.id)
-        with self._tracer.span("set up network", trace):
+        with self.tracer.span("set up network", trace):
             network = await self._sandbox(task, spec, template)
-        now = self._clock.now()
+        now = self.clock.now()
         config = container_config(task, image, network, mounts, files, template, access, now)
         if task.bounded_log:
             config = replace(
-                config, log=bounded(config.log if config.log.driver else self._runtime.defaults.log)
+                config, log=bounded(config.log if config.log.driver else self.runtime.defaults.log)
             )
-        with self._tracer.span("create container", trace):
-            await self._runtime.create(
-                replace(config, ids=self._runtime.defaults.ids, secret_variables=secrets)
+        with self.tracer.span("create container", trace):
+            await self.runtime.create(
+                replace(config, ids=self.runtime.defaults.ids, secret_variables=secrets)
             )
 
     async def take_over(self, task: Task) -> None:
         """Fetch the data of the task's replicated volumes, or the memory of the task that it replaces. A
         one-off waits for its client instead."""
         if task.one_off is not None:
-            if not await self._one_offs.comes(container_id(task.id)):
+            if not await self.one_offs.comes(container_id(task.id)):
                 raise TaskFailed("no client has attached")
             return
         try:
-            await self._following.take_over(task)
-            await self._moves.take_over(task)
+            await self.following.take_over(task)
+            await self.moves.take_over(task)
         except (ShoalError, OSError) as error:
             raise TaskFailed(str(error)) from error
 
@@ -180,41 +166,41 @@ class TaskExecutor:
         if state is None:
             raise TaskFailed("the container is gone")
         if not state.running:
-            if readiness_of(task) is not None and not self._moves.goes_on(identifier):
-                await self._network.close_ports(identifier)
+            if readiness_of(task) is not None and not self.moves.goes_on(identifier):
+                await self.network.close_ports(identifier)
             try:
                 with (
-                    self._tracer.span("start container", of_task(task.trace, task.id)),
-                    self._moves.taken(identifier) as memory,
+                    self.tracer.span("start container", of_task(task.trace, task.id)),
+                    self.moves.taken(identifier) as memory,
                 ):
-                    names = (point.volume_name for point in self._runtime.get(identifier)[0].mounts)
-                    async with self._following.gate.starting(names, volumes_of(task)):
-                        created = self._one_offs.on_creation(identifier) if task.one_off else None
-                        await self._runtime.start_container(identifier, created=created, checkpointed=memory)
+                    names = (point.volume_name for point in self.runtime.get(identifier)[0].mounts)
+                    async with self.following.gate.starting(names, volumes_of(task)):
+                        created = self.one_offs.on_creation(identifier) if task.one_off else None
+                        await self.runtime.start_container(identifier, created=created, checkpointed=memory)
             except ShoalError as error:
-                await self._network.remove_sandbox(identifier)
+                await self.network.remove_sandbox(identifier)
                 raise TaskFailed(str(error), self._container_status(identifier)) from error
         self._note_use(task)
         try:
-            await self._moves.arrived(identifier)
+            await self.moves.arrived(identifier)
         except ShoalError as error:
-            await self._runtime.stop(identifier, 0)
-            await self._network.remove_sandbox(identifier)
+            await self.runtime.stop(identifier, 0)
+            await self.network.remove_sandbox(identifier)
             raise TaskFailed(str(error), self._container_status(identifier)) from error
         return Started(
             self._container_status(identifier),
             self._ports.get(task.id, ()),
-            self._moves.how_it_began(identifier),
-            TaskReason.CONNECTIONS_LOST if self._moves.lost_connections(identifier) else TaskReason.NONE,
+            self.moves.how_it_began(identifier),
+            TaskReason.CONNECTIONS_LOST if self.moves.lost_connections(identifier) else TaskReason.NONE,
         )
 
     async def healthy(self, task: Task) -> bool | None:
         """Run the post-start hooks, then wait for the first result of the health and readiness checks."""
         identifier = container_id(task.id)
-        if self._moves.goes_on(identifier):  # it was all that before
+        if self.moves.goes_on(identifier):  # it was all that before
             return True
         try:
-            await after_start(self._runtime, identifier, hooks_of(task).post_start, self._clock)
+            await after_start(self.runtime, identifier, hooks_of(task).post_start, self.clock)
         except HookFailed as error:
             raise TaskFailed(str(error), (await self.stop(task)).container) from error
         return await self._health.first(identifier, readiness_of(task))
@@ -222,7 +208,7 @@ class TaskExecutor:
     async def unhealthy(self, task: Task) -> None:
         """Return once the health check fails, and remove the task from this node's load balancer. A one-off
         has no health check, but needs its client."""
-        watch = self._health.unhealthy if task.one_off is None else self._one_offs.abandoned
+        watch = self._health.unhealthy if task.one_off is None else self.one_offs.abandoned
         await watch(container_id(task.id))
 
     async def turned(self, task: Task, *, ready: bool) -> None:
@@ -232,9 +218,9 @@ class TaskExecutor:
     async def wait(self, task: Task) -> Ended:
         """Wait for the container's exit and remove its sandbox; the container stays for its logs."""
         identifier = container_id(task.id)
-        state = await self._runtime.wait(identifier)
-        fenced = self._following.fenced(task) if state.exit_code == _KILLED else ""
-        await self._network.remove_sandbox(identifier)
+        state = await self.runtime.wait(identifier)
+        fenced = self.following.fenced(task) if state.exit_code == _KILLED else ""
+        await self.network.remove_sandbox(identifier)
         reason = TaskReason.OUT_OF_MEMORY if state.oom_killed and not fenced else TaskReason.NONE
         return Ended(self._container_status(identifier), fenced or _error(state), reason)
 
@@ -243,27 +229,27 @@ class TaskExecutor:
         identifier = container_id(task.id)
         state = self._state(identifier)
         if state is None:
-            await self._network.remove_sandbox(identifier)
+            await self.network.remove_sandbox(identifier)
             return Ended(ContainerStatus(container_id=identifier))
-        if state.running and await self._moves.ends(task.id):
-            state = await self._runtime.wait(identifier)
+        if state.running and await self.moves.ends(task.id):
+            state = await self.runtime.wait(identifier)
         elif state.running:
-            await self._network.withdraw(identifier)
+            await self.network.withdraw(identifier)
             spec = task.spec.container_spec or ContainerSpec()
-            grace = self._runtime.get(identifier)[0].stop_grace_ns
+            grace = self.runtime.get(identifier)[0].stop_grace_ns
             grace = grace if spec.stop_grace_period is None else spec.stop_grace_period
             hooks = hooks_of(task).pre_stop
-            left = await before_stop(self._runtime, identifier, hooks, grace, self._clock)
-            await self._runtime.stop(identifier, left)
-            state = await self._runtime.wait(identifier)
-        await self._network.remove_sandbox(identifier)
+            left = await before_stop(self.runtime, identifier, hooks, grace, self.clock)
+            await self.runtime.stop(identifier, left)
+            state = await self.runtime.wait(identifier)
+        await self.network.remove_sandbox(identifier)
         return Ended(self._container_status(identifier), _error(state))
 
     async def remove(self, task: Task) -> None:
         """Remove the task's container, sandbox and anonymous volumes; its log is archived."""
-        await self._keep_log(task)
+        await self.keep_log(task)
         await self._discard(task)
-        await self._one_offs.forget(container_id(task.id))
+        await self.one_offs.forget(container_id(task.id))
         self._ports.pop(task.id, None)
 
     async def find(self, task: Task) -> ContainerPresence:
@@ -278,22 +264,22 @@ class TaskExecutor:
 
     def remains(self) -> Sequence[str]:
         """Return the ids of the tasks that have containers here, read from the containers' labels."""
-        return [task_id for config, _ in self._runtime.list() if (task_id := task_id_of(config))]
+        return [task_id for config, _ in self.runtime.list() if (task_id := task_id_of(config))]
 
     # --- parts --------------------------------------------------------------------------------------------
 
     def _note_use(self, task: Task) -> None:
-        for point in self._runtime.get(container_id(task.id))[0].mounts:
+        for point in self.runtime.get(container_id(task.id))[0].mounts:
             if point.volume_name and not point.read_only:
-                self._volumes.note_use(point.volume_name, task.created_at)
+                self.volumes.note_use(point.volume_name, task.created_at)
 
     async def _sandbox(self, task: Task, spec: ContainerSpec, template: Template) -> NetworkFiles:
-        networks = self._networks()
+        networks = self.networks()
         drivers = {a.network_id: _driver(networks, a.network_id) for a in task.networks}
         names = {id: record.name for id, record in networks.items()}
         identifier = container_id(task.id)
         mode = Mode.PRIVATE
-        ids = self._runtime.defaults.ids
+        ids = self.runtime.defaults.ids
         if HOST in drivers.values():
             if ids is not None:
                 raise TaskRejected(HOST_NETWORK)
@@ -316,8 +302,8 @@ class TaskExecutor:
             for port in (task.endpoint.spec.ports or () if task.endpoint else ())
             if port.publish_mode == "host"
         ]
-        owner = await self._runtime.user_namespace(ids)
-        sandbox = await self._network.create_sandbox(
+        owner = await self.runtime.user_namespace(ids)
+        sandbox = await self.network.create_sandbox(
             SandboxSpec(
                 id=identifier,
                 hostname=hostname(spec, template, identifier),
@@ -355,7 +341,7 @@ class TaskExecutor:
             netns=str(sandbox.netns or ""),
             resolv_conf=sandbox.resolv_conf,
             hosts=sandbox.hosts,
-            hostname=self._describe().hostname,
+            hostname=self.describe().hostname,
         )
 
     async def _resolve_mounts(
@@ -376,10 +362,8 @@ class TaskExecutor:
         }
         own = volumes_of(task)
         try:
-            await self._following.gate.admit((each for each in mounts if each.source not in own), ask=False)
-            points = resolve_mounts(
-                container_id(task.id), mounts, image.config.volumes, self._volumes, images
-            )
+            await self.following.gate.admit((each for each in mounts if each.source not in own), ask=False)
+            points = resolve_mounts(container_id(task.id), mounts, image.config.volumes, self.volumes, images)
         except ShoalError as error:
             raise TaskRejected(str(error)) from error
         files = [each.file.name for each in spec.configs or () if each.file]
@@ -391,18 +375,18 @@ class TaskExecutor:
     async def _discard(self, task: Task) -> None:
         identifier = container_id(task.id)
         await self._clear(identifier)
-        self._volumes.release(identifier, remove_own=True)
+        self.volumes.release(identifier, remove_own=True)
 
     async def _clear(self, identifier: str) -> None:
         try:
             if self._state(identifier) is not None:
-                await self._runtime.remove(identifier, force=True)
+                await self.runtime.remove(identifier, force=True)
         finally:
-            await self._network.remove_sandbox(identifier)
+            await self.network.remove_sandbox(identifier)
 
     def _state(self, identifier: str) -> ContainerState | None:
         try:
-            return self._runtime.get(identifier)[1]
+            return self.runtime.get(identifier)[1]
         except NotFound:
             return None
 
@@ -415,13 +399,13 @@ class TaskExecutor:
             pid=state.pid,
             exit_code=state.exit_code,
             addresses=self._own_addresses(identifier),
-            anonymous_volumes=anonymous_targets(self._runtime.get(identifier)[0].mounts, self._volumes),
+            anonymous_volumes=anonymous_targets(self.runtime.get(identifier)[0].mounts, self.volumes),
         )
 
     def _own_addresses(self, identifier: str) -> dict[str, tuple[str, ...]]:
         """The addresses that this node gave, in networks of the cluster that leave them to the nodes."""
-        sandbox = self._network.sandboxes().get(identifier)
-        networks = self._networks()
+        sandbox = self.network.sandboxes().get(identifier)
+        networks = self.networks()
         by_network: dict[str, tuple[str, ...]] = {}
         for network_id, address in sandbox.addresses.items() if sandbox is not None else ():
             record = networks.get(network_id)
