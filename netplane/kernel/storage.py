@@ -1,8 +1,6 @@
 """Stores local networks (permanently) and sandboxes (until the next boot) on disk."""
 
-import contextlib
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -11,18 +9,9 @@ from cluster.objects import TakenPort
 from cluster.protocol.codec import UNREADABLE
 from netplane.model import LocalNetwork, SandboxRecord
 
-
-def _encode_path(value: Any) -> Any:
-    return str(value)
-
-
-def _decode_path(kind: type, value: Any) -> Any:
-    return kind(value)
-
-
-_encoder = msgspec.json.Encoder(enc_hook=_encode_path)
+_encoder = msgspec.json.Encoder(enc_hook=str)  # the hooks are for paths
 _networks = msgspec.json.Decoder(list[LocalNetwork])
-_sandbox = msgspec.json.Decoder(SandboxRecord, dec_hook=_decode_path)
+_sandbox = msgspec.json.Decoder(SandboxRecord, dec_hook=lambda kind, value: kind(value))
 _taken_ports = msgspec.json.Decoder(tuple[TakenPort, ...])
 
 
@@ -84,8 +73,7 @@ class Storage:
 
     def forget_sandbox(self, sandbox_id: str) -> None:
         """Delete a sandbox's record."""
-        with contextlib.suppress(FileNotFoundError):
-            (self._sandboxes / f"{sandbox_id}.json").unlink()
+        (self._sandboxes / f"{sandbox_id}.json").unlink(missing_ok=True)
 
     def netns(self, sandbox_id: str) -> Path:
         """Return the path at which a sandbox's namespace is mounted."""

@@ -96,7 +96,7 @@ class OCIRuntime(Execs):
         self._recording = Recorder(layout, self._table, self._launcher, self._pool)
         self._mounting = ThreadPoolExecutor(_MOUNTING, "mount")
         self._removing = ThreadPoolExecutor(1, "remove")  # empty folders, for which nobody waits
-        self._acted: EventSink = _not_told
+        self._acted: EventSink = lambda *_: None
         self.before_exit: BeforeExit | None = None
         self._ends = ExitWatcher(
             self._table,
@@ -227,7 +227,7 @@ class OCIRuntime(Execs):
             try:
                 await self._logs.check_server(entry.config)
                 await self._mount_volumes(entry.config)
-                await whole(self._launch(entry, restarts, created or _nothing, checkpointed))
+                await whole(self._launch(entry, restarts, created or (lambda: None), checkpointed))
             except (ContainerStartFailed, InvalidArgument, Unavailable) as error:
                 self.start_failed(id, error, restarts=restarts)
                 raise
@@ -467,11 +467,3 @@ def _remove_folders(emptied: Path) -> None:
         rootfs.remove_tree(emptied)
     except OSError as error:
         log.error("folders stay until the next start", extra={"path": str(emptied), "error": str(error)})
-
-
-def _not_told(action: str, config: ContainerConfig, attributes: Mapping[str, str]) -> None:
-    """For a runtime that nobody observes."""
-
-
-def _nothing() -> None:
-    """For those who have nothing to do between a container's creation and its start."""

@@ -106,11 +106,8 @@ def _high(descriptor: int) -> int:
 
 def read_all(descriptor: int) -> bytes:
     """Read to the end of a pipe, and close it."""
-    parts: list[bytes] = []
     with os.fdopen(descriptor, "rb", buffering=0) as pipe:
-        while part := pipe.read(65536):
-            parts.append(part)
-    return b"".join(parts)
+        return pipe.readall()
 
 
 def run(arguments: list[str], environment: Mapping[str, str] = ENVIRONMENT) -> tuple[int, str]:

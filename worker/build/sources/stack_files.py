@@ -22,9 +22,9 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.seams import SECOND, Clock
 from worker.build.sources.file_dates import Dated, Dates, redated
 from worker.build.workspace import remove_unused
+from worker.runtime.process import boot_id
 from worker.runtime.rootfs import private_directory, remove_tree
 
-_BOOT = Path("/proc/sys/kernel/random/boot_id")
 _IDLE = 14 * 24 * 3600 * SECOND
 """The files of a stack that has not built for so long are removed."""
 _DIGEST = re.compile(r"[0-9a-f]{64}")
@@ -60,7 +60,7 @@ class StackFiles:
     """Each stack has a directory of its own, so that none learns what another has sent."""
 
     def __init__(self, root: Path, clock: Clock, max_bytes: int = MAX_BYTES) -> None:
-        self._root = root / _BOOT.read_text().strip()
+        self._root = root / boot_id()
         self._clock, self._max_bytes = clock, max_bytes
         self._lock = threading.Lock()
 

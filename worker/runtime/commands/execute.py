@@ -15,9 +15,8 @@ from worker.runtime.directory import Layout
 from worker.runtime.exec_process import changes_groups, exec_process
 from worker.runtime.process import send_signal
 from worker.runtime.sealed import runnable
-from worker.runtime.spawn import Programs
+from worker.runtime.spawn import ENVIRONMENT, Programs
 
-_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 _KILL = 9
 _REAP_SECONDS = 1.0
 
@@ -126,7 +125,7 @@ class _Exec:
             self._pid = os.posix_spawn(
                 runnable(command[0]),
                 command,
-                _ENVIRONMENT,
+                ENVIRONMENT,
                 file_actions=[
                     (os.POSIX_SPAWN_OPEN, 0, str(null), os.O_RDONLY, 0),
                     (os.POSIX_SPAWN_DUP2, write_end, 1),

@@ -19,10 +19,9 @@ from cluster.cancellation import cancel_and_wait, until_ready
 from worker.runtime.commands import relayed_pipes
 from worker.runtime.process import send_signal
 from worker.runtime.sealed import runnable
-from worker.runtime.spawn import Programs, explain, start_exit_code
+from worker.runtime.spawn import ENVIRONMENT, Programs, explain, start_exit_code
 
 STDOUT, STDERR = 1, 2
-_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 _CHUNK = 32 << 10
 _LINGER_SECONDS = 2.0
 """Seconds that output may take after the command's end: what it left in the background may hold it open."""
@@ -89,7 +88,7 @@ class Session:
                 actions.append((os.POSIX_SPAWN_DUP2, write_end, stream))
                 self._outputs[stream] = read_end
             actions.append((os.POSIX_SPAWN_DUP2, directory, 9))
-            return os.posix_spawn(runnable(command[0]), command, _ENVIRONMENT, file_actions=actions)
+            return os.posix_spawn(runnable(command[0]), command, ENVIRONMENT, file_actions=actions)
         except BaseException:
             for descriptor in ours:
                 os.close(descriptor)

@@ -113,10 +113,7 @@ class Cgroups:
         seen: set[int] = set()
         for directory in self.directories(path):
             for procs in (directory, *directory.rglob("*/")) if directory.exists() else ():
-                try:
-                    seen.update(int(pid) for pid in (procs / "cgroup.procs").read_text().split())
-                except OSError:
-                    continue
+                seen.update(map(int, text_or_empty(procs / "cgroup.procs").split()))
         return seen
 
     def kill(self, path: str) -> None:
@@ -124,10 +121,8 @@ class Cgroups:
         for directory in self.directories(path):
             thaw(directory)
         for pid in self.processes(path) - {0, os.getpid()}:
-            try:
+            with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, 9)
-            except ProcessLookupError:
-                continue
 
 
 def _any(group: Path, files: Iterable[str]) -> bool:
