@@ -99,3 +99,6 @@ class UpdateState(StrEnum):
     ROLLBACK_STARTED = "rollback_started"
     ROLLBACK_PAUSED = "rollback_paused"
     ROLLBACK_COMPLETED = "rollback_completed"
+
+
+UNDER_WAY = {UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED}

@@ -1,7 +1,6 @@
 """shoald starts the manager process on manager nodes, as `python -m manager`."""
 
 import asyncio
-import contextlib
 import logging
 import signal
 import sys
@@ -11,7 +10,7 @@ from cluster.seams import SystemClock, system_random
 from cluster.telemetry import logs
 from manager import gc_tuning
 from manager.confinement import confine
-from manager.exits import EXIT_REFUSED, exit_reason_file
+from manager.exits import EXIT_REFUSED, write_exit_reason
 from manager.locking import DaemonPipe
 from manager.manager import Manager
 from manager.serving.guard import frugal_tls, log_accept_errors_once
@@ -67,7 +66,6 @@ def main(arguments: list[str] | None = None) -> int:
     except (ShoalError, OSError, TimeoutError) as error:
         reason = str(error) or type(error).__name__
         log.critical("the manager can't run: %s", reason)
-        with contextlib.suppress(OSError):  # it is in the log
-            exit_reason_file(settings.socket).write_text(reason)
+        write_exit_reason(settings.socket, reason)
         return EXIT_REFUSED
     return 0

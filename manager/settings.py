@@ -107,31 +107,13 @@ def parse_settings(arguments: list[str]) -> Settings:
         if not node_id or not _is_address(address):
             parser.error(f"--join {peer}: expected NODE_ID=IP:PORT")
         peers[node_id] = address
-    advertise = given.advertise or given.listen
-    for address in (given.listen, advertise):
+    given.advertise = given.advertise or given.listen
+    for address in (given.listen, given.advertise):
         if not _is_address(address):
             parser.error(f"{address} is not ip:port")
-    return Settings(
-        node_id=given.node_id,
-        state_dir=given.state_dir,
-        certificates=given.certificates or given.state_dir.parent / "certificates",
-        socket=given.socket,
-        listen=given.listen,
-        advertise=advertise,
-        founding=founding,
-        peers=peers,
-        lock_fd=given.lock_fd,
-        force_new_cluster=given.force_new_cluster,
-        user=given.user,
-        log_level=given.log_level,
-        log_format=given.log_format,
-        traces=given.traces,
-        prometheus=given.prometheus,
-        acme_directory=given.acme_directory,
-        acme_email=given.acme_email,
-        acme_ca=given.acme_ca,
-        dns_fd=given.dns_fd,
-    )
+    given.certificates = given.certificates or given.state_dir.parent / "certificates"
+    as_given = {name: value for name, value in vars(given).items() if name not in ("init", "join")}
+    return Settings(founding=founding, peers=peers, **as_given)
 
 
 def _user(text: str) -> tuple[int, int]:

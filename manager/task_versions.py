@@ -60,7 +60,7 @@ def same_version(one: ServiceSpec, other: ServiceSpec, *, placed_alike: bool = T
 
 def _at_a_glance(spec: TaskSpec) -> tuple[int, str]:
     """What most updates change. It has no defaults, which take long to fill in for thousands of tasks."""
-    return spec.force_update, spec.container_spec.image if spec.container_spec else ""
+    return spec.force_update, spec.image
 
 
 def _bound(

@@ -67,8 +67,7 @@ def _spec_json(spec: s.ServiceSpec, sent: tuple[str, ...] | None, insert_default
 
 
 def _version_json(spec: s.ServiceSpec, index: int) -> Json:
-    container = spec.task_template.container_spec
-    return {"Version": {"Index": index}, "Image": container.image if container else ""}
+    return {"Version": {"Index": index}, "Image": spec.task_template.image}
 
 
 def endpoint_json(endpoint: Endpoint | None, network: NetworkOf) -> Json:

@@ -125,9 +125,8 @@ def _can_be_asked(spec: ServiceSpec) -> bool:
     endpoint = spec.endpoint_spec
     if endpoint is not None and endpoint.mode == "dnsrr":
         return False
-    ports = endpoint.ports if endpoint is not None else None
     networks = spec.task_template.networks or spec.networks
-    published = any(port.publish_mode != "host" for port in ports or ())
+    published = any(port.publish_mode != "host" for port in spec.ports)
     return published or bool(networks) or is_routed(spec.labels)
 
 

@@ -36,8 +36,7 @@ def excludes(spec: ServiceSpec, mount: Mount) -> bool:
 
 
 def _warnings(spec: ServiceSpec) -> Iterator[str]:
-    container = spec.task_template.container_spec
-    targets = {normpath(mount.target) for mount in (container.mounts if container else None) or ()}
+    targets = {normpath(mount.target) for mount in spec.task_template.mounts}
     for path in EXCLUDE.get(spec.labels) or ():
         if path not in targets:
             yield f"label {EXCLUDE.label}: no volume is mounted at {path!r}, so nothing is left out for it"

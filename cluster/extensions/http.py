@@ -228,8 +228,7 @@ def _takes_own_target(route: HttpRoute, to: Redirect, routes: Sequence[HttpRoute
 
 
 def _only_port(spec: ServiceSpec) -> int:
-    published = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
-    ports = {each.target_port for each in published if each.protocol in ("", "tcp")}
+    ports = {each.target_port for each in spec.ports if each.protocol in ("", "tcp")}
     if len(ports) != 1:
         many = "several ports" if ports else "no port"
         raise InvalidArgument(

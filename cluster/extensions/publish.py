@@ -95,7 +95,7 @@ def check_ports_published(labels: Labels, known: Labels, published: Collection[t
 
 def _without_effect(spec: ServiceSpec) -> Iterator[str]:
     """Warn of labels for one port that restrict nothing: the port is gone, or another label counts."""
-    labels, ports = spec.labels or {}, (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
+    labels, ports = spec.labels or {}, spec.ports
     for key in sorted(labels) if all(port.published_port for port in ports) else ():
         if PUBLISH.find(key) is None or (match := PORT_SUFFIX.search(key)) is None:
             continue

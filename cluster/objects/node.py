@@ -200,6 +200,11 @@ class Node(StoreObject, frozen=True):
     nat: NodeNAT | None = None
 
     @property
+    def display_name(self) -> str:
+        """Return the node's hostname, or its id until it has reported one."""
+        return self.description.hostname or self.id
+
+    @property
     def public_address(self) -> str:
         """Return the address of the NAT that the node is behind, or ""."""
         return self.nat.public if self.nat is not None else ""

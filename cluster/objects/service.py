@@ -6,7 +6,7 @@ from cluster import earlier_messages
 from cluster.objects.base import Record, StoreObject
 from cluster.released.structs import Adaptable
 from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
-from cluster.states import UpdateState
+from cluster.states import UNDER_WAY, UpdateState
 from cluster.values.logins import login_for
 
 
@@ -121,6 +121,11 @@ class Service(StoreObject, frozen=True, metaclass=Adaptable):
         """Return its login for the registry of its image, or ""."""
         logins = (self.registry_auth, *self.former_logins)
         return next((each for each in logins if login_for(each, self.spec.task_template.image)), "")
+
+    @property
+    def updating(self) -> bool:
+        """Return whether an update or a rollback is under way; a paused one is not."""
+        return self.update_status is not None and self.update_status.state in UNDER_WAY
 
     @property
     def last_good(self) -> GoodVersion | None:

@@ -137,6 +137,16 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
         return self.not_replaced or earlier_messages.is_not_replaced(self.stopped_because)
 
     @property
+    def running(self) -> bool:
+        """Return whether the task runs, and is not asked to stop."""
+        return self.status.state is TaskState.RUNNING and not self.desired_state.stops
+
+    @property
+    def slot_key(self) -> tuple[int, str]:
+        """Return what the tasks of one slot share: its number, or else their node."""
+        return self.slot, "" if self.slot else self.node_id
+
+    @property
     def shown_slot(self) -> int | None:
         """Return the slot's number as clients see it, or None if the task has no slot. A job's slots begin
         with 0, as SwarmKit's do: the docker CLI counts on it."""

@@ -10,7 +10,7 @@ from typing import Any, get_args
 
 import msgspec
 
-from cluster.spec import Mount, TaskSpec
+from cluster.spec import ContainerSpec, Mount, TaskSpec
 
 
 def sent_objects(template: TaskSpec) -> tuple[str, ...]:
@@ -45,7 +45,7 @@ def _paths(value: Any, prefix: str) -> Iterator[str]:
         if (held := getattr(value, name)) is not None:
             yield f"{prefix}{name}"
             yield from _paths(held, f"{prefix}{name}.")
-    for mount in getattr(value, "mounts", None) or ():
+    for mount in value.mounts or () if isinstance(value, ContainerSpec) else ():
         yield from _paths(mount, _of_mount(mount))
 
 
@@ -55,6 +55,6 @@ def _restored(value: Any, prefix: str, paths: Collection[str]) -> Any:
     for name, empty in _optional(kind):
         if (path := f"{prefix}{name}") in paths:
             changes[name] = _restored(getattr(value, name) or empty(), f"{path}.", paths)
-    if mounts := getattr(value, "mounts", None):
-        changes["mounts"] = [_restored(mount, _of_mount(mount), paths) for mount in mounts]
+    if isinstance(value, ContainerSpec) and value.mounts:
+        changes["mounts"] = [_restored(mount, _of_mount(mount), paths) for mount in value.mounts]
     return msgspec.structs.replace(value, **changes) if changes else value

@@ -75,3 +75,8 @@ class ServiceSpec(Spec, frozen=True):
     rollback_config: UpdateConfig | None = None
     networks: list[NetworkAttachmentConfig] | None = None
     endpoint_spec: EndpointSpec | None = None
+
+    @property
+    def ports(self) -> list[PortConfig]:
+        """Return the ports that the service asks to publish."""
+        return (self.endpoint_spec.ports if self.endpoint_spec else None) or []

@@ -1,7 +1,7 @@
 """These specs say how and where a task runs: resources, restart policy and placement."""
 
 from cluster.spec.base import DriverConfig, Spec
-from cluster.spec.container import ContainerSpec
+from cluster.spec.container import ContainerSpec, Mount
 
 
 class NamedResource(Spec, frozen=True):
@@ -111,3 +111,8 @@ class TaskSpec(Spec, frozen=True):
     def image(self) -> str:
         """Return the image of its container; "" if it has none."""
         return self.container_spec.image if self.container_spec is not None else ""
+
+    @property
+    def mounts(self) -> list[Mount]:
+        """Return the mounts of its container."""
+        return (self.container_spec.mounts if self.container_spec else None) or []

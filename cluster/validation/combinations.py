@@ -95,11 +95,10 @@ def _conflicts(spec: ServiceSpec) -> Iterator[Fault]:
 
 
 def _bound_to_node(spec: ServiceSpec) -> Iterator[str]:
-    container = spec.task_template.container_spec
-    for mount in (container.mounts if container else None) or ():
+    for mount in spec.task_template.mounts:
         if mount.type != "tmpfs":
             yield f"the {mount.type or 'volume'} mount at {mount.target}"
-    for port in (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ():
+    for port in spec.ports:
         if port.publish_mode == "host":
             yield f"port {port.target_port}, which is published on the task's node alone,"
     yield from container_options(spec.labels).power()

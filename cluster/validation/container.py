@@ -107,7 +107,7 @@ def _check_references(
             )
         file = reference.file or FileTarget(name=name)
         if reference.file is not None or name:
-            _check_file(kind, name, file)
+            _check_file(kind, file)
             target = normpath(file.name if file.name.startswith("/") else directory + file.name)
             if target in targets:
                 raise InvalidArgument(
@@ -117,7 +117,7 @@ def _check_references(
             targets[target] = name
 
 
-def _check_file(kind: str, name: str, file: FileTarget) -> None:
+def _check_file(kind: str, file: FileTarget) -> None:
     if not file.name:
         raise InvalidArgument(f"malformed file {kind} reference, invalid target file name provided")
     if ".." in file.name.split("/") or file.name.endswith("/"):

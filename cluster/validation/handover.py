@@ -14,8 +14,7 @@ def port_claim(port: PortConfig) -> str:
 def claims(spec: ServiceSpec) -> set[str]:
     """Return what a service may have to hand over: its host names with their path, and its published
     ports."""
-    ports = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
-    return {*routed_names(spec), *(port_claim(port) for port in ports if port.published_port)}
+    return {*routed_names(spec), *(port_claim(port) for port in spec.ports if port.published_port)}
 
 
 def without_claims(spec: ServiceSpec, given_up: set[str]) -> ServiceSpec:

@@ -258,10 +258,10 @@ def check_nodes_apart(spec: NetworkSpec, nodes: Iterable[Node]) -> None:
         for address in node.addresses:
             subnet = next((each for each in wanted if ipaddress.ip_address(address) in each), None)
             if subnet is not None:
-                name = node.description.hostname or node.id
                 raise InvalidArgument(
                     f"invalid network config: subnet {subnet} contains {address}, the address of node "
-                    f"{name}, which would be cut off: give another --subnet, or none to have one chosen"
+                    f"{node.display_name}, which would be cut off: give another --subnet, or none to have "
+                    "one chosen"
                 )
 
 
@@ -287,9 +287,7 @@ def taken_on(wanted: Collection[IPNetwork], nodes: Iterable[Node]) -> tuple[str,
         for own in node.subnets:
             taken = ipaddress.ip_network(own.subnet)
             if own.link and any(taken.version == one.version and taken.overlaps(one) for one in wanted):
-                overlaps.append(
-                    f"node {node.description.hostname or node.id} ({taken} on its link {own.link})"
-                )
+                overlaps.append(f"node {node.display_name} ({taken} on its link {own.link})")
                 break
     more = [f"and {len(overlaps) - _MAX_NODES} more"] if len(overlaps) > _MAX_NODES else []
     return ", ".join([*overlaps[:_MAX_NODES], *more]), len(overlaps)
@@ -322,7 +320,7 @@ def hidden_machines(spec: NetworkSpec, nodes: Iterable[Node]) -> str:
         if claim := conflict(wanted, beyond):
             return (
                 f"subnet {', '.join(map(str, filter(claim.overlaps, wanted)))} overlaps the {claim} of node "
-                f"{node.description.hostname or node.id}: {claim.harm}"
+                f"{node.display_name}: {claim.harm}"
             )
     return ""
 

@@ -26,8 +26,7 @@ def same_image(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     `docker stack deploy --resolve-image changed` leaves them out, which is no change.
     """
     before, after = old.task_template, new.task_template
-    image = after.container_spec.image if after.container_spec else ""
-    pinned = "@" in image and before.container_spec is not None and before.container_spec.image == image
+    pinned = "@" in after.image and before.image == after.image
     platforms = before.placement.platforms if before.placement else None
     placement = after.placement or Placement()
     if not pinned or not platforms or placement.platforms:

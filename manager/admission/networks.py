@@ -54,7 +54,7 @@ def prepare_encryption(tx: Transaction, now: int) -> None:
     nodes = list(tx.all(Node))
     if not any(node.description.encryption.works for node in nodes):
         reasons = sorted(
-            f"{node.description.hostname or node.id}: {encryption.trouble or 'an older version'}"
+            f"{node.display_name}: {encryption.trouble or 'an older version'}"
             for node in nodes
             if (encryption := node.description.encryption)
         )
@@ -63,7 +63,7 @@ def prepare_encryption(tx: Transaction, now: int) -> None:
             f"({'; '.join(reasons)})"
         )
     old = sorted(
-        node.description.hostname or node.id
+        node.display_name
         for node in nodes
         if node.role is Role.MANAGER
         and node.description.engine.version  # it has introduced itself

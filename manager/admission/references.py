@@ -126,7 +126,7 @@ def _check_host_network(
         raise InvalidArgument(
             f"label {HTTP_HOST} can't be used with the network host: HTTP requests would not get there"
         )
-    for port in (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ():
+    for port in spec.ports:
         if port.publish_mode != "host":
             raise InvalidArgument(
                 "EndpointSpec: port published with ingress mode can't be used with the network host: "

@@ -25,7 +25,6 @@ from manager.orchestrator.rollout import (
     with_rollout,
 )
 from manager.orchestrator.snapshot import update_paused
-from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.store import View
 from manager.task_versions import dirty, same_version
 
@@ -52,18 +51,13 @@ def respecified(view: View, service: Service, spec: ServiceSpec, now: int) -> Se
     """
     service = picked_up(view, service)
     status = service.update_status
-    if (
-        status is not None
-        and status.aborts
-        and status.state in UNDER_WAY
-        and same_version(service.spec, spec)
-    ):
+    if service.updating and status and status.aborts and same_version(service.spec, spec):
         return replace(service, spec=spec, rollout=ended(spec))  # the abort goes on
     if spec == service.spec:
         return replace(service, update_status=None)
     if service.last_good is not None:
         return _during_rollout(view, service, spec)
-    if status is not None and status.state in UNDER_WAY and only_steers(service.spec, spec):
+    if service.updating and only_steers(service.spec, spec):
         # The update goes on, and rolls back to what was there before it.
         return picked_up(view, replace(service, spec=spec))
     changed, good = _superseded(service, spec, now), _good_version(view, service, spec)

@@ -38,6 +38,5 @@ def _has_filter(view: View, spec: ServiceSpec) -> bool:
     networks = [network for network in attached if network is not None]
     if any(network.driver == HOST for network in networks):
         return False
-    ports = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
-    in_ingress = is_routed(spec.labels) or any(port.publish_mode != "host" for port in ports)
+    in_ingress = is_routed(spec.labels) or any(port.publish_mode != "host" for port in spec.ports)
     return in_ingress or any(not network.predefined for network in networks)

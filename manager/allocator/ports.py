@@ -113,7 +113,7 @@ def check_ingress_ports(view: View, ports: Set[int]) -> None:
 def ports_of(service: Service) -> Iterable[PortConfig]:
     """Yield the ports that a service asks for, and those that it has got."""
     for spec in service.served_specs:
-        yield from map(normal, (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ())
+        yield from map(normal, spec.ports)
     yield from service.endpoint.ports if service.endpoint else ()
 
 

@@ -206,8 +206,7 @@ def _known(tx: Transaction) -> bool:
 def describe_change(old: StoreObject | None, new: StoreObject | None) -> Iterator[str]:
     """Describe the differences between two specs, without anything confidential."""
     if isinstance(new, Service) and old is None:
-        container = new.spec.task_template.container_spec
-        yield f"Image: {_cut(container.image if container else '', _MAX_NAMES)}"
+        yield f"Image: {_cut(new.spec.task_template.image, _MAX_NAMES)}"
     elif isinstance(new, Task) and old is None and new.one_off and (container := new.spec.container_spec):
         arguments = (*(container.command or ()), *(container.args or ()))
         program = program_in(arguments[0]) if arguments else ""

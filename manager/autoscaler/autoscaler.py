@@ -23,7 +23,6 @@ from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.queries.usages import Used
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.snapshot import update_paused
-from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.rbac import record_own
 from manager.store import Event, Store, Transaction, View
 
@@ -185,7 +184,7 @@ def _hold(scaled: _Scaled) -> str:
     service = scaled.service
     if scaled.settings.least and not replicas(service.spec):
         return "it has 0 replicas, so its load is not looked at"
-    if service.update_status is not None and service.update_status.state in UNDER_WAY:
+    if service.updating:
         return "it is not scaled while it is updated"
     return "it is not scaled while its update is paused" if update_paused(service) else ""
 

@@ -26,16 +26,12 @@ def stopped(view: View, name: str, restore: Restore) -> Iterator[Task]:
     tasks, because = _tasks(view, name), f"{restore.subject} is restored from backup {restore.backup}"
     live = [task for task in tasks if _placed(task) and not task.desired_state.stops]
     # A slot whose task is never restarted is filled again only if it has no tasks at all.
-    anew = {_slot(task) for task in live if not _restarts(task)}
+    anew = {task.slot_key for task in live if not _restarts(task)}
     for task in tasks:
-        if _slot(task) in anew and task.desired_state < TaskState.REMOVE:
+        if task.slot_key in anew and task.desired_state < TaskState.REMOVE:
             yield replace(task, desired_state=TaskState.REMOVE, stopped_because=because)
         elif task in live:
             yield replace(task, desired_state=TaskState.SHUTDOWN, stopped_because=because)
-
-
-def _slot(task: Task) -> tuple[int, str]:
-    return task.slot, "" if task.slot else task.node_id
 
 
 def _restarts(task: Task) -> bool:

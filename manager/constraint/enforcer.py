@@ -28,7 +28,7 @@ def violation(task: Task, node: Node) -> str:
     if node.spec.availability == Availability.PAUSE:
         return ""
     reason = unfit(task.spec, node)
-    return f"node {node.description.hostname or node.id} no longer fits: {reason}" if reason else ""
+    return f"node {node.display_name} no longer fits: {reason}" if reason else ""
 
 
 def available(node: Node) -> bool:

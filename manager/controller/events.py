@@ -16,3 +16,11 @@ def node_matters(event: Event) -> bool:
         or old.role != new.role
         or old.description != new.description
     )
+
+
+def drivers_matter(event: Event) -> bool:
+    """Return False for a node's change that leaves its state and its CSI drivers as they are."""
+    old, new = event.old, event.new
+    if not isinstance(old, Node) or not isinstance(new, Node):
+        return True
+    return old.status.state != new.status.state or old.description.csi_drivers != new.description.csi_drivers

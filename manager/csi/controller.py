@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from cluster.objects import Node, Task, Volume
 from cluster.states import Availability, TaskState
 from manager.controller.base import Controller
+from manager.controller.events import drivers_matter
 from manager.controller.plan import Change, Plan
 from manager.csi.decide import advanced, using
 from manager.orchestrator.plan import Desire
@@ -44,7 +45,7 @@ class VolumeController(Controller):
                 return {volume.id}
             case Task() as task:
                 return {each.volume_id for each in task.volumes}
-        return self.subjects(view) if view.count(Volume) and _matters(event) else set()
+        return self.subjects(view) if view.count(Volume) and drivers_matter(event) else set()
 
     def decide(self, view: View, subject: str) -> Plan:
         """Publish or unpublish the volume; stop the tasks of one that is drained."""
@@ -60,10 +61,3 @@ class VolumeController(Controller):
         if advanced(view, volume) is not volume:
             plan.do(Advance(subject))
         return plan
-
-
-def _matters(event: Event) -> bool:
-    old, new = event.old, event.new
-    if not isinstance(old, Node) or not isinstance(new, Node):
-        return True
-    return old.status.state != new.status.state or old.description.csi_drivers != new.description.csi_drivers

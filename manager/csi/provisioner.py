@@ -16,6 +16,7 @@ from cluster.errors import ShoalError
 from cluster.objects import Node, Volume
 from cluster.protocol.csi import Order, Outcome, Verb
 from cluster.seams import SECOND, Clock
+from manager.controller.events import drivers_matter
 from manager.controller.loop import ControlLoop
 from manager.controller.retries import Retries
 from manager.csi.decide import Todo, askable, done, secrets_of, todo
@@ -54,7 +55,10 @@ class Provisioner(ControlLoop):
 
     def wanted(self, event: Event) -> bool:
         """Return whether a volume's work, or the nodes that can do it, may have changed."""
-        return _matters(event)
+        old, new = event.old, event.new
+        if isinstance(old, Volume) and isinstance(new, Volume):
+            return list(todo(old)) != list(todo(new))
+        return drivers_matter(event)
 
     async def start(self, view: View) -> None:
         """Look at all volumes."""
@@ -165,13 +169,3 @@ def _write(tx: Transaction, id: str, what: Todo, outcome: Outcome) -> None:
         tx.delete(Volume, id)
     elif new != volume:
         tx.update(new)
-
-
-def _matters(event: Event) -> bool:
-    """Volumes with which something else is to be done, and nodes that came, went or have other drivers."""
-    old, new = event.old, event.new
-    if isinstance(old, Volume) and isinstance(new, Volume):
-        return list(todo(old)) != list(todo(new))
-    if not isinstance(old, Node) or not isinstance(new, Node):
-        return True
-    return old.status.state != new.status.state or old.description.csi_drivers != new.description.csi_drivers

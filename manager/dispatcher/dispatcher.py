@@ -166,7 +166,7 @@ class Dispatcher(ControlLoop):
             if task is None or not task.node_id:
                 continue
             node = view.get(Node, task.node_id)
-            name = node.description.hostname if node and node.description.hostname else task.node_id
+            name = node.display_name if node else task.node_id
             nodes.setdefault(task.node_id, (name, []))[1].append(task_id)
         searching = []
         for each in view.all(Node) if query.search else ():

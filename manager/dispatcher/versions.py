@@ -94,7 +94,7 @@ def asks_for(spec: ServiceSpec, port: PortConfig) -> bool:
         and each.published_port in (0, port.published_port)
         and (each.protocol or "tcp") == (port.protocol or "tcp")
         and each.publish_mode != "host"
-        for each in (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
+        for each in spec.ports
     )
 
 

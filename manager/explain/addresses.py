@@ -10,7 +10,7 @@ from cluster.extensions.http import http_routes
 from cluster.extensions.publish import is_interface, places
 from cluster.objects import Node, Service
 from cluster.spec import PortConfig
-from cluster.states import NodeState, TaskState
+from cluster.states import NodeState
 from manager.constraint.ingress import ingress_of
 from manager.controller.board import Board
 from manager.explain.http import unreached
@@ -73,7 +73,7 @@ def _ports(view: View, service: Service) -> Iterator[Address]:
             yield from open_at(service, port, ready, mesh=True)
     for task in view.tasks_of_service(service.id):
         node = view.get(Node, task.node_id)
-        if node is not None and task.status.state is TaskState.RUNNING and not task.desired_state.stops:
+        if node is not None and task.running:
             for port in task.status.ports:
                 yield from open_at(service, port, [node], mesh=False)
 

@@ -27,7 +27,7 @@ def many(count: int, what: str) -> str:
 def host(view: View, node_id: str) -> str:
     """Return a node's hostname, or its id when it has none or is gone."""
     node = view.get(Node, node_id)
-    return node.description.hostname if node is not None and node.description.hostname else node_id
+    return node.display_name if node is not None else node_id
 
 
 def place(task: Task) -> str:

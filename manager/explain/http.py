@@ -37,7 +37,7 @@ def _older_nodes(view: View) -> list[str]:
     """Return the nodes that take requests, and know only a service's first route without its options."""
     taking = (node for node in view.all(Node) if _takes(node, by_tls=False) or _takes(node, by_tls=True))
     older = (node for node in taking if (format_of(node.description) or Format.THIRD) < Format.THIRD)
-    return sorted(node.description.hostname or node.id for node in older)
+    return sorted(node.display_name for node in older)
 
 
 def _of_route(view: View, route: HttpRoute, board: Board | None) -> tuple[list[str], list[str]]:
@@ -45,7 +45,7 @@ def _of_route(view: View, route: HttpRoute, board: Board | None) -> tuple[list[s
         why = f"no node takes {'HTTPS' if route.tls else 'HTTP'} requests for {route.hosts[0]}"
         return [why], ["Run `shoal ingress enable`; `shoal ingress status` shows each node."]
     errors = [
-        f"node {node.description.hostname or node.id} takes no HTTP requests: {node.description.http_trouble}"
+        f"node {node.display_name} takes no HTTP requests: {node.description.http_trouble}"
         for node in view.all(Node)
         if node.status.state == NodeState.READY and node.description.http_trouble
     ]

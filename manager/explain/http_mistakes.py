@@ -11,7 +11,7 @@ def mistaken(view: View, service: Service) -> tuple[list[str], list[str]]:
     why, advice = [], []
     for port, label in {each.port: each.label(PORT) for each in reversed(http_routes(service.spec))}.items():
         nodes = sorted(
-            node.description.hostname or node.id
+            node.display_name
             for node in view.all(Node)
             if node.status.state == NodeState.READY and (service.id, port) in node.description.http_refused
         )

@@ -22,8 +22,7 @@ def taken_ports(view: View) -> TakenPorts:
     for node in view.all(Node):
         if node.status.state == NodeState.READY:
             for port in node.description.taken_ports:
-                hostname = node.description.hostname or node.id
-                by_port.setdefault((port.protocol, port.port), []).append((hostname, port))
+                by_port.setdefault((port.protocol, port.port), []).append((node.display_name, port))
     return by_port
 
 

@@ -1,6 +1,5 @@
 """A service's explanation says how far it is from its spec, why, and what its orchestrator does next."""
 
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import islice
 
@@ -34,7 +33,6 @@ from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_conc
 from manager.orchestrator.orchestrator import reconcile
 from manager.orchestrator.replicated import replicas
 from manager.orchestrator.snapshot import Slot, age, update_paused
-from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.replicated_volumes.status import sentences
 from manager.scheduler.why import Nodes
 from manager.store import View
@@ -150,8 +148,7 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
         report.mention(*refused)
         report.advice.append(FLOATING_ADVICE)
     report.next_at = plan.wake_at or 0
-    updating = service.update_status is not None and service.update_status.state in UNDER_WAY
-    if plan.wake_at is not None and updating:
+    if plan.wake_at is not None and service.updating:
         report.next.append(f"the update's next step is due in {span(plan.wake_at - now)}")
     if (times := schedule(service.spec.labels)) is not None:
         report.next_at = report.next_at or times.following(now)
@@ -160,9 +157,9 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
         reason = board.reasons[AUTOSCALER].get(service.id)
         because = f": {reason}" if reason else ""
         report.next.append(f"it gets {load.least} to {load.most} tasks, as its load asks{because}")
-    if is_job(service) and _goes_on(present(snapshot)):
+    if is_job(service) and any(task.running for task in present(snapshot)):
         report.next.append("when a task completes it counts, and the next one starts if any is left")
-    elif not report.tasks and not left and not plan.steps and not updating and times is None and load is None:
+    elif not (report.tasks or left or plan.steps or service.updating) and times is None and load is None:
         idle = "its tasks go on, but HTTP requests fail" if wrong_port[0] else _NOTHING
         idle = "its tasks go on; its image needs attention" if of_images else idle
         idle = certificate_next(view, service, now) or idle
@@ -184,10 +181,6 @@ def _earlier_runs(report: ServiceExplanation, view: View, now: int) -> None:
 def _image_of(spec: ServiceSpec) -> str:
     container = spec.task_template.container_spec
     return f" ({container.image.partition('@')[0]})" if container else ""
-
-
-def _goes_on(tasks: Iterable[Task]) -> bool:
-    return any(t.status.state == TaskState.RUNNING and not t.desired_state.stops for t in tasks)
 
 
 def _standing(view: View, service: Service) -> str:
@@ -220,7 +213,7 @@ def unhealthy_tasks(view: View, service: Service, now: int) -> list[Task]:
     slots: dict[tuple[int, str], list[Task]] = {}
     for task in view.tasks_of_service(service.id):
         if task.desired_state < TaskState.REMOVE and (not is_job(service) or of_iteration(service, task)):
-            slots.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
+            slots.setdefault(task.slot_key, []).append(task)
     unhealthy = []
     for (number, node_id), tasks in sorted(slots.items()):
         slot = Slot(number, node_id, tuple(sorted(tasks, key=age)))

@@ -5,7 +5,6 @@ from itertools import islice
 
 from cluster.extensions.affinity import affinity
 from cluster.objects import Node, Service
-from cluster.states import TaskState
 from cluster.volumes.local_data import local_names
 from manager.explain.failover import left_data
 from manager.replicated_volumes.problems import hostname
@@ -21,7 +20,7 @@ def data_warnings(view: View, services: Sequence[Service]) -> Iterator[str]:
         yield from (f"{each.why}. {each.advice}" for each in islice(left_data(view, service), _SHOWN))
         group = affinity(service.spec.labels)
         for task in view.tasks_of_service(service.id) if group else ():
-            if task.status.state is TaskState.RUNNING and not task.desired_state.stops:
+            if task.running:
                 for name in local_names(task, view.get(Node, task.node_id)):
                     nodes.setdefault((group, name), set()).add(hostname(view, task.node_id))
     for (group, name), hosts in sorted(nodes.items()):

@@ -10,7 +10,7 @@ from cluster.extensions import autoscaling
 from cluster.extensions.failover import AFTER
 from cluster.objects import Node, Task
 from cluster.spec import ServiceSpec
-from cluster.states import NodeState, TaskState
+from cluster.states import NodeState
 from cluster.volumes.local_data import last_use, local_names, local_volumes, reported_names, started
 from manager.constraint.enforcer import unfit
 from manager.failover.awaited import NodesById
@@ -79,7 +79,7 @@ class LocalData:
 
     def stranded(self, task: Task) -> Stranded | None:
         """Return what a running task lacks: volumes that an earlier node of its slot still has."""
-        if not self._applies or task.status.state is not TaskState.RUNNING or task.desired_state.stops:
+        if not self._applies or not task.running:
             return None
         for node_id in task.data_history:
             node = self._machine(node_id) or self._returned(task)

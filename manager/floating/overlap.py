@@ -21,6 +21,5 @@ def network_around(view: View, address: str) -> str:
     for node in view.all(Node):
         for each in node.subnets if node.status.state is not NodeState.DOWN else ():
             if is_own_link(each.link) and wanted in ip_network(each.subnet):
-                name = node.description.hostname or node.id
-                return f"the container network {each.subnet} of node {name} (link {each.link})"
+                return f"the container network {each.subnet} of node {node.display_name} (link {each.link})"
     return ""

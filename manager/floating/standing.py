@@ -31,7 +31,7 @@ def standings(view: View, reports: Reports, now: int, *, admin: bool = False) ->
     nodes, listed = candidates(view), []
     for wanted in floating_addresses(view):
         own = nodes[wanted.address]
-        names = {node.id: _name(node) for node in own}
+        names = {node.id: node.display_name for node in own}
         claim = reports.claim(wanted.holder, wanted.address, now) or Claim()
         listed.append(
             Standing(
@@ -56,10 +56,6 @@ def problems(addresses: Sequence[Standing]) -> Iterator[tuple[str, str]]:
             yield each.address, f"Floating address {each.address}: {'; '.join(each.problems)}."
 
 
-def _name(node: Node) -> str:
-    return node.description.hostname or node.id
-
-
 def _fit(wanted: FloatingAddress, nodes: Sequence[Node], reports: Reports, now: int) -> list[str]:
     """Return the standbys that would serve clients. One in trouble is only the last resort."""
     return [id for id in standbys(wanted, nodes, reports, now) if not reports.nodes[id].report.trouble]
@@ -69,7 +65,7 @@ def _keepers(view: View, wanted: FloatingAddress, reports: Reports, now: int) ->
     """Return the names of the former holders that keep an address with a command."""
     former = reports.nodes.keys() - {wanted.holder} if wanted.command else set()
     held = {id for id in former if (reports.claim(id, wanted.address, now) or Claim()).held}
-    return sorted(_name(node) for node in view.all(Node) if node.id in held) if held else []
+    return sorted(node.display_name for node in view.all(Node) if node.id in held) if held else []
 
 
 def _problems(
@@ -95,6 +91,6 @@ def _problems(
         else:
             why = ""
         if why:
-            yield f"{_name(node)}: {why}" + (f" ({claim.output})" if admin and claim.output else "")
+            yield f"{node.display_name}: {why}" + (f" ({claim.output})" if admin and claim.output else "")
     if served and alone:
         yield "no other node could take it over"

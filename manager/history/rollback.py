@@ -164,7 +164,7 @@ def go(tx: Transaction, way: RollbackPlan, now: int, rng: Random) -> Applied:
         old = tx.get(Node, node.id)
         assert old is not None
         tx.update(replace(old, spec=node.spec))
-        applied.objects.append((Node.kind, node.description.hostname or node.id, _differing(old, node)))
+        applied.objects.append((Node.kind, node.display_name, _differing(old, node)))
     proposed = propose(tx, way.proposal, now, rng)
     return Applied(applied.objects + proposed.objects, proposed.services, proposed.warnings)
 

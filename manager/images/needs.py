@@ -8,7 +8,7 @@ from cluster.objects.cluster_image import images_of
 from cluster.objects.user import team_stacks
 from cluster.protocol.images import Inventory, Orders
 from cluster.seams import SECOND
-from cluster.states import Role, TaskState
+from cluster.states import Role
 from manager.images.retention import retention
 from manager.store import View
 from manager.store.tables import stack_of
@@ -67,10 +67,6 @@ def may_have(view: View, node_id: str, image: ClusterImage) -> bool:
     )
 
 
-def _runs(task: Task) -> bool:
-    return task.status.state is TaskState.RUNNING and not task.desired_state.stops
-
-
 def _allowed(view: View, service: Service) -> list[ClusterImage]:
     images = (view.get(ClusterImage, each) for each in sorted(served_by(service)))
     return [image for image in images if image is not None and may_run(view, stack_of(service), image)]
@@ -79,7 +75,7 @@ def _allowed(view: View, service: Service) -> list[ClusterImage]:
 def _upcoming(view: View, node_id: str) -> set[str]:
     """Return the images of the services that run on a node. An update waits until the node has them."""
     services = (
-        view.get(Service, id) for id in {t.service_id for t in view.tasks_on_node(node_id) if _runs(t)}
+        view.get(Service, id) for id in {t.service_id for t in view.tasks_on_node(node_id) if t.running}
     )
     return {image.id for service in services if service is not None for image in _allowed(view, service)}
 
@@ -103,6 +99,6 @@ def outstanding(view: View) -> dict[str, set[str]]:
     for service in view.all(Service):
         for image in _allowed(view, service):
             for task in view.tasks_of_service(service.id):
-                if task.node_id not in image.copies and _runs(task):
+                if task.node_id not in image.copies and task.running:
                     by_node[task.node_id].add(image.id)
     return by_node

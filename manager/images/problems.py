@@ -31,7 +31,7 @@ class Shortage(NamedTuple):
 def hostname(nodes: NodesById, node_id: str) -> str:
     """Return a node's host name, or else its id."""
     node = nodes.get(node_id)
-    return (node.description.hostname if node is not None else "") or node_id
+    return node.display_name if node is not None else node_id
 
 
 def shortage(image: ClusterImage, nodes: NodesById) -> Shortage | None:

@@ -97,7 +97,7 @@ def give_up(
 
 def _pointless(view: View, task: Task, node: Node, slot: Sequence[Task]) -> bool:
     """Tell whether it gains nothing to wait for a node that owns none of the task's replicated volumes."""
-    if node.spec.availability is Availability.DRAIN or _joined_anew(view, node):
+    if node.spec.availability is Availability.DRAIN or joined_anew(view, node):
         return True
     if not task.slot:
         return False
@@ -107,7 +107,7 @@ def _pointless(view: View, task: Task, node: Node, slot: Sequence[Task]) -> bool
     return any(_has_taken_over(view, other, task) for other in slot if other.node_id != node.id)
 
 
-def _joined_anew(view: View, node: Node) -> bool:
+def joined_anew(view: View, node: Node) -> bool:
     """Tell whether a down node's machine is up under another id: it has the node's address and hostname."""
     return bool(node.status.address) and any(
         other.status.state is NodeState.READY
@@ -119,7 +119,7 @@ def _joined_anew(view: View, node: Node) -> bool:
 
 def _has_taken_over(view: View, other: Task, task: Task) -> bool:
     """Tell whether another task of the slot, on another node, does the work already."""
-    if other.status.state is TaskState.RUNNING and not other.desired_state.stops:
+    if other.running:
         return not on_down_node(view, other)
     return task.desired_state.stops and started(other) and age(other) > age(task) and other.moves != task.id
 

@@ -18,7 +18,6 @@ from manager.orchestrator.jobs.job import never_ran
 from manager.orchestrator.plan import SetRollout
 from manager.orchestrator.rollout import recorded
 from manager.orchestrator.snapshot import ServiceSnapshot, TaskFactory, misplaced_on
-from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.store import Event, Store, View
 
 
@@ -112,7 +111,7 @@ def _updated_to_images(view: View, reference: str = "") -> set[str]:
     return {
         service.id
         for service in (view.all(Service) if view.count(ClusterImage) else ())
-        if service.update_status is not None and service.update_status.state in UNDER_WAY
+        if service.updating
         if (images := served_by(service)) and (not reference or reference in images)
     }
 
@@ -186,10 +185,9 @@ def _may_have_deferred(view: View, service: Service) -> bool:
 
 def _alone(view: View, service: Service) -> bool:
     """Whether no task that runs makes another one needless, or lets an update go on."""
-    status = service.update_status
     return (
         replicated.is_replicated(service)
-        and (status is None or status.state not in UNDER_WAY)
+        and not service.updating
         and view.count_of_service(service.id) <= replicated.replicas(service)
     )
 

@@ -46,7 +46,7 @@ def reap(view: View, service_id: str) -> Plan:
         ):
             plan.do(Delete(task))
         else:
-            slots.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
+            slots.setdefault(task.slot_key, []).append(task)
     plan.steps = [step for step in plan.steps if not _done(step[0])]
     for (number, node_id), tasks in slots.items():
         if 0 <= limit < len(tasks):

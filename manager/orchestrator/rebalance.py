@@ -12,7 +12,6 @@ from manager.controller.loop import Reading
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import group, update_paused
 from manager.orchestrator.task_move import moves_under_way
-from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.scheduler.decide import decide, spread_keys
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
@@ -68,8 +67,7 @@ def better_off(
     None while the service is updated. When a new task failed and the old one stayed,
     nothing is moved until the service is updated. `now`: monotonic, in ns.
     """
-    status = service.update_status
-    if update_paused(service) or (status is not None and status.state in UNDER_WAY):
+    if update_paused(service) or service.updating:
         return None
     slots = group(tasks, lambda task: (task.slot, "")).values()
     wanted = {task.id: task for slot in slots for task in slot.runnable}

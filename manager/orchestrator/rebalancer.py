@@ -107,4 +107,4 @@ def is_rebalanced(service: Service) -> bool:
 
 
 def _name(node: Node | None) -> str:
-    return node.description.hostname or node.id if node is not None else ""
+    return node.display_name if node is not None else ""

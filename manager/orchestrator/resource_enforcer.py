@@ -25,7 +25,7 @@ def overcommitted(view: View, node: Node) -> list[tuple[Task, str]]:
     offered = node.description.resources
     cpus, memory = offered.nano_cpus, offered.memory_bytes
     generic = _Left(offered.generic_resources or ())
-    name = node.description.hostname or node.id
+    name = node.display_name
     excess = []
     for task in sorted(view.tasks_on_node(node.id), key=age):
         if not TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING or task.desired_state.stops:

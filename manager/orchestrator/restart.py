@@ -141,7 +141,7 @@ def supervise(snapshot: ServiceSnapshot, slot: Slot, kept: Collection[str] = ())
             _start_when_due(plan, snapshot, slot, task)
     if not gone:
         _retire(plan, snapshot, slot, alive)
-    plan.notes.setdefault(slot.name, _state_note(slot, now))
+    plan.notes.setdefault(slot.name, _state_note(slot))
     return plan
 
 
@@ -217,7 +217,7 @@ def _retire(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, alive: list[Task]
             plan.notes[slot.name] = f"task {task.id} stops: task {keep.id} has taken its place"
 
 
-def _state_note(slot: Slot, now: int) -> str:
+def _state_note(slot: Slot) -> str:
     task = slot.runnable[-1]
     return f"task {task.id} is {task.status.state.word}" + (
         f": {task.status.error}" if task.status.error else ""

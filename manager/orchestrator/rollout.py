@@ -121,7 +121,7 @@ def _present(service: Service, tasks: Sequence[Task], nodes: NodesById) -> Rollo
 
 def _live(tasks: Iterable[Task]) -> list[Task]:
     """Return the tasks that should run, and the last one of each replica that has none."""
-    slots = group(tasks, lambda task: (task.slot, "" if task.slot else task.node_id)).values()
+    slots = group(tasks).values()
     return [task for slot in slots for task in slot.runnable or (slot.tasks[-1:] if slot.number else ())]
 
 

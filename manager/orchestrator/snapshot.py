@@ -226,7 +226,9 @@ def age(task: Task) -> tuple[int, int]:
     return task.created_version, task.created_at
 
 
-def group(tasks: Iterable[Task], key: Callable[[Task], tuple[int, str]]) -> dict[tuple[int, str], Slot]:
+def group(
+    tasks: Iterable[Task], key: Callable[[Task], tuple[int, str]] = lambda task: task.slot_key
+) -> dict[tuple[int, str], Slot]:
     """Group tasks by slot, without those that are to be removed: these belong to no slot any more."""
     by_slot: dict[tuple[int, str], list[Task]] = {}
     for task in tasks:
@@ -261,11 +263,10 @@ def lost_to_shutdown(snapshot: ServiceSnapshot, task: Task) -> str:
     node = snapshot.nodes.get(task.node_id)
     if node is None or not node.description.stopping or task.status.state.terminal:
         return ""
-    container = task.spec.container_spec
-    has_data = any(mount.source for mount in (container.mounts if container else None) or ())
+    has_data = any(mount.source for mount in task.spec.mounts)
     if has_data or task.shown_slot is None or snapshot.waiting.delay(node.id) > 0:
         return ""
-    return f"node {node.description.hostname or node.id} is stopping"
+    return f"node {node.display_name} is stopping"
 
 
 def misplaced(snapshot: ServiceSnapshot, task: Task) -> str:
@@ -287,7 +288,7 @@ def misplaced_on(node: Node | None, task: Task) -> str:
     """Return why the task can't stay on this node (None: it was removed), or ""."""
     if node is None:
         return f"node {task.node_id} was removed"
-    name = node.description.hostname or node.id
+    name = node.display_name
     if node.status.state == NodeState.DOWN:
         return f"node {name} is down"
     if node.spec.availability == Availability.DRAIN:

@@ -10,7 +10,7 @@ from cluster.errors import ErrorCode, InvalidArgument
 from cluster.extensions.http import is_routed
 from cluster.objects import Node, Service, Task, Volume
 from cluster.spec import ServiceSpec
-from cluster.states import Availability, TaskState
+from cluster.states import Availability
 from manager.constraint.enforcer import unfit
 from manager.orchestrator.global_ import is_global, refusal
 from manager.orchestrator.jobs.job import is_job
@@ -27,7 +27,7 @@ def check_room(view: View, old: Service, new: Service) -> None:
     wanted = replace(new, spec_version=0)  # it has none of its own yet
     running: dict[str, list[Task]] = {}
     for task in view.tasks_of_service(new.id):
-        if task.status.state is TaskState.RUNNING and not task.desired_state.stops:
+        if task.running:
             running.setdefault(task.node_id, []).append(task)
     nodes = [node for node in view.all(Node) if _takes_tasks(new, node)]
     if running and (volume := _exclusive(view, new.spec)):
@@ -56,8 +56,7 @@ class NoRoom(InvalidArgument):
 
 def _exclusive(view: View, spec: ServiceSpec) -> str:
     """A volume of the cluster that all tasks of the service need, and one can have; or ""."""
-    container = spec.task_template.container_spec
-    for mount in (container.mounts if container else None) or ():
+    for mount in spec.task_template.mounts:
         volume = view.by_name(Volume, mount.source) if mount.type == "cluster" else None
         if volume is None:
             continue
@@ -99,5 +98,6 @@ def _full(spec: ServiceSpec, running: list[Task]) -> str:
 
 
 def _fixed_ports(spec: ServiceSpec) -> set[HostPort]:
-    ports = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
-    return {(port.protocol or "tcp", port.published_port) for port in ports if port.publish_mode == "host"}
+    return {
+        (port.protocol or "tcp", port.published_port) for port in spec.ports if port.publish_mode == "host"
+    }

@@ -189,7 +189,7 @@ def standing(view: View, service: Service, condition: str) -> Standing:
     if matches_no_node(view, service):
         return Standing(False, NO_NODE)
     tasks = [task for task in view.tasks_of_service(service.id) if of_iteration(service, task)]
-    slots = list(group(tasks, lambda task: (task.slot, "" if task.slot else task.node_id)).values())
+    slots = list(group(tasks).values())
     if is_global(service):
         # Those of nodes that may not run it any more have a past only.
         slots = [slot for slot in slots if slot.runnable or slot.newest.status.state in ENDED_BY_ITSELF]

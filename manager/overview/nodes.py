@@ -13,6 +13,7 @@ from cluster.values.quantities import amount
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
 from manager.explain.formatting import host, place, sentence, span
+from manager.orchestrator.give_up import joined_anew
 from manager.overview.problem import Problem
 from manager.store import View
 
@@ -35,7 +36,7 @@ def why_down(view: View, node: Node, observed: Observed) -> str:
 def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, str]:
     if node.id in observed.refused:
         return observed.refused[node.id], _REFUSED
-    if node.id in observed.left or _joined_anew(view, node):
+    if node.id in observed.left or joined_anew(view, node):
         return "it left the cluster", f"`docker node rm {node.id}` takes it off the list"
     look = "see to its power and its line, then to `systemctl status shoald` there"
     if node.nat is not None and not node.nat.followed:
@@ -70,10 +71,10 @@ def _awaits_vote(node: Node) -> bool:
     return node.spec.role is Role.MANAGER and node.manager_status is None
 
 
-def _promotion(view: View, node: Node) -> Iterator[Problem]:
+def _promotion(node: Node) -> Iterator[Problem]:
     if not _awaits_vote(node):
         return
-    name = host(view, node.id)
+    name = node.display_name
     advice = (
         f"the managers must reach it at {node.status.address}, by default at 2377/tcp, and {_LOOK} if not"
     )
@@ -98,10 +99,10 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
     yield from _parted(view, observed)
     for node in nodes:
         if node.status.state is NodeState.READY:
-            yield from _promotion(view, node)
-            yield from _disk_full(view, node)
-            yield from _ingress_blocked(view, node)
-            yield from _certificate(view, node, observed, now)
+            yield from _promotion(node)
+            yield from _disk_full(node)
+            yield from _ingress_blocked(node)
+            yield from _certificate(node, observed, now)
     for node in nodes:
         if (used := observed.used.get(node.id)) is not None:
             yield from _room(seen, node, used)
@@ -115,7 +116,7 @@ def _lost(view: View, nodes: Iterable[Node], observed: Observed) -> Iterator[Pro
             manager = ", a manager" if acting_role(node) is Role.MANAGER else ""
             where = f" ({node.status.address}{manager})" if node.status.address else ""
             cause = node.status.state.value, *_cause_and_advice(view, node, observed)
-            by_cause.setdefault(cause, {})[node.id] = f"{host(view, node.id)}{where}"
+            by_cause.setdefault(cause, {})[node.id] = f"{node.display_name}{where}"
     for (state, why, advice), names in by_cause.items():
         parts = tuple(
             Problem(f"node/{id}", sentence(f"node {name} is {state}: {why}"), sentence(advice))
@@ -123,17 +124,6 @@ def _lost(view: View, nodes: Iterable[Node], observed: Observed) -> Iterator[Pro
         )
         together = sentence(f"nodes {', '.join(names.values())} are {state}: {why}")
         yield Problem("nodes", together, sentence(advice), parts) if len(parts) > 1 else parts[0]
-
-
-def _joined_anew(view: View, node: Node) -> bool:
-    """Whether its machine is another node now."""
-    return any(
-        other.status.state is NodeState.READY
-        and other.same_machine(node)
-        and other.description.hostname == node.description.hostname
-        for other in view.all(Node)
-        if other.id != node.id
-    )
 
 
 def _majority(nodes: Iterable[Node]) -> Iterator[Problem]:
@@ -161,8 +151,8 @@ def _parted(view: View, observed: Observed) -> Iterator[Problem]:
     return (Problem(key, text, advice) for key, text, advice in sentences)
 
 
-def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterator[Problem]:
-    name, refused = host(view, node.id), observed.refused.get(node.id, "")
+def _certificate(node: Node, observed: Observed, now: int) -> Iterator[Problem]:
+    name, refused = node.display_name, observed.refused.get(node.id, "")
     key, certificate = f"node-certificate/{node.id}", observed.certificates.get(node.id)
     if certificate is None:
         if refused:
@@ -177,22 +167,22 @@ def _certificate(view: View, node: Node, observed: Observed, now: int) -> Iterat
         yield Problem(key, sentence(text), sentence(advice), severity=int(left <= 0))
 
 
-def _disk_full(view: View, node: Node) -> Iterator[Problem]:
+def _disk_full(node: Node) -> Iterator[Problem]:
     if contents := node.description.disk_full:
         yield Problem(
             f"disk/{node.id}",
-            f"Node {host(view, node.id)} takes no new tasks, as its disk is too full ({contents}).",
+            f"Node {node.display_name} takes no new tasks, as its disk is too full ({contents}).",
             "`docker system df --verbose` there shows what you could remove.",
             severity=1,
         )
 
 
-def _ingress_blocked(view: View, node: Node) -> Iterator[Problem]:
+def _ingress_blocked(node: Node) -> Iterator[Problem]:
     if blocked := node.description.http_blocked:
         causes, remedies = zip(*blocked, strict=True)
         yield Problem(
             f"firewall/{node.id}",
-            sentence(f"on node {host(view, node.id)}, {', and '.join(causes)}"),
+            sentence(f"on node {node.display_name}, {', and '.join(causes)}"),
             sentence(f"run this there: {'; '.join(remedies)}"),
         )
 

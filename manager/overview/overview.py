@@ -229,13 +229,12 @@ class _Standing:
     ) -> ServiceRow:
         """With what its tasks use."""
         service, total = self.service, sum((rates.get(id, Rate()) for id in self.tasks), Rate())
-        container = service.spec.task_template.container_spec
         ports = (service.endpoint.ports if service.endpoint else None) or ()
         return ServiceRow(
             id=service.id,
             name=service.spec.name,
             stack=(service.spec.labels or {}).get(STACK, ""),
-            image=(container.image if container else "").partition("@")[0],
+            image=service.spec.task_template.image.partition("@")[0],
             mode=mode_word(service.spec),
             running=self.running,
             desired=self.desired,
@@ -323,7 +322,7 @@ def _node(view: View, node: Node, observed: Observed, leader: str) -> NodeRow:
     running = (task for task in view.tasks_on_node(node.id) if task.status.state is TaskState.RUNNING)
     return NodeRow(
         id=node.id,
-        hostname=node.description.hostname or node.id,
+        hostname=node.display_name,
         role=acting_role(node).value,
         leader=node.id == leader,
         state=node.status.state.value,

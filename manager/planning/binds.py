@@ -40,10 +40,9 @@ def _placed(view: View, task: Task) -> bool:
 
 def _sources(spec: TaskSpec) -> set[str]:
     """Return the paths of the node that must exist."""
-    mounts = (spec.container_spec.mounts if spec.container_spec else None) or ()
     return {
         mount.source.rstrip("/") or "/"
-        for mount in mounts
+        for mount in spec.mounts
         if mount.type in ("", "bind") and not (mount.bind_options and mount.bind_options.create_mountpoint)
     }
 

@@ -213,7 +213,7 @@ def _slots(view: View, id: str) -> dict[tuple[int, str], list[Task]]:
     by_slot: dict[tuple[int, str], list[Task]] = {}
     for task in view.tasks_of_service(id):
         if not task.desired_state.stops and not task.status.state.terminal:
-            by_slot.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
+            by_slot.setdefault(task.slot_key, []).append(task)
     return by_slot
 
 
@@ -276,4 +276,4 @@ def _done(before: View, after: View, id: str) -> list[Place]:
 
 def _name(view: View, node_id: str) -> str:
     node = view.get(Node, node_id) if node_id else None
-    return (node.description.hostname or node.id) if node is not None else node_id
+    return node.display_name if node is not None else node_id

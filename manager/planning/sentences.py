@@ -1,5 +1,6 @@
 """A plan's outcome is put into sentences here."""
 
+from collections import Counter
 from collections.abc import Sequence
 
 from cluster.quotas.measures import MEASURES
@@ -149,10 +150,7 @@ def _misfits(name: str, misfits: Sequence[Misfit]) -> list[str]:
 
 
 def _places(places: Sequence[Place]) -> str:
-    counts: dict[str, int] = {}
-    for place in places:
-        key = place.node or "no node yet"
-        counts[key] = counts.get(key, 0) + 1
+    counts = Counter(place.node or "no node yet" for place in places)
     shown = [f"{count} on {node}" for node, count in sorted(counts.items())]
     more = len(shown) - _SHOWN
     return ", ".join(shown[:_SHOWN] + ([f"the others on {more} more nodes"] if more > 0 else []))

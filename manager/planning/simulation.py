@@ -146,7 +146,7 @@ class Simulation:
         plan.allocate_services([id for id in services if self.view.get(Service, id) is not None])
         plan.allocate_tasks(tasks)
         self.reasons.update({id: reason for (kind, id), reason in blocked.items() if kind is Task})
-        return [] if blocked and not _allocates(self.view, plan, blocked) else plan.writes
+        return [] if blocked and not _allocates(plan, blocked) else plan.writes
 
     def _schedule(self) -> Sequence[Write]:
         groups: dict[Alike, list[Task]] = {}
@@ -227,7 +227,7 @@ def _to_place(task: Task) -> bool:
     return task.status.state is TaskState.PENDING and not task.held and not task.desired_state.stops
 
 
-def _allocates(view: View, plan: AllocatorPlan, blocked: Collection[Key]) -> bool:
+def _allocates(plan: AllocatorPlan, blocked: Collection[Key]) -> bool:
     """Whether the plan does more than tell tasks why they wait."""
     return len(plan.writes) > sum(1 for kind, _ in blocked if kind is Task)
 

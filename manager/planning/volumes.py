@@ -83,8 +83,7 @@ def left_over(before: View, after: View, ids: Collection[str]) -> Iterator[str]:
 
 def _patterns(service: Service) -> Iterator[str]:
     """Yield a regular expression for the names that each of a service's mounts may have."""
-    container = service.spec.task_template.container_spec
-    for mount in (container.mounts if container else None) or ():
+    for mount in service.spec.task_template.mounts:
         parts = re.split(r"\{\{[^{}]*\}\}", mount.source)
         yield re.escape(parts[0]) + (f".*{re.escape(parts[-1])}" if len(parts) > 1 else "")
 

@@ -8,7 +8,7 @@ from cluster.errors import Forbidden
 from cluster.extensions.priority import priority
 from cluster.objects import Service
 from cluster.rbac import Caller, UserRole
-from cluster.spec import Placement, PortConfig, ResourceRequirements, Resources, ServiceSpec
+from cluster.spec import Placement, ResourceRequirements, Resources, ServiceSpec
 from cluster.spec.effective import update_config
 from manager.rbac.stack_use import max_tasks
 from manager.store import View
@@ -65,22 +65,17 @@ def _reserves_more(old: Resources, new: Resources) -> bool:
 def _placement(spec: ServiceSpec, other: ServiceSpec) -> Placement:
     """Return the placement in a form that compares. Platforms come with an image: a new one has its own."""
     placement = spec.task_template.placement or Placement()
+    same_image = spec.task_template.image == other.task_template.image
     return replace(
         placement,
         constraints=sorted(placement.constraints or ()),
         preferences=placement.preferences or None,
-        platforms=(placement.platforms or None) if _image(spec) == _image(other) else None,
+        platforms=(placement.platforms or None) if same_image else None,
     )
 
 
-def _image(spec: ServiceSpec) -> str:
-    container = spec.task_template.container_spec
-    return container.image if container is not None else ""
-
-
 def _host_ports(spec: ServiceSpec) -> set[tuple[str, int]]:
-    ports: list[PortConfig] = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or []
-    fixed = (port for port in ports if port.publish_mode == "host" and port.published_port)
+    fixed = (port for port in spec.ports if port.publish_mode == "host" and port.published_port)
     return {(port.protocol or "tcp", port.published_port) for port in fixed}
 
 

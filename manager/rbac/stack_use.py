@@ -136,8 +136,7 @@ def _spec_use(view: View, quota: Quota, spec: ServiceSpec) -> Use:
 
 def _common_networks(view: View, stack: str, spec: ServiceSpec) -> int:
     """Count the service's networks whose addresses other stacks need, too."""
-    ports = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
-    count = int(bool(ingress_ports(ports)) or is_routed(spec.labels))
+    count = int(bool(ingress_ports(spec.ports)) or is_routed(spec.labels))
     for attachment in spec.task_template.networks or spec.networks or ():
         network = view.get(Network, attachment.target)
         if network is not None and not network.predefined:

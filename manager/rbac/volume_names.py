@@ -53,8 +53,7 @@ def pattern_of(spec: ServiceSpec, source: str) -> NamePattern | None:
 
 def mounts_of(spec: ServiceSpec) -> list[Mount]:
     """Return a service's mounts."""
-    container = spec.task_template.container_spec
-    return (container.mounts if container else None) or []
+    return spec.task_template.mounts
 
 
 def host_volumes(view: View) -> Iterator[NamePattern]:

@@ -36,7 +36,7 @@ def knows_leases(nodes: Nodes, node_id: str) -> bool:
 def host(nodes: Nodes, node_id: str) -> str:
     """Return a node's hostname, or else its id."""
     node = nodes.get(node_id)
-    return (node.description.hostname if node is not None else "") or node_id
+    return node.display_name if node is not None else node_id
 
 
 def owner_host(nodes: Nodes, volume: ReplicatedVolume) -> str:

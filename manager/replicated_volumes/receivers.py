@@ -1,5 +1,7 @@
 """Chooses the nodes that keep copies of a replicated volume. Pure."""
 
+from collections import Counter
+
 from cluster.objects import Node, ReplicatedVolume
 from manager.constraint.enforcer import unfit
 from manager.replicated_volumes.nodes import able, knows_leases, reached
@@ -16,10 +18,8 @@ def receivers(view: View, volume: ReplicatedVolume) -> tuple[str, ...]:
     if not reached(nodes, volume.node_id):
         return tuple(each for each in volume.receivers if nodes.get(each) is not None)
     having = {copy.node_id for copy in volume.copies}
-    burden: dict[str, int] = {}
-    for other in view.all(ReplicatedVolume):
-        for node_id in other.receivers if other.id != volume.id else ():
-            burden[node_id] = burden.get(node_id, 0) + 1
+    others = (other for other in view.all(ReplicatedVolume) if other.id != volume.id)
+    burden = Counter(node_id for other in others for node_id in other.receivers)
     service = service_of(view, volume)
     eligible = [
         node
@@ -35,7 +35,7 @@ def receivers(view: View, volume: ReplicatedVolume) -> tuple[str, ...]:
             node.id not in volume.receivers,
             node.id not in having,
             node.id not in volume.folders,
-            burden.get(node.id, 0),
+            burden[node.id],
             node.id,
         )
     )

@@ -3,12 +3,10 @@
 A volume never changes its replication in silence, and never shrinks. Pure.
 """
 
-from collections.abc import Sequence
-
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument
 from cluster.objects import SYNC_VOLUMES, Node, ReplicatedVolume, Service
 from cluster.objects.formats import SYNC_REPLICATION
-from cluster.spec import Mount, TaskSpec
+from cluster.spec import TaskSpec
 from cluster.volumes import tunnels
 from cluster.volumes.replicated import ASYNC, DRIVER, REPLICATION, SIZE, SYNC, Wanted, is_sync, size_option
 from manager.constraint.enforcer import unfit
@@ -85,7 +83,7 @@ def check_possible(
     if len(fitting) >= (1 if alone else 2) and node_id in ("", *fitting):
         return
     blamed = [node for node in view.all(Node) if faults[node.id] and (len(fitting) < 2 or node.id == node_id)]
-    named = sorted(f"{node.description.hostname or node.id} {faults[node.id]}" for node in blamed)
+    named = sorted(f"{node.display_name} {faults[node.id]}" for node in blamed)
     why = "; ".join(named[:MAX_NAMED]) or "the cluster has only one"
     advice = "`shoal doctor` on a node says what to install there"
     if sum(not _fault(node, None) for node in view.all(Node)) >= 2 > len(fitting):
@@ -114,18 +112,13 @@ def _check_port(view: View, name: str, service: Service) -> None:
 
 def _check_drivers(old: Service | None, new: Service) -> None:
     """Refuse the option for the local driver, which would ignore it where it has such a volume already."""
-    before = _mounts(old) if old is not None else ()
-    for mount in _mounts(new):
+    before = old.spec.task_template.mounts if old is not None else ()
+    for mount in new.spec.task_template.mounts:
         driver = mount.volume_options.driver_config if mount.volume_options else None
         if driver is not None and driver.name in ("", "local") and is_sync(mount) and mount not in before:
             raise InvalidArgument(
                 f"volume {mount.source}: {REPLICATION}={SYNC} needs the driver {DRIVER}: add that"
             )
-
-
-def _mounts(service: Service) -> Sequence[Mount]:
-    container = service.spec.task_template.container_spec
-    return (container.mounts if container else None) or ()
 
 
 def _fault(node: Node, task: TaskSpec | None) -> str:

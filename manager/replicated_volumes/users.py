@@ -26,9 +26,8 @@ def using(view: View, volume: ReplicatedVolume) -> Task | None:
 
 def volume_names(service_id: str, spec: ServiceSpec, more_slots: Iterable[int] = ()) -> dict[str, Mount]:
     """Return a spec's named volumes of any driver, by name: those of its slots, of at least the first."""
-    container = spec.task_template.container_spec
     by_name: dict[str, Mount] = {}
-    for mount in (container.mounts if container else None) or ():
+    for mount in spec.task_template.mounts:
         if mount.type not in ("volume", "") or not mount.source:
             continue
         count = min(replicas(spec), MAX_SLOTS) if "Slot" in mount.source else 1
@@ -70,8 +69,7 @@ def service_of(view: View, volume: ReplicatedVolume) -> Service | None:
 
 
 def _names(view: View, service: Service, name: str) -> bool:
-    container = service.spec.task_template.container_spec
-    sources = [mount.source for mount in (container.mounts if container else None) or ()]
+    sources = [mount.source for mount in service.spec.task_template.mounts]
     if not any("{{" in source for source in sources):
         return name in sources and name in volume_names(service.id, service.spec)
     tasks = view.tasks_of_service(service.id)

@@ -11,8 +11,7 @@ from manager.store import View
 
 def names_of(view: View, service: Service) -> Iterable[str]:
     """Return the names of a service's volumes, also those of slots beyond its number of replicas."""
-    container = service.spec.task_template.container_spec
-    by_slot = any("{{" in mount.source for mount in (container.mounts if container else None) or ())
+    by_slot = any("{{" in mount.source for mount in service.spec.task_template.mounts)
     tasks = view.tasks_of_service(service.id) if by_slot else ()
     slots = {task.slot for task in tasks if task.slot and task.desired_state < TaskState.REMOVE}
     return volume_names(service.id, service.spec, slots)

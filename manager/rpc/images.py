@@ -76,9 +76,7 @@ async def sources(request: web.Request) -> web.Response:
 
 def _source(node: Node, port: int) -> Source:
     ip = node.status.address
-    return Source(
-        node.id, node.description.hostname or node.id, f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}"
-    )
+    return Source(node.id, node.display_name, f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}")
 
 
 async def claim(request: web.Request) -> web.Response:

@@ -30,7 +30,7 @@ def group_home(table: NodeTable, task: Task, needs: Requirements) -> Home | None
     info = min(candidates, key=lambda info: (refusal(info, needs) is not None, info.active, info.node.id))
     if available(info.node):
         return Home(info)
-    return Home(info, f"{_group(task)} is constrained to node {_name(info)}, which takes no tasks")
+    return Home(info, f"{_group(task)} is constrained to node {info.node.display_name}, which takes no tasks")
 
 
 def _allowed(table: NodeTable, task: Task) -> set[str]:
@@ -54,7 +54,7 @@ def _joined(table: NodeTable, task: Task, needs: Requirements, allowed: set[str]
         return Home(data)  # the others follow with their next tasks
     usable = data.node.status.state is NodeState.READY and data.node.id in allowed
     if usable and names - set(reported_names(task, info.node)):
-        return Home(info, f"its data is on node {_name(data)}, but {where(task, info)}")
+        return Home(info, f"its data is on node {data.node.display_name}, but {where(task, info)}")
     return Home(info)
 
 
@@ -85,17 +85,13 @@ def _with_data(table: NodeTable, task: Task, needs: Requirements, nodes: list[No
         return None
     if available(info.node):
         return Home(info)
-    return Home(info, f"the data of {_group(task)} is on node {_name(info)}, which takes no tasks")
+    return Home(info, f"the data of {_group(task)} is on node {info.node.display_name}, which takes no tasks")
 
 
 def where(task: Task, info: NodeInfo) -> str:
     """Say where a task's group is."""
-    return f"{_group(task)} runs on node {_name(info)}"
+    return f"{_group(task)} runs on node {info.node.display_name}"
 
 
 def _group(task: Task) -> str:
     return f"its affinity group {affinity(task.service_labels)}"
-
-
-def _name(info: NodeInfo) -> str:
-    return info.node.description.hostname or info.node.id

@@ -33,7 +33,7 @@ def home(table: NodeTable, task: Task, needs: Requirements) -> Home | None:
     if refusal(info, needs) is None:
         return Home(info)
     node = info.node
-    name = node.description.hostname or node.id
+    name = node.display_name
     if node.status.state is not NodeState.READY:
         waits = (
             node.id == task.data_node

@@ -144,8 +144,7 @@ def _plugins(task: Task, drivers: Mapping[str, str]) -> Iterable[tuple[str, str]
     for attachment in task.networks:
         if attachment.network_id in drivers:
             yield "Network", drivers[attachment.network_id]
-    container = task.spec.container_spec
-    for mount in (container.mounts if container else None) or ():
+    for mount in task.spec.mounts:
         driver = mount.volume_options.driver_config if mount.volume_options else None
         if driver is not None and driver.name:
             yield "Volume", driver.name

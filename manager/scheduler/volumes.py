@@ -54,10 +54,7 @@ class Volumes:
 
     def wanted(self, task: Task) -> "WantedVolumes | None":
         """Return what a task asks for; None if it has no such mount."""
-        container = task.spec.container_spec
-        mounts = [
-            mount for mount in (container.mounts if container else None) or () if mount.type == "cluster"
-        ]
+        mounts = [mount for mount in task.spec.mounts if mount.type == "cluster"]
         return WantedVolumes(self, mounts) if mounts else None
 
     def named(self, source: str) -> list[Volume]:

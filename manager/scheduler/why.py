@@ -78,7 +78,7 @@ class Nodes:
 
 
 def _verdict(info: NodeInfo, filter: str, reason: str) -> NodeVerdict:
-    return NodeVerdict(info.node.id, info.node.description.hostname or info.node.id, filter, reason)
+    return NodeVerdict(info.node.id, info.node.display_name, filter, reason)
 
 
 def _reason(info: NodeInfo, needs: Requirements, refused: int) -> str:

@@ -59,7 +59,7 @@ def older_managers(view: View) -> list[Node]:
 def with_release(node: Node) -> str:
     """Return a node's name and its version, for messages."""
     release = release_of(node.description)
-    return f"{node.description.hostname or node.id} ({f'Shoal {release}' if release else 'version unknown'})"
+    return f"{node.display_name} ({f'Shoal {release}' if release else 'version unknown'})"
 
 
 def reminders(view: View) -> list[str]:
@@ -67,7 +67,7 @@ def reminders(view: View) -> list[str]:
     waiting = waiting_features(view)
     if not waiting:
         return []
-    older = ", ".join(node.description.hostname or node.id for node in older_managers(view))
+    older = ", ".join(node.display_name for node in older_managers(view))
     release, first = Format(cluster_format(view)).release, f"upgrade {older}, then " if older else ""
     return [
         f"the upgrade from Shoal {release} is not finalized, so you can still go back, and these are off: "
@@ -90,7 +90,7 @@ def check_may_manage(view: View, node: Node) -> None:
     """Raise FailedPrecondition if a node's release can't be a manager of a cluster in this format."""
     known = format_of(node.description)
     if known is not None and known < cluster_format(view):
-        name = node.description.hostname or node.id
+        name = node.display_name
         raise FailedPrecondition(
             f"node {name} runs Shoal {known.release}, which can't be a manager of a cluster in format "
             f"{cluster_format(view):d}: upgrade it first (shoal upgrade FILE {name})"

@@ -92,7 +92,7 @@ def _status(view: View, visible: View) -> FormatStatus:
         finalized=current >= NEWEST_FORMAT,
         oldest_release=Format(min(current, NEWEST_FORMAT)).release,
         waiting=waiting_features(view),
-        older_managers=[node.description.hostname or node.id for node in older_managers(view)],
+        older_managers=[node.display_name for node in older_managers(view)],
         privileges=withheld(view, visible),
         nodes=[
             NodeFormat(

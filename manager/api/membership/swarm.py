@@ -165,7 +165,7 @@ def _rotation(cluster: Cluster | None, nodes: list[Node]) -> list[str]:
     away = [node for node in nodes if node.status.state is NodeState.DOWN and node.tls != wanted]
     if not away:
         return []
-    names = ", ".join(sorted(node.description.hostname or node.id for node in away))
+    names = ", ".join(sorted(node.display_name for node in away))
     advice = "start or unlock them, or strike them off (docker node rm --force)"
     return [f"a new root CA waits for nodes that are down: {names}; {advice}"]
 

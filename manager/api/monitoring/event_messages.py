@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from cluster.objects import Config, Network, Node, Secret, Service, StoreObject
 from cluster.objects.replicated_volume import Failover, ReplicatedVolume
 from cluster.seams import SECOND
-from cluster.spec import ServiceSpec
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import DRIVER
 from manager.audit.volumes import missing, new_failovers, newly_acknowledged, taken_over
@@ -68,7 +67,7 @@ def _changed(attributes: dict[str, str], what: str, old: str, new: str) -> None:
 
 
 def _service_changes(attributes: dict[str, str], old: Service, new: Service) -> None:
-    _changed(attributes, "image", _image(old.spec), _image(new.spec))
+    _changed(attributes, "image", old.spec.task_template.image, new.spec.task_template.image)
     if old.spec.mode.replicated is not None and new.spec.mode.replicated is not None:
         before, after = old.spec.mode.replicated.replicas, new.spec.mode.replicated.replicas
         _changed(attributes, "replicas", str(before or 0), str(after or 0))
@@ -77,11 +76,6 @@ def _service_changes(attributes: dict[str, str], old: Service, new: Service) -> 
         if was is not None:
             attributes["updatestate.old"] = was.state.value
         attributes["updatestate.new"] = now.state.value
-
-
-def _image(spec: ServiceSpec) -> str:
-    container = spec.task_template.container_spec
-    return container.image if container is not None else ""
 
 
 def _node_changes(attributes: dict[str, str], old: Node, new: Node) -> None:

@@ -101,7 +101,7 @@ def _check_free(view: View, address: str) -> None:
     if network := network_around(view, address):
         raise Conflict(f"{address} is in {network}: choose one outside it")
     for node in view.all(Node):
-        name = node.description.hostname or node.id
+        name = node.display_name
         if address in node.addresses:
             raise Conflict(f"{address} is the own address of node {name}: choose an unused one")
         for subnet in (ip_network(each.subnet) for each in node.subnets if each.link):

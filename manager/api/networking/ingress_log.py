@@ -40,7 +40,7 @@ async def access_log(request: web.Request) -> web.Response:
     entries: list[Json] = []
     unread = {}
     for node in nodes:
-        host, report = node.description.hostname or node.id, reports.get(node.id)
+        host, report = node.display_name, reports.get(node.id)
         if report is None:
             unread[host] = "it does not answer" if node.id in able else "its release keeps no access log"
         elif report.refused:

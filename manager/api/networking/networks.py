@@ -85,8 +85,7 @@ def user_of(view: View, network: Network) -> str | None:
     """Name a service, running task or container that uses the network; None if there is none."""
     if network.spec.ingress:
         for service in view.all(Service):
-            ports = (service.spec.endpoint_spec.ports if service.spec.endpoint_spec else None) or ()
-            if any(port.publish_mode == "ingress" for port in ports):
+            if any(port.publish_mode == "ingress" for port in service.spec.ports):
                 return f"service {service.spec.name}, which publishes ports"
         return None
     services = view.services_using(network.id) or view.services_using(network.spec.name)

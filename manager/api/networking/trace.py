@@ -6,7 +6,6 @@ from cluster.api.request import flag
 from cluster.errors import InvalidArgument, NotFound, Unavailable
 from cluster.objects import Task
 from cluster.protocol.diagnosis import TraceQuery
-from cluster.states import TaskState
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.reads import read
@@ -37,6 +36,6 @@ def _node_of(view: View, name: str) -> str:
     """The id of the node that runs a task or service of this name or id. Raises NotFound."""
     for task in view.all(Task):
         known = (task.id, place(task), task.service_name, task.service_id)
-        if task.status.state is TaskState.RUNNING and not task.desired_state.stops and name in known:
+        if task.running and name in known:
             return task.node_id
     raise NotFound(f"no task or service {name} runs")

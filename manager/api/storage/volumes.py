@@ -79,7 +79,7 @@ def _check_managers(tx: Transaction) -> None:
     for node in tx.all(Node):
         if node.stops_at(Volume.kind):
             raise Unavailable(
-                f"manager {node.description.hostname or node.id} has a version of Shoal that knows no "
+                f"manager {node.display_name} has a version of Shoal that knows no "
                 "cluster volumes: upgrade all managers first"
             )
 

@@ -9,7 +9,7 @@ from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import FailedPrecondition
 from cluster.objects import Node, Service, Task
-from cluster.states import Availability, NodeState, TaskState
+from cluster.states import Availability, NodeState
 from manager.admission.lookup import find_node
 from manager.api.access import ACCESS
 from manager.api.answer import answer
@@ -20,7 +20,6 @@ from manager.failover.awaited import on_down_node
 from manager.orchestrator.replicated import is_replicated
 from manager.orchestrator.snapshot import TaskFactory
 from manager.orchestrator.task_move import Move
-from manager.orchestrator.updates.rolling_update import UNDER_WAY
 from manager.store import Transaction, View
 from manager.task_versions import dirty
 
@@ -61,19 +60,15 @@ def _meant(view: View, what: str) -> Task:
     if place(named) != what:
         return named
     slot = (task for task in view.tasks_of_service(named.service_id) if place(task) == what)
-    return next((task for task in slot if _runs(task)), named)
-
-
-def _runs(task: Task) -> bool:
-    return task.status.state is TaskState.RUNNING and not task.desired_state.stops
+    return next((task for task in slot if task.running), named)
 
 
 def _refusal(view: View, service: Service, task: Task, node: Node) -> str:
     """Why a task can't be moved to a node now, or ""."""
-    name = node.description.hostname or node.id
+    name = node.display_name
     if not is_replicated(service):
         return "only those of replicated services move"
-    if not _runs(task):
+    if not task.running:
         return "it does not run"
     if on_down_node(view, task):
         return "its node is down; `shoal task explain` says what ends the wait for it"
@@ -81,10 +76,7 @@ def _refusal(view: View, service: Service, task: Task, node: Node) -> str:
         return f"it is on node {name} already"
     if node.status.state is not NodeState.READY or node.spec.availability is not Availability.ACTIVE:
         return f"node {name} takes no tasks at present"
-    status = service.update_status
-    if (status is not None and status.state in UNDER_WAY) or dirty(
-        service, task, view.get(Node, task.node_id)
-    ):
+    if service.updating or dirty(service, task, view.get(Node, task.node_id)):
         return "its service is being updated"
     others = view.tasks_of_service(service.id)
     if any(each.slot == task.slot and each.id != task.id and not each.desired_state.stops for each in others):

@@ -50,7 +50,7 @@ def present_run(view: View, service: Service) -> Run:
     if never_ran(service):
         return Run()
     tasks = [task for task in view.tasks_of_service(service.id) if of_iteration(service, task)]
-    slots = group(tasks, lambda task: (task.slot, "" if task.slot else task.node_id)).values()
+    slots = group(tasks).values()
     unfinished = [slot for slot in slots if not completed(slot)]
     began = (service.job_status or JobStatus()).last_execution
     failures = [
@@ -77,13 +77,13 @@ def silent_hosts(view: View, service: Service) -> list[str]:
     """Return the nodes that are down with a task of a job's present run which nothing has replaced."""
     tasks = [task for task in view.tasks_of_service(service.id) if of_iteration(service, task)]
     hosts = set()
-    for slot in group(tasks, lambda task: (task.slot, "" if task.slot else task.node_id)).values():
+    for slot in group(tasks).values():
         state = slot.newest.status.state
         if completed(slot) or state.terminal or state < TaskState.ASSIGNED:
             continue
         node = view.get(Node, slot.newest.node_id)
         if node is not None and node.status.state == NodeState.DOWN:
-            hosts.add((node.description.hostname if node.description else "") or node.id)
+            hosts.add(node.display_name)
     return sorted(hosts)
 
 

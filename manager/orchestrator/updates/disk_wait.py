@@ -1,7 +1,6 @@
 """An update stops no task on a node whose disk is too full, as its successor may find no other place."""
 
 from cluster.states import TaskState
-from manager.images.problems import hostname
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
 
 
@@ -10,5 +9,5 @@ def awaited_space(snapshot: ServiceSnapshot, slot: Slot) -> str:
     for task in slot.runnable:
         node = snapshot.nodes.get(task.node_id)
         if task.status.state is TaskState.RUNNING and node is not None and node.description.disk_full:
-            return f"it waits for free disk space on {hostname(snapshot.nodes, node.id)}"
+            return f"it waits for free disk space on {node.display_name}"
     return ""

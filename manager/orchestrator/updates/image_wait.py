@@ -8,7 +8,6 @@ from cluster.objects.cluster_image import images_of
 from cluster.states import TaskState
 from cluster.values.cluster_images import short
 from manager.images.holders import is_up, takes_images, up
-from manager.images.problems import hostname
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
 
 
@@ -31,5 +30,5 @@ def awaited_image(snapshot: ServiceSnapshot, slot: Slot) -> str:
                     if node.id in image.failures
                     else ""
                 )
-                return f"it waits for {hostname(snapshot.nodes, node.id)} to fetch {short(reference)}{why}"
+                return f"it waits for {node.display_name} to fetch {short(reference)}{why}"
     return ""

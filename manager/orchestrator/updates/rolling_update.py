@@ -14,7 +14,7 @@ from cluster import earlier_messages
 from cluster.objects import Task, UpdateStatus
 from cluster.spec import UpdateConfig
 from cluster.spec.effective import update_config, update_monitor
-from cluster.states import TaskState, UpdateState
+from cluster.states import UNDER_WAY, TaskState, UpdateState
 from manager.controller.plan import Change, Plan
 from manager.orchestrator.plan import Create, Desire, SetUpdateStatus
 from manager.orchestrator.restart import ENDED_BY_ITSELF
@@ -26,7 +26,6 @@ from manager.orchestrator.updates.image_wait import awaited_image
 
 _ROUNDING = 1e-6  # 29 of 100 are no more than 0.29
 _ROLLING_BACK = {UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED}
-UNDER_WAY = {UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED}
 
 
 def config_of(snapshot: ServiceSnapshot) -> UpdateConfig:

@@ -39,7 +39,7 @@ def put(
 def older_managers(view: View) -> list[str]:
     """Return the managers of a release that does not know such volumes, and would stop at the first one."""
     older = (node for node in view.all(Node) if node.stops_at(ReplicatedVolume.kind))
-    return [node.description.hostname or node.id for node in older]
+    return [node.display_name for node in older]
 
 
 def check_managers(view: View) -> None:
