@@ -52,9 +52,8 @@ from manager.raft import Raft
 from manager.reader import Leader, Reader
 from manager.replicated_volumes.controller import ReplicationController
 from manager.rpc.address import AddressAnnouncer
-from manager.rpc.join import Post
+from manager.rpc.join import Post, VoteMonitor
 from manager.rpc.membership import admit_manager
-from manager.rpc.vote import VoteMonitor
 from manager.scheduler import Scheduler
 from manager.settings import Founding
 from manager.snapshot_settings import SnapshotSettings

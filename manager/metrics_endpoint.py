@@ -9,10 +9,7 @@ from prometheus_client.metrics_core import Metric
 
 from cluster.telemetry.metrics import CONTENT_TYPE, text
 from manager.core import Core
-from manager.metrics.backups import backup_metrics
-from manager.metrics.certificates import certificate_metrics
-from manager.metrics.cluster_state import cluster_state
-from manager.metrics.jobs import job_metrics
+from manager.metrics.cluster_state import backup_metrics, certificate_metrics, cluster_state, job_metrics
 from manager.metrics.measured import session_count
 from manager.metrics.raft_state import RaftState, raft_state
 from manager.metrics.volumes import volume_metrics

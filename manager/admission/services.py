@@ -12,12 +12,13 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.errors import ShoalError
+from cluster.extensions.affinity import affinity
 from cluster.extensions.autoscaling import MAX, MIN, replicas
 from cluster.extensions.http import is_routed
 from cluster.extensions.registry import label_warnings
 from cluster.log_drivers.options import log_warnings
 from cluster.objects import Endpoint, Node, Service
-from cluster.objects.formats import REPLICATED_VOLUMES
+from cluster.objects.formats import AFFINITY_GROUPS, REPLICATED_VOLUMES
 from cluster.spec import EndpointSpec, ServiceSpec
 from cluster.validation.combinations import precedence_warnings
 from cluster.validation.handover import claims
@@ -25,7 +26,6 @@ from cluster.validation.network_options import check_endpoint_options
 from cluster.validation.specs import check_service, check_service_update
 from cluster.values.logins import bound
 from cluster.volumes.replicated import follows
-from manager.admission.affinity import check_affinity
 from manager.admission.images import check_images
 from manager.admission.mutators import mutated
 from manager.admission.references import check_secret_variables, resolve
@@ -40,7 +40,7 @@ from manager.orchestrator.start_first import check_room
 from manager.orchestrator.start_order import check_circle
 from manager.rbac.scoped import unscoped, with_references
 from manager.replicated_volumes import sync_admission
-from manager.store import Transaction
+from manager.store import Transaction, View
 from manager.store.format import check_allows
 from manager.store.privileges import check_privileges, withheld_warnings
 
@@ -218,3 +218,12 @@ def _ready_endpoint(spec: ServiceSpec) -> Endpoint | None:
     if wanted.ports or spec.task_template.networks or spec.networks or is_routed(spec.labels):
         return None
     return Endpoint(spec=wanted)
+
+
+def check_affinity(view: View, old: ServiceSpec | None, new: ServiceSpec) -> None:
+    """Raise FailedPrecondition if a service joins a group while an earlier release may still lead.
+
+    That would spread the group, and so start its tasks on empty volumes.
+    """
+    if affinity(new.labels) not in ("", affinity(old.labels if old else None)):
+        check_allows(view, AFFINITY_GROUPS)

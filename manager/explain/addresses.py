@@ -3,20 +3,26 @@
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
+from itertools import islice
 
 import msgspec
 
+from cluster.extensions.affinity import affinity
 from cluster.extensions.http import http_routes
 from cluster.extensions.publish import is_interface, places
 from cluster.objects import Node, Service
 from cluster.spec import PortConfig
 from cluster.states import NodeState
+from cluster.volumes.local_data import local_names
 from manager.constraint.ingress import ingress_of
 from manager.controller.board import Board
+from manager.explain.failover import left_data
 from manager.explain.http import unreached
-from manager.explain.stack_data import data_warnings
+from manager.replicated_volumes.problems import hostname
 from manager.store import View
 from manager.store.tables import stack_of
+
+_SHOWN = 5
 
 
 class Address(msgspec.Struct, frozen=True, rename="pascal"):
@@ -97,3 +103,21 @@ def _host(place: str, own: list[str]) -> str:
             if ip_address(address) in ip_network(place, strict=False):
                 return address
     return f"<address in {place}>"
+
+
+def data_warnings(view: View, services: Sequence[Service]) -> Iterator[str]:
+    """Yield a warning for data that tasks have left, and for volumes that an affinity group has twice."""
+    nodes: dict[tuple[str, str], set[str]] = {}
+    for service in services:
+        yield from (f"{each.why}. {each.advice}" for each in islice(left_data(view, service), _SHOWN))
+        group = affinity(service.spec.labels)
+        for task in view.tasks_of_service(service.id) if group else ():
+            if task.running:
+                for name in local_names(task, view.get(Node, task.node_id)):
+                    nodes.setdefault((group, name), set()).add(hostname(view, task.node_id))
+    for (group, name), hosts in sorted(nodes.items()):
+        if len(hosts) > 1:
+            yield (
+                f"tasks of the affinity group {group} run on {', '.join(sorted(hosts)[:_SHOWN])}, and each "
+                f"node has its own volume {name}: bring them together with `shoal task move`"
+            )

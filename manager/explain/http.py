@@ -2,7 +2,7 @@
 missing."""
 
 from cluster.errors import InvalidArgument
-from cluster.extensions.http import ACME, HttpRoute, acme_secret, http_routes, never_matches
+from cluster.extensions.http import ACME, PORT, HttpRoute, acme_secret, http_routes, never_matches
 from cluster.objects import Node, Secret, Service
 from cluster.objects.formats import Format, format_of
 from cluster.pki.http_certificates import certificate_of, covers
@@ -76,3 +76,20 @@ def _wrong(view: View, name: str, hosts: tuple[str, ...]) -> list[str]:
 def _takes(node: Node, *, by_tls: bool) -> bool:
     ports = node.description
     return node.status.state == NodeState.READY and bool(ports.https_port if by_tls else ports.http_port)
+
+
+def mistaken(view: View, service: Service) -> tuple[list[str], list[str]]:
+    """Return the HTTP ports at which the service's tasks are known not to listen, and what to do."""
+    why, advice = [], []
+    for port, label in {each.port: each.label(PORT) for each in reversed(http_routes(service.spec))}.items():
+        nodes = sorted(
+            node.display_name
+            for node in view.all(Node)
+            if node.status.state == NodeState.READY and (service.id, port) in node.description.http_refused
+        )
+        if nodes:
+            why.append(f"HTTP requests at node {nodes[0]} get no connection to port {port} of its tasks")
+            advice.append(
+                f"Set {label} to the port at which the program listens, on all addresses (0.0.0.0)."
+            )
+    return why, advice

@@ -6,19 +6,17 @@ from itertools import islice
 from cluster.extensions.autoscaling import scaling
 from cluster.extensions.cron import schedule
 from cluster.extensions.registry import label_warnings
-from cluster.objects import Node, Service, Task, UpdateStatus
+from cluster.objects import AuditRecord, Node, Service, Task, UpdateStatus
 from cluster.spec import ServiceSpec, effective
 from cluster.states import NodeState, TaskState, UpdateState
 from cluster.validation.specs import mode_word
 from manager.controller.board import AUTOSCALER, WHOLE, Board
 from manager.explain.certificates import certificate_next, certificate_problems
 from manager.explain.failover import left_data
-from manager.explain.floating import FLOATING_ADVICE, refused_at_floating
 from manager.explain.formatting import host, many, span
-from manager.explain.http import unreached
-from manager.explain.http_mistakes import mistaken
+from manager.explain.http import mistaken, unreached
 from manager.explain.jobs import job_advice, job_reasons
-from manager.explain.ports import closed_ports, taken_ports
+from manager.explain.ports import FLOATING_ADVICE, closed_ports, refused_at_floating, taken_ports
 from manager.explain.runs import ended_before
 from manager.explain.snapshot import snapshot_of
 from manager.explain.task import TaskExplanation, explain_task
@@ -40,6 +38,7 @@ from manager.store.privileges import withheld_warnings
 
 _MAX_SHOWN = 20
 _NOTHING = "nothing: it is as its spec asks, until something changes"
+_MAX_DIFFERENCES = 3
 
 
 @dataclass
@@ -257,3 +256,21 @@ def _update(report: ServiceExplanation, status: UpdateStatus, now: int) -> None:
 def _pace(parallelism: int, order: str) -> str:
     many = f"{parallelism} at a time" if parallelism else "all at once"
     return f"{many}, {'new tasks first' if order == 'start-first' else 'old tasks stop first'}"
+
+
+def last_change(view: View, service: Service, now: int) -> list[str]:
+    """Return who updated the service, when and how; nothing if it was never updated. `now` in ns."""
+    records = [
+        each
+        for each in view.all(AuditRecord)
+        if each.object_id == service.id and each.action == "update" and each.before
+    ]
+    if not records:
+        return []
+    last = records[-1]
+    more = len(last.differences) - _MAX_DIFFERENCES
+    what = "; ".join(last.differences[:_MAX_DIFFERENCES]) + (f"; and {more} more" if more > 0 else "")
+    return [
+        f"{last.user or 'somebody'} changed it {span(now - last.created_at)} ago: {what}. "
+        f"`shoal rollback {service.spec.name} --to {last.created_version - 1}` takes that back"
+    ]

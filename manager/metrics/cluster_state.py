@@ -1,5 +1,7 @@
-"""These metrics count the cluster's objects. Only the leader tells it, so that sums over all nodes are right.
-Pure."""
+"""These metrics describe the cluster's objects, jobs, backups and HTTPS certificates. Pure.
+
+Only the leader tells them, so that sums over all nodes are right.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -7,17 +9,22 @@ from collections.abc import Iterator, Mapping
 from prometheus_client.metrics_core import Metric
 
 from cluster.objects import Config, Network, Node, Secret, Service, Task
+from cluster.objects.backup import BACKUP, CHECK
 from cluster.pki.root_ca import load
 from cluster.rbac import STACK
+from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState, UpdateState
 from cluster.telemetry.metrics import Values, alone, gauge
+from manager.certificate_status import statuses
 from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.jobs.job_outcome import present_run, problems
 from manager.orchestrator.replicated import is_replicated, replicas
 from manager.store import View
 from manager.store.tables import KINDS
 
 _OF_SERVICE = ("service", "stack")
 _PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+_OF_CERTIFICATE = ("host", "secret")
 
 
 def stack_of(labels: Mapping[str, str] | None) -> str:
@@ -130,3 +137,67 @@ def _as_docker(view: View, states: Mapping[TaskState, int]) -> Iterator[Metric]:
     yield gauge("swarm_manager_networks_total", "Networks", alone(view.count(Network)))
     yield gauge("swarm_manager_secrets_total", "Secrets", alone(view.count(Secret)))
     yield gauge("swarm_manager_configs_total", "Configs", alone(view.count(Config)))
+
+
+def backup_metrics(view: View) -> Iterator[Metric]:
+    """Yield the time of the newest complete backup, and the failures in a row."""
+    cluster = view.cluster()
+    backups = [cluster.backups] if cluster and cluster.backups else []
+    yield gauge(
+        "shoal_backup_last_success_timestamp_seconds",
+        "When the newest backup without a failed part began; 0 if there is none",
+        [((), each.complete_at // SECOND) for each in backups],
+        (),
+    )
+    runs = [(kind, each.last(kind)) for each in backups for kind in (BACKUP, CHECK)]
+    yield gauge(
+        "shoal_backup_failures",
+        "Backups, or checks of them, that failed in a row",
+        [((kind,), run.failures if run else 0) for kind, run in runs],
+        ("kind",),
+    )
+
+
+def certificate_metrics(view: View) -> Iterator[Metric]:
+    """Yield the life of each host name's certificate, and the failed attempts to get one."""
+    by_key = {(each.host, each.secret): each for each in statuses(view, view.all(Service))}
+    lives = [(labels, each.validity) for labels, each in by_key.items() if each.validity]
+    yield gauge(
+        "shoal_http_certificate_start_timestamp_seconds",
+        "When the certificate of a host name became valid",
+        [(labels, life.begin // SECOND) for labels, life in lives],
+        _OF_CERTIFICATE,
+    )
+    yield gauge(
+        "shoal_http_certificate_expiry_timestamp_seconds",
+        "When the certificate of a host name expires",
+        [(labels, life.end // SECOND) for labels, life in lives],
+        _OF_CERTIFICATE,
+    )
+    yield gauge(
+        "shoal_http_certificate_failures",
+        "Failed ACME attempts in a row for a host name",
+        [(labels, each.record.failures) for labels, each in by_key.items() if each.acme],
+        _OF_CERTIFICATE,
+    )
+
+
+def job_metrics(view: View, now: int) -> Iterator[Metric]:
+    """Yield the metrics of all jobs. `now` by the wall clock, in ns."""
+    jobs = [
+        ((job.spec.name, stack_of(job.spec.labels)), problems(job, present_run(view, job), now))
+        for job in view.all(Service)
+        if is_job(job)
+    ]
+    yield gauge(
+        "shoal_job_failed",
+        "Whether a task of a job has failed, and no run has succeeded since",
+        [(labels, state.failure is not None) for labels, state in jobs],
+        _OF_SERVICE,
+    )
+    yield gauge(
+        "shoal_job_missed",
+        "Whether a job has missed a time of its schedule, and no run has succeeded since",
+        [(labels, state.missed is not None) for labels, state in jobs],
+        _OF_SERVICE,
+    )

@@ -30,13 +30,11 @@ from manager.overview.backups import backup_problems
 from manager.overview.channels import channel_problems
 from manager.overview.failures import controller_problems
 from manager.overview.last_lines import LastLines, Logs
-from manager.overview.log_hint import log_hints
 from manager.overview.networks import network_problems
-from manager.overview.nodes import acting_role, node_problems, why_down
+from manager.overview.nodes import acting_role, log_hints, node_problems, why_down
 from manager.overview.problem import Problem, capped, summary
-from manager.overview.reasons import Reasons, service_reasons, with_job_reasons
+from manager.overview.reasons import Reasons, service_problems, service_reasons, severity, with_job_reasons
 from manager.overview.rows import NodeRow, Overview, ServiceRow, TaskRow
-from manager.overview.services import service_problems, severity
 from manager.rbac.quotas import quota_problems
 from manager.replicated_volumes.problems import problems as volume_problems
 from manager.replicated_volumes.visible import visible_volumes

@@ -1,13 +1,14 @@
 """A plan's outcome says which tasks of each service start, stop, move, stay, or fit nowhere."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import count, islice
 
 import msgspec
 
 from cluster.extensions.http import routed_names
 from cluster.extensions.registry import changed_options
-from cluster.objects import Node, Service, Task
+from cluster.objects import Network, Node, Service, Task
+from cluster.quotas.measures import bounds
 from cluster.released.structs import Adaptable
 from cluster.spec.differences import differences
 from cluster.spec.effective import update_config
@@ -16,12 +17,13 @@ from cluster.states import TaskState
 from cluster.values.stack_label import IMAGE
 from manager.images.problems import unavailable
 from manager.orchestrator.jobs.job import is_job, never_ran
-from manager.planning.binds import doubtful_binds
 from manager.planning.proposal import Applied, Refused
-from manager.planning.quotas import QuotaOutcome, quota_outcomes
 from manager.planning.simulation import Simulation
-from manager.planning.volumes import emptied, left_over, not_shared, unknown, unreached
+from manager.planning.volumes import doubtful_binds, emptied, left_over, not_shared, unknown, unreached
+from manager.rbac.quotas import quotas
+from manager.rbac.stack_use import stack_use
 from manager.store import View
+from manager.store.tables import stack_of
 from manager.task_versions import dirty
 
 
@@ -92,6 +94,18 @@ class ObjectOutcome(_Answer):
     kind: str
     name: str
     action: str
+
+
+class QuotaOutcome(msgspec.Struct, kw_only=True, rename="pascal"):
+    """A quota's outcome has its bounds and what would be left of each, below 0 where it would be exceeded.
+
+    `refused` says that the change itself raises the use above a bound.
+    """
+
+    stack: str
+    bounds: dict[str, int]
+    left: dict[str, int]
+    refused: bool
 
 
 class Line(_Answer):
@@ -277,3 +291,19 @@ def _done(before: View, after: View, id: str) -> list[Place]:
 def _name(view: View, node_id: str) -> str:
     node = view.get(Node, node_id) if node_id else None
     return node.display_name if node is not None else node_id
+
+
+def quota_outcomes(before: View, after: View, applied: Applied) -> Iterator[QuotaOutcome]:
+    """Yield the outcome of each quota whose stack has a service or network in the change."""
+    services = (after.get(Service, id) or before.get(Service, id) for id in applied.services)
+    networks = (after.by_name(Network, name) for kind, name, _ in applied.objects if kind == Network.kind)
+    stacks = {stack_of(obj) for obj in (*services, *networks) if obj is not None}
+    for quota in quotas(after):
+        if quota.stack in stacks and (bounded := dict(bounds(quota))):
+            old, new = stack_use(before, quota), stack_use(after, quota)
+            yield QuotaOutcome(
+                stack=quota.stack,
+                bounds={measure.key: bound for measure, bound in bounded.items()},
+                left={measure.key: bound - new[measure] for measure, bound in bounded.items()},
+                refused=any(new[measure] > max(bound, old[measure]) for measure, bound in bounded.items()),
+            )

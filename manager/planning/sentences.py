@@ -4,8 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from cluster.quotas.measures import MEASURES
-from manager.planning.outcome import Line, Misfit, Outcome, Place, ServiceOutcome
-from manager.planning.quotas import QuotaOutcome
+from manager.planning.outcome import Line, Misfit, Outcome, Place, QuotaOutcome, ServiceOutcome
 
 _SHOWN = 5
 

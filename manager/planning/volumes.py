@@ -1,18 +1,23 @@
-"""A plan warns of data that a service would lack, and of local volumes that are not shared."""
+"""A plan warns of data and bind sources that a service would lack, and of volumes that are not shared."""
 
 import re
 from collections.abc import Collection, Iterator
 
-from cluster.objects import Node, ReplicatedVolume, Service, Volume
+from cluster import earlier_messages
+from cluster.objects import Node, ReplicatedVolume, Service, Task, Volume
+from cluster.spec import TaskSpec
+from cluster.states import TaskState
 from cluster.values.stack_label import STACK
 from cluster.volumes.local_data import local_volumes
 from manager.orchestrator.orchestrator import runs_everywhere
+from manager.orchestrator.snapshot import age
 from manager.planning.proposal import Refused
 from manager.replicated_volumes.empty_volumes import empty_volumes, left_behind, out_of_reach
 from manager.replicated_volumes.problems import hostname
 from manager.store import View
 
 _SHOWN = 5
+_EVERYWHERE = frozenset(("/", "/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "/var", "/var/run"))  # noqa: S108
 
 
 def emptied(before: View, after: View, ids: Collection[str]) -> list[Refused]:
@@ -115,3 +120,52 @@ def not_shared(after: View, ids: Collection[str]) -> Iterator[str]:
 def _nodes(view: View, service: Service) -> tuple[str, ...]:
     tasks = (task for task in view.tasks_of_service(service.id) if not task.desired_state.stops)
     return tuple(sorted({hostname(view, task.node_id) for task in tasks if task.node_id}))
+
+
+def doubtful_binds(before: View, after: View, ids: Collection[str]) -> Iterator[str]:
+    """Yield a warning for each bind source of these services that is not known to exist where their new
+    tasks would run. Managers know of a node's files only what its tasks have shown."""
+    for service in filter(None, (after.get(Service, id) for id in ids)):
+        tasks = (task for task in after.tasks_of_service(service.id) if not task.desired_state.stops)
+        nodes = {task.node_id for task in tasks if task.node_id and not _placed(before, task)}
+        for source in sorted(_bind_sources(service.spec.task_template) - _EVERYWHERE):
+            exists = {node: _exists(before, node, source) for node in nodes}
+            start = f"service {service.spec.name} binds {source}"
+            if missing := _names(after, [node for node in nodes if exists[node] is False]):
+                yield f"{start}, which was missing on {missing} when a task last tried: create it there first"
+            if unknown := _names(after, [node for node in nodes if exists[node] is None]):
+                yield (
+                    f"{start}, and the managers can't see whether that exists on {unknown}: where it is "
+                    "missing, tasks are rejected"
+                )
+
+
+def _placed(view: View, task: Task) -> bool:
+    known = view.get(Task, task.id)
+    return known is not None and known.status.state >= TaskState.ASSIGNED
+
+
+def _bind_sources(spec: TaskSpec) -> set[str]:
+    """Return the paths of the node that must exist."""
+    return {
+        mount.source.rstrip("/") or "/"
+        for mount in spec.mounts
+        if mount.type in ("", "bind") and not (mount.bind_options and mount.bind_options.create_mountpoint)
+    }
+
+
+def _exists(view: View, node_id: str, source: str) -> bool | None:
+    """Return whether the node's latest task that tried to bind a path found it; None if none has tried."""
+    for task in sorted(view.tasks_on_node(node_id), key=age, reverse=True):
+        missing = task.status.missing_path or earlier_messages.missing_bind_source(task.status.error)
+        if missing.rstrip("/") == source:
+            return False
+        ran = task.running_at or task.status.state in (TaskState.RUNNING, TaskState.COMPLETE)
+        if ran and source in _bind_sources(task.spec):
+            return True
+    return None
+
+
+def _names(view: View, node_ids: Collection[str]) -> str:
+    names = sorted(hostname(view, id) for id in node_ids)
+    return ", ".join(names[:_SHOWN]) + (f" and {len(names) - _SHOWN} more" if len(names) > _SHOWN else "")

@@ -19,12 +19,12 @@ from cluster.objects import (
     Task,
 )
 from cluster.rbac import Caller, UserRole
-from cluster.spec import ServiceSpec
+from cluster.spec import ReplicatedMode, ServiceMode, ServiceSpec
+from cluster.spec.stored_form import with_defaults
 from cluster.validation.size import check_size
 from manager.rbac.allowed import needs_of
 from manager.rbac.claims import check_claims, check_stack
 from manager.rbac.needs import Need
-from manager.rbac.node_power import only_scales_or_restarts
 from manager.rbac.quotas import check_quota
 from manager.rbac.scoped import unscoped
 from manager.rbac.stack_use import as_service
@@ -153,3 +153,23 @@ def _unseen(view: View, spec: ServiceSpec, caller: Caller) -> Iterator[Need]:
     for obj in named:
         if obj is not None and not may_see(obj, caller.stacks):
             yield Need(f"a {obj.kind} that is neither its stack's nor shared", UserRole.DEPLOYER)
+
+
+def only_scales_or_restarts(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Tell whether an update only scales or restarts a service, which needs no right to its privileges.
+
+    All else counts: a placement takes the power to other nodes, a port offers it to strangers, and a label
+    may stand in a template.
+    """
+    return _apart_from_scale(old) == _apart_from_scale(new)
+
+
+def _apart_from_scale(spec: ServiceSpec) -> ServiceSpec:
+    spec = with_defaults(spec)
+    return replace(
+        spec,
+        mode=ServiceMode(replicated=ReplicatedMode()) if spec.mode.replicated is not None else spec.mode,
+        task_template=replace(spec.task_template, force_update=0),
+        update_config=None,
+        rollback_config=None,
+    )

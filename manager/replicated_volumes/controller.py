@@ -2,6 +2,7 @@
 removed volumes. Leader only."""
 
 import logging
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
@@ -14,6 +15,7 @@ from cluster.seams import Clock
 from cluster.states import NodeState
 from cluster.volumes.replicated import CopyAssignment, follows, volumes_of
 from manager.audit.records import record_own
+from manager.constraint.enforcer import unfit
 from manager.controller.base import Controller
 from manager.controller.events import node_matters
 from manager.controller.plan import Change, Plan
@@ -21,8 +23,9 @@ from manager.failover.downtime import Downtime
 from manager.replicated_volumes import failover
 from manager.replicated_volumes.decide import assignment, has_its_copies
 from manager.replicated_volumes.leases import delay_of
+from manager.replicated_volumes.nodes import able, knows_leases, reached
 from manager.replicated_volumes.outage import wait
-from manager.replicated_volumes.receivers import receivers
+from manager.replicated_volumes.users import service_of
 from manager.store import Event, Store, Transaction, View
 
 
@@ -215,3 +218,36 @@ def _asked(view: View, volume: ReplicatedVolume) -> dict[str, CopyAssignment]:
     nodes = {*volume.folders, *volume.receivers}
     wanted = {node_id: assignment(view, volume, node_id) for node_id in nodes}
     return {node_id: each for node_id, each in wanted.items() if each is not None}
+
+
+def receivers(view: View, volume: ReplicatedVolume) -> tuple[str, ...]:
+    """Return the nodes that are to have copies: where the service may run, those that have some, then the
+    ones with the fewest. While the owner is down, nobody can get a copy, and they stay."""
+    nodes = view.by_id(Node)
+    if volume.removed or not volume.node_id or not volume.most_copies:
+        return ()
+    if not reached(nodes, volume.node_id):
+        return tuple(each for each in volume.receivers if nodes.get(each) is not None)
+    having = {copy.node_id for copy in volume.copies}
+    others = (other for other in view.all(ReplicatedVolume) if other.id != volume.id)
+    burden = Counter(node_id for other in others for node_id in other.receivers)
+    service = service_of(view, volume)
+    eligible = [
+        node
+        for node in view.all(Node)
+        if node.id != volume.node_id
+        and able(node)
+        and volume.id not in node.description.local_volumes
+        and (node.id not in volume.overtaken or knows_leases(nodes, node.id))
+    ]
+    eligible.sort(
+        key=lambda node: (
+            service is not None and bool(unfit(service.spec.task_template, node)),
+            node.id not in volume.receivers,
+            node.id not in having,
+            node.id not in volume.folders,
+            burden[node.id],
+            node.id,
+        )
+    )
+    return tuple(sorted(node.id for node in eligible[: volume.most_copies]))

@@ -15,8 +15,7 @@ from manager.api.answer import answer
 from manager.api.app import Handler, on_the_leader
 from manager.images import problems
 from manager.images.holders import is_up, reported, settled
-from manager.images.needs import may_have, orders
-from manager.images.spare import spare
+from manager.images.needs import may_have, orders, spare
 from manager.store import Transaction, View
 
 _MAX_SOURCES = 6

@@ -1,4 +1,4 @@
-"""Asks the other managers to make a new manager a voting member."""
+"""Asks the other managers to make a manager a voting member: a new one, or one that lost its vote."""
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -19,6 +19,9 @@ log = logging.getLogger("shoal.rpc")
 JOIN_TIMEOUT = 25 * SECOND
 RETRY = SECOND // 4
 TIMEOUT = aiohttp.ClientTimeout(total=15, sock_connect=2)
+LEADERLESS = 2 * SECOND
+"""A manager asks after this long without a leader; an election is over long before."""
+PAUSE = SECOND // 2
 
 
 class JoinRefused(ShoalError):
@@ -92,3 +95,34 @@ async def ask_to_be_member(
         if clock.monotonic() >= deadline:
             raise Unavailable(f"no manager made this one a member: {reason}")
         await clock.sleep(RETRY)
+
+
+class VoteMonitor:
+    """A manager without a leader asks the others whether it still has a vote.
+
+    It loses it unnoticed when its node is demoted and promoted again before it looks: the others took it out
+    of Raft and refuse it, while its own role is what it was. Asking again is harmless to a manager that has
+    its vote and only misses a leader; one whose role is a worker's is refused.
+
+    `leader` returns the leader's node id, or "" if unknown.
+    """
+
+    def __init__(self, leader: Callable[[], str], ask: Callable[[], Awaitable[None]], clock: Clock) -> None:
+        self._leader = leader
+        self._ask = ask
+        self._clock = clock
+
+    async def run(self) -> None:
+        """Ask for this manager's vote whenever it has long had no leader, until cancelled."""
+        since = self._clock.monotonic()
+        while True:
+            await self._clock.sleep(PAUSE)
+            if self._leader():
+                since = self._clock.monotonic()
+            elif self._clock.monotonic() - since >= LEADERLESS:
+                try:
+                    await self._ask()
+                    log.info("asked for this manager's vote again, having no leader")
+                except ShoalError as error:
+                    log.info("no leader, and the request for a vote failed", extra={"reason": str(error)})
+                since = self._clock.monotonic()

@@ -14,11 +14,8 @@ from cluster.objects import Cluster, RootCA
 from cluster.pki.identity import create_root_ca
 from cluster.seams import SystemClock
 from cluster.states import Role
-from manager.metrics.backups import backup_metrics
-from manager.metrics.certificates import certificate_metrics
-from manager.metrics.cluster_state import cluster_state
+from manager.metrics.cluster_state import backup_metrics, certificate_metrics, cluster_state, job_metrics
 from manager.metrics.counts import Counts as ManagerCounts
-from manager.metrics.jobs import job_metrics
 from manager.metrics.measured import session_count
 from manager.metrics.raft_state import RaftState, raft_state
 from manager.metrics.volumes import volume_metrics

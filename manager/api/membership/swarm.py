@@ -8,6 +8,7 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from cluster.api.request import body, object_version, strict_flag
+from cluster.defaults import HEARTBEAT_PERIOD
 from cluster.engine_json import cluster_json
 from cluster.errors import InvalidArgument, OutOfSequence
 from cluster.objects import Cluster, Node
@@ -15,7 +16,7 @@ from cluster.pki.identity import new_join_token
 from cluster.pki.root_ca import issuer
 from cluster.protocol.codec import carried
 from cluster.rbac import UserRole
-from cluster.spec import ClusterSpec, EncryptionConfig
+from cluster.spec import ClusterSpec, DispatcherConfig, EncryptionConfig
 from cluster.spec.stored_form import stored_cluster
 from cluster.states import NodeState, Role
 from cluster.validation.ipam import check_pools, taken_on
@@ -25,9 +26,9 @@ from manager.allocator.networks import ingress_network
 from manager.api.access import ACCESS, Access, cluster_of
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
-from manager.api.membership.heartbeat import with_asked_period, with_shown_period
 from manager.api.reads import state
 from manager.ca.root import signing, wanted_tls
+from manager.dispatcher.liveness import heartbeat_period
 from manager.keys.locks import with_autolock
 from manager.store import Transaction, View
 from manager.store.format import reminders
@@ -188,3 +189,28 @@ def _described(cluster: Cluster) -> dict[str, Any]:
 
 def _issuer(cluster: Cluster) -> tuple[bytes, bytes]:
     return issuer(signing(cluster.root_ca).certificate)
+
+
+def with_shown_period(cluster: Cluster, nodes: int) -> Cluster:
+    """Return the cluster with the heartbeat period that is in force among so many nodes."""
+    return _with_period(cluster, heartbeat_period(cluster, nodes))
+
+
+def with_asked_period(
+    changed: Cluster, before: Cluster, asked: DispatcherConfig | None, nodes: int
+) -> Cluster:
+    """Return the changed cluster with the period that a request asks for; 0 lets the managers choose.
+
+    Clients change the cluster's settings by sending all of them back. So the API shows the heartbeat period
+    that is in force, and takes the same period for no change: managers that chose it go on choosing.
+    """
+    if asked is None or asked.heartbeat_period == heartbeat_period(before, nodes):
+        stored = before.spec.dispatcher
+        return _with_period(changed, (stored.heartbeat_period if stored else 0) or HEARTBEAT_PERIOD)
+    fixed = replace(changed, heartbeat_fixed=bool(asked.heartbeat_period))
+    return _with_period(fixed, asked.heartbeat_period or HEARTBEAT_PERIOD)
+
+
+def _with_period(cluster: Cluster, period: int) -> Cluster:
+    dispatcher = replace(cluster.spec.dispatcher or DispatcherConfig(), heartbeat_period=period)
+    return replace(cluster, spec=replace(cluster.spec, dispatcher=dispatcher))

@@ -1,4 +1,7 @@
-"""GET /shoal/cluster/health reports on the managers and replicated volumes, also without a leader."""
+"""/shoal/cluster/health reports on the managers and replicated volumes, also without a leader.
+
+/shoal/cluster/diagnosis reports the nodes' state, and whether they reach each other.
+"""
 
 import os
 from pathlib import Path
@@ -81,3 +84,8 @@ def _age(path: Path, now: int) -> int | None:
         return max(0, now - path.stat().st_mtime_ns)
     except FileNotFoundError:
         return None
+
+
+async def cluster_diagnosis(request: web.Request) -> web.Response:
+    """Ask all nodes for their diagnosis, which takes some seconds."""
+    return answer(await request.app[ACCESS].agents.diagnose())

@@ -1,23 +1,30 @@
 """/networks creates, lists, inspects and deletes swarm-scoped networks. Local ones are shoald's."""
 
+from ipaddress import IPv4Address
+from typing import Any
+
 from aiohttp import web
 
-from cluster.api.address_use import STATUS_SINCE
+from cluster.api.address_use import STATUS_SINCE, Range, status_json
 from cluster.api.filters import Filters
+from cluster.api.network_details import services_json
 from cluster.api.request import api_version, body, flag, parse_filters
 from cluster.engine_json import network_json
 from cluster.errors import FailedPrecondition, Forbidden
 from cluster.ids import new_id
-from cluster.objects import Network, Node, Service
+from cluster.objects import Network, Node, Service, Task
+from cluster.protocol.dataplane import address6_for
 from cluster.spec import NetworkSpec
 from cluster.states import TaskState
 from manager.admission.lookup import find_network
 from manager.admission.networks import add_network
+from manager.allocator.claims import ADDRESS, claims
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import writes
-from manager.api.networking.network_details import addresses_in_use, details
+from manager.api.networking.network_encryption import encryption_details
 from manager.api.reads import state
+from manager.dispatcher.records import NetworkRecords, records
 from manager.store import Transaction, View
 
 _FILTERS = frozenset({"dangling", "driver", "id", "label", "name", "scope", "type"})
@@ -101,3 +108,60 @@ def user_of(view: View, network: Network) -> str | None:
             if container.network_id == network.id:
                 return f"container {container.name} on node {node.description.hostname}"
     return None
+
+
+def details(view: View, network: Network, *, verbose: bool) -> dict[str, Any]:
+    """Return a network's peers, and with `verbose` its services and their tasks, as dockerd does."""
+    known = records(view, network.id)
+    shown: dict[str, Any] = {}
+    if peers := _peers(view, network, known):
+        shown["Peers"] = peers
+    if network.encrypted:
+        shown["Encryption"] = encryption_details(view)
+    if verbose:
+        shown["Services"] = services_json(
+            known.services.values(),
+            known.endpoints.values(),
+            lambda node_id: _address(view.get(Node, node_id)),
+            lambda task_id: _container(view, task_id),
+        )
+    return shown
+
+
+def addresses_in_use(view: View, network: Network) -> dict[str, Any]:
+    """Return the network's `Status`: the addresses that nodes, containers, services and tasks hold."""
+    holders = (*view.all(Node), *view.all(Service), *view.tasks_using(network.id))
+    numbers = {
+        number
+        for holder in holders
+        for what, where, number in claims(holder)
+        if (what, where) == (ADDRESS, network.id)
+    }
+    four = [str(IPv4Address(number)) for number in numbers]
+    ranges = [
+        Range(subnet.subnet, subnet.ip_range, (subnet.gateway, *subnet.reserved.values()))
+        for subnet in (*network.subnets, *network.subnets6)
+    ]
+    six = [address6_for(subnet.subnet, address) for subnet in network.subnets6 for address in four]
+    return status_json(ranges, (*four, *six))
+
+
+def _peers(view: View, network: Network, known: NetworkRecords) -> list[dict[str, str]]:
+    """The nodes that have the network: every one has the ingress network."""
+    there = {endpoint.node_id for endpoint in known.endpoints.values()}
+    return [
+        {"Name": node.id, "IP": _address(node)}
+        for node in sorted(view.all(Node), key=lambda node: node.id)
+        if (network.spec.ingress or node.id in there) and _address(node)
+    ]
+
+
+def _container(view: View, task_id: str) -> str:
+    task = view.get(Task, task_id)
+    if task is None:  # a container of no service: its place is noted under its own id
+        return task_id
+    return task.status.container.container_id if task.status.container is not None else ""
+
+
+def _address(node: Node | None) -> str:
+    return (node.data_path_address or node.status.address) if node is not None else ""

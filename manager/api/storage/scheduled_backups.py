@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import msgspec
 from aiohttp import web
 from msgspec.structs import replace
 
@@ -11,17 +12,20 @@ from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import Conflict, FailedPrecondition, NotFound
 from cluster.ids import new_id
+from cluster.objects import Service
 from cluster.objects.backup import BACKUP, CHECK, NOT_SET_UP, BackupRun, Backups, BackupSettings
 from cluster.objects.formats import BACKUPS
 from cluster.rbac import UserRole
 from cluster.validation.backup import check_settings
 from cluster.values.timestamps import rfc3339
+from cluster.volumes.replicated import DRIVER
 from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
-from manager.api.reads import read
+from manager.api.reads import read, seen
 from manager.backup.schedule import can_run, claimed, due, ended, next_time
 from manager.explain.formatting import host
+from manager.replicated_volumes.survey import survey
 from manager.store import Transaction, View
 from manager.store.format import check_allows
 
@@ -196,3 +200,42 @@ def _shown(view: View, run: BackupRun | None) -> Json | None:
 def _restoring(view: View) -> bool:
     """Return whether runs wait for a restore: a backup would lack data, and might expire the one in use."""
     return (cluster := view.cluster()) is not None and cluster.restore is not None
+
+
+class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """This row describes a volume. `last_backup`: null if it has none. `left_out`: why backups skip it."""
+
+    name: str
+    node: str
+    replicated: bool
+    services: tuple[str, ...]
+    last_backup: str | None
+    left_out: str
+
+
+@documented(returns=list[VolumeRow])
+async def list_volumes(request: web.Request) -> web.Response:
+    """List the volumes that services use or have used, each with the time of its last backup, if any."""
+    view, stacks = (await read(request)).view, caller(request).stacks
+    backups = cluster_of(view).backups
+    times = {(each.name, each.node): rfc3339(each.time) for each in (backups.volumes if backups else ())}
+    visible = {each.spec.name for each in seen(request, view).all(Service)}
+    rows = []
+    for volume in survey(view).volumes:
+        services = tuple(name for name in volume.services if name in visible)
+        if stacks and not services and volume.stack not in stacks:
+            continue
+        replicated = volume.driver == DRIVER
+        rows.append(
+            VolumeRow(
+                name=volume.name,
+                node=volume.hostname,
+                replicated=replicated,
+                services=services,
+                last_backup=times.get((volume.name, "" if replicated else volume.hostname))
+                if replicated or volume.node_id
+                else None,
+                left_out=volume.left_out,
+            )
+        )
+    return answer(rows)

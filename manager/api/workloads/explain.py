@@ -14,8 +14,8 @@ from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.reads import read, seen
 from manager.explain import ServiceExplanation, TaskExplanation, explain_service, explain_task
-from manager.explain.changed import last_change
 from manager.explain.formatting import place, sentence
+from manager.explain.service import last_change
 from manager.explain.volumes import with_volume_problems
 from manager.orchestrator.snapshot import age
 from manager.store import View

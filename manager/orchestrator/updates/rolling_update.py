@@ -12,17 +12,18 @@ from msgspec.structs import replace
 
 from cluster import earlier_messages
 from cluster.objects import Task, UpdateStatus
+from cluster.objects.cluster_image import images_of
 from cluster.spec import UpdateConfig
 from cluster.spec.effective import update_config, update_monitor
 from cluster.states import UNDER_WAY, TaskState, UpdateState
+from cluster.values.cluster_images import short
 from manager.controller.plan import Change, Plan
+from manager.images.holders import is_up, takes_images, up
 from manager.orchestrator.plan import Create, Desire, SetUpdateStatus
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, stopped, update_paused
 from manager.orchestrator.updates.canary import Split, await_promotion, overdue
-from manager.orchestrator.updates.disk_wait import awaited_space
 from manager.orchestrator.updates.disruption_budget import spare
-from manager.orchestrator.updates.image_wait import awaited_image
 
 _ROUNDING = 1e-6  # 29 of 100 are no more than 0.29
 _ROLLING_BACK = {UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED}
@@ -310,3 +311,42 @@ def _complete(plan: Plan, snapshot: ServiceSnapshot, slots: Sequence[Slot], conf
     done = replace(status, state=state, completed_at=now, message=message, cause=cause)
     plan.do(SetUpdateStatus(service, done))
     plan.notes["update"] = message
+
+
+def awaited_space(snapshot: ServiceSnapshot, slot: Slot) -> str:
+    """Return why the slot's running task is not stopped yet, or "".
+
+    On a node whose disk is too full it stays, as its successor may find no other place.
+    """
+    for task in slot.runnable:
+        node = snapshot.nodes.get(task.node_id)
+        if task.status.state is TaskState.RUNNING and node is not None and node.description.disk_full:
+            return f"it waits for free disk space on {node.display_name}"
+    return ""
+
+
+def awaited_image(snapshot: ServiceSnapshot, slot: Slot) -> str:
+    """Return why the slot's running task is not replaced yet by one of the snapshot's version, or "".
+
+    Its own node must have fetched the new cluster image. That proves that the image can be had, which a
+    holder's state does not: a holder may have died a moment ago.
+    """
+    if not snapshot.images:
+        return ""
+    for task in slot.runnable:
+        if task.status.state is not TaskState.RUNNING:
+            continue
+        node = snapshot.nodes.get(task.node_id)
+        for reference in sorted(images_of(snapshot.service.spec.task_template) - images_of(task.spec)):
+            if (image := snapshot.images.get(reference)) is None:
+                continue
+            if not up(image.copies, snapshot.nodes):
+                return f"it waits for image {short(reference)}, which is on no node that is up"
+            if node is not None and is_up(node) and takes_images(node) and node.id not in image.copies:
+                why = (
+                    f", which has failed so far: {image.failures[node.id]}"
+                    if node.id in image.failures
+                    else ""
+                )
+                return f"it waits for {node.display_name} to fetch {short(reference)}{why}"
+    return ""

@@ -18,7 +18,7 @@ from manager.acme.errors import Refused
 from manager.acme.records import failed
 from manager.api.access import cluster_of
 from manager.explain.certificates import certificate_next
-from manager.metrics.certificates import certificate_metrics
+from manager.metrics.cluster_state import certificate_metrics
 from tests.support.certificates import certificate
 from tests.unit.api.manager import Api, knowing
 

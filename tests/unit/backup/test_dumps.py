@@ -13,7 +13,7 @@ from cluster.protocol.frames import MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kin
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from cluster.values.task_output import quote_of, with_quote
-from manager.rbac.node_power import only_scales_or_restarts
+from manager.rbac.changes import only_scales_or_restarts
 from manager.rbac.task_access import check_entry
 from manager.store import Transaction, View
 from shoal.backup.contents import mounts_left_out

@@ -4,7 +4,7 @@ import asyncio
 
 from cluster.errors import Unavailable
 from cluster.seams import SECOND
-from manager.rpc.vote import VoteMonitor
+from manager.rpc.join import VoteMonitor
 from tests.fakes.clock import ManualClock
 
 

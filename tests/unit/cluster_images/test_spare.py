@@ -6,7 +6,7 @@ from cluster.objects import ClusterImage, Node, NodeStatus, Service
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 from cluster.states import NodeState
 from cluster.values.cluster_images import reference_of
-from manager.images.spare import spare
+from manager.images.needs import spare
 
 ID, DIGEST = "sha256:" + "ab" * 32, "sha256:" + "cd" * 32
 BUILT = reference_of("shop", "web", DIGEST)

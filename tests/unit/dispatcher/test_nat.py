@@ -8,7 +8,7 @@ from cluster.objects.node import NodeNAT
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeDiagnosis, NodeReport, ProbeTimes
 from cluster.protocol.reachability import Losses, losses, sentences
 from cluster.seams import SECOND
-from manager.dispatcher.nat import locate
+from manager.dispatcher.registration import locate
 
 PRIVATE, FIRST, SECOND_ADDRESS = "10.1.0.5", "100.1.1.1", "100.1.1.2"
 

@@ -8,7 +8,7 @@ from cluster.states import NodeState
 from manager.acme.decide import hosts_of
 from manager.controller.board import CERTIFICATES, Board
 from manager.explain import explain_service
-from manager.explain.http_mistakes import mistaken
+from manager.explain.http import mistaken
 from tests.unit.orchestrator.story import Story
 
 

@@ -9,8 +9,8 @@ from cluster.objects import Node, ReplicatedVolume, Service
 from cluster.spec import Mount, Placement, ReplicatedJobMode, ResourceRequirements, Resources, ServiceMode
 from cluster.states import Availability, TaskState
 from manager.explain import explain_service
+from manager.explain.addresses import data_warnings
 from manager.explain.failover import left_data
-from manager.explain.stack_data import data_warnings
 from tests.unit.failover.cluster import DATA, GIB, Cluster, cluster_of, spec
 
 OWN = Mount(type="volume", source="data{{.Task.Slot}}", target="/d")

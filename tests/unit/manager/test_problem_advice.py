@@ -11,7 +11,7 @@ from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
 from manager.overview.nodes import node_problems
 from manager.overview.problem import Problem, single
-from manager.overview.services import severity
+from manager.overview.reasons import severity
 from manager.store import Transaction, View
 
 

@@ -29,7 +29,7 @@ from cluster.states import Availability, NodeState, TaskState, UpdateState
 from manager.admission.services import Origin, admit
 from manager.dispatcher.queries.observed import Observed
 from manager.explain import explain_service
-from manager.metrics.jobs import job_metrics
+from manager.metrics.cluster_state import job_metrics
 from manager.orchestrator.start_order import standing
 from manager.overview import Overviews
 from manager.overview.last_lines import ASK_AGAIN, LastLines
