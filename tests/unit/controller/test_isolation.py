@@ -101,10 +101,10 @@ CASES = [
     Case("allocator", "allocator.claims:claims"),
     Case(
         "schedules",
-        "orchestrator.cron:decide",
+        "orchestrator.jobs.cron:decide",
         lambda id: service(id, {"shoal.schedule": "@daily"}, mode=JOB),
     ),
-    Case("schedules", "orchestrator.cron:_scheduled"),
+    Case("schedules", "orchestrator.jobs.cron:_scheduled"),
     Case(
         "start order", "orchestrator.start_order:decide", lambda id: service(id, {"shoal.depends-on": "db"})
     ),
@@ -113,7 +113,7 @@ CASES = [
     Case("activator", "autoscaler.autoscaler:scaling"),
     Case("certificates", "acme.controller:hosts_of"),
     Case("certificates", "acme.controller:CertificateController._keep", routed),
-    Case("request errors", "orchestrator.request_errors:_watched"),
+    Case("request errors", "orchestrator.updates.request_errors:_watched"),
     Case("resources", "orchestrator.resource_enforcer:overcommitted", node),
     Case("failover", "orchestrator.failover:give_up", on_lost_node),
     Case("orphans", "orchestrator.node_down:orphans", node),

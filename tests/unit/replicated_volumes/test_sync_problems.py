@@ -61,11 +61,13 @@ def test_each_fault_is_one_problem_with_a_cure(changes: dict[str, Any], kind: st
     assert problem.advice or kind == "unavailable"
 
 
-@pytest.mark.parametrize(("node_id", "command"), [("a", "restore db x"), ("b", "import db FILE")])
+@pytest.mark.parametrize(
+    ("node_id", "command"), [("a", "restore set-aside db x"), ("b", "volume import db FILE")]
+)
 def test_only_the_primary_s_set_aside_data_is_offered_for_a_restore(node_id: str, command: str) -> None:
     view, data = state(), SetAside(id="x", node_id=node_id, reason="repair")
     (problem,) = problems(view, [replace(view.get(ReplicatedVolume, "db"), set_aside=(data,))], NOW)
-    assert f"`shoal volume {command}` makes it the present data" in problem.advice
+    assert f"`shoal {command}` makes it the present data" in problem.advice
 
 
 def test_a_volume_in_sync_has_no_problem() -> None:
