@@ -89,7 +89,7 @@ PLANTS: dict[str, Plant] = {
     "secrets to everyone": Plant(
         lambda: [
             rewritten(
-                manager.dispatcher.assignments.Told,
+                manager.dispatcher.assignments.AssignmentTracker,
                 "next",
                 "[secret for id in sorted(used.secrets) if (secret := view.get(Secret, id))]",
                 "list(view.all(Secret))",
