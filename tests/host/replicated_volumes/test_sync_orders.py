@@ -127,7 +127,7 @@ async def test_nobody_gets_a_volume_whose_conversion_broke_off_until_that_is_rep
         await a.order("convert", options=TO_SYNC)
     a.broken = False
     assert folders.filling(a.node.data.parent) == a.record.unfinished
-    assert f"restore {NAME} {a.record.unfinished}" in mounted(a.world.view, a.record, "a").refusal
+    assert f"set-aside {NAME} {a.record.unfinished}" in mounted(a.world.view, a.record, "a").refusal
     await a.order("convert", options=TO_SYNC)
     assert (tree(a.node.data), a.record.unfinished, folders.filling(a.node.data.parent)) == (before, "", "")
 

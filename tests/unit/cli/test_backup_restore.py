@@ -60,7 +60,7 @@ def test_an_earlier_spelling_does_the_same_and_only_todays_is_offered(
     first, second = engine.asked("POST", path)
     assert first.body == second.body
     assert f"\n  {today} " in run("restore", "--help").out
-    assert "\n  restore " not in run(earlier.split()[0], "--help").out
+    assert "\n  restore " not in run(earlier.split()[0], "--help").out.partition("Commands:")[2]
 
 
 def test_the_wrong_kind_of_backup_names_the_command_that_reads_it(run: Run, tmp_path: Path) -> None:

@@ -95,6 +95,7 @@ def test_managers_and_playground_supervisors_are_recognised(before: tuple[str, .
     assert parse_command_line("\0".join(words).encode()) == ("/var/lib/playground", "host1")
 
 
+@pytest.mark.filterwarnings("ignore:.* is now :DeprecationWarning")  # moved ones say where they are
 @pytest.mark.parametrize("module", CHILDREN)
 def test_a_childs_released_module_is_still_a_program(module: str) -> None:
     spec = find_spec(module)
