@@ -1,9 +1,10 @@
-"""These functions put off imports until they are needed, so that an idle daemon stays small."""
+"""These functions say what packages export, and put off imports so that an idle daemon stays small."""
 
 import sys
 from collections.abc import Callable, Mapping
 from importlib import import_module
 from importlib.util import find_spec, module_from_spec
+from types import ModuleType
 
 
 def exports(package: str, modules: Mapping[str, str]) -> Callable[[str], object]:
@@ -15,6 +16,13 @@ def exports(package: str, modules: Mapping[str, str]) -> Callable[[str], object]
         return getattr(import_module(f"{package}.{modules[name]}"), name)
 
     return find
+
+
+def fill_all(namespace: dict[str, object]) -> None:
+    """Set a package's `__all__` to its public names, so that `import *` brings none of its submodules."""
+    namespace["__all__"] = [
+        name for name, value in namespace.items() if name[0] != "_" and not isinstance(value, ModuleType)
+    ]
 
 
 def defer_init(package: str) -> None:
