@@ -19,3 +19,8 @@ def meta(value: StoreObject) -> Json:
         "CreatedAt": rfc3339(value.created_at),
         "UpdatedAt": rfc3339(value.updated_at),
     }
+
+
+def omitempty(**fields: object) -> Json:
+    """Return the fields that are not empty, zero or false, as Go's tag of this name does."""
+    return {key: value for key, value in fields.items() if value}

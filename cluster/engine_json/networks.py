@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from cluster import spec as s
 from cluster.api.spec_json import spec_json
-from cluster.engine_json.base import Json, meta
+from cluster.engine_json.base import Json, meta, omitempty
 from cluster.objects import Network
 from cluster.protocol.dataplane import EndpointRecord, address6_for
 from cluster.values.timestamps import rfc3339
@@ -63,31 +63,21 @@ def network_json(network: Network, containers: Mapping[str, EndpointRecord] | No
 def _subnets_json(network: Network) -> list[Json]:
     if not network.subnets:
         return [spec_json(config) for config in (network.spec.ipam or s.IPAM()).config or ()]
-    result = []
-    for subnet in (*network.subnets, *network.subnets6):
-        config: Json = {"Subnet": subnet.subnet, "Gateway": subnet.gateway}
-        if subnet.ip_range:
-            config["IPRange"] = subnet.ip_range
-        if subnet.reserved:
-            config["AuxiliaryAddresses"] = dict(subnet.reserved)
-        result.append(config)
-    return result
+    return [
+        {"Subnet": subnet.subnet, "Gateway": subnet.gateway}
+        | omitempty(IPRange=subnet.ip_range, AuxiliaryAddresses=dict(subnet.reserved))
+        for subnet in (*network.subnets, *network.subnets6)
+    ]
 
 
 def swarm_network_json(network: Network) -> Json:
     """Return the JSON of a network in a task's attachment (SwarmKit's shape, not the Engine's)."""
     spec = network.spec
-    described: Json = {"Name": spec.name, "Labels": dict(spec.labels or {}), "DriverConfiguration": {}}
-    if network.driver:
-        described["DriverConfiguration"]["Name"] = network.driver
-    for key, flag in (
-        ("IPv6Enabled", spec.enable_ipv6),
-        ("Internal", spec.internal),
-        ("Attachable", spec.attachable),
-        ("Ingress", spec.ingress),
-    ):
-        if flag:
-            described[key] = True
+    described: Json = {"Name": spec.name, "Labels": dict(spec.labels or {})}
+    described["DriverConfiguration"] = omitempty(Name=network.driver)
+    described |= omitempty(
+        IPv6Enabled=spec.enable_ipv6, Internal=spec.internal, Attachable=spec.attachable, Ingress=spec.ingress
+    )
     subnets = [
         {"Subnet": subnet.subnet, "Gateway": subnet.gateway}
         for subnet in (*network.subnets, *network.subnets6)

@@ -3,7 +3,7 @@
 from base64 import b64encode
 
 from cluster.api.spec_json import spec_json
-from cluster.engine_json.base import Json, meta
+from cluster.engine_json.base import Json, meta, omitempty
 from cluster.objects import CSIDriver, Node
 from cluster.pki.root_ca import split
 from cluster.states import Role
@@ -15,10 +15,8 @@ def node_json(node: Node, *, leader: bool = False, reachability: str = "unknown"
     result["Spec"] = spec_json(node.spec)
     description = node.description
     engine: Json = {"EngineVersion": description.engine.version}
-    if description.engine.labels:
-        engine["Labels"] = dict(description.engine.labels)
-    if description.engine.plugins:
-        engine["Plugins"] = [{"Type": kind, "Name": name} for kind, name in description.engine.plugins]
+    plugins = [{"Type": kind, "Name": name} for kind, name in description.engine.plugins]
+    engine |= omitempty(Labels=dict(description.engine.labels), Plugins=plugins)
     resources: Json = {
         "NanoCPUs": description.resources.nano_cpus,
         "MemoryBytes": description.resources.memory_bytes,
@@ -42,11 +40,10 @@ def node_json(node: Node, *, leader: bool = False, reachability: str = "unknown"
     if description.csi_drivers:
         result["Description"]["CSIInfo"] = [_driver_json(each) for each in description.csi_drivers]
     result["Status"] = {"State": node.status.state.value, "Addr": node.status.address}
-    if node.status.message:
-        result["Status"]["Message"] = node.status.message
+    result["Status"] |= omitempty(Message=node.status.message)
     if node.manager_status is not None and node.role is Role.MANAGER:
         result["ManagerStatus"] = {
-            **({"Leader": True} if leader else {}),
+            **omitempty(Leader=leader),
             "Reachability": reachability,
             "Addr": node.manager_status.address,
         }
@@ -55,8 +52,7 @@ def node_json(node: Node, *, leader: bool = False, reachability: str = "unknown"
 
 def _driver_json(driver: CSIDriver) -> Json:
     shown: Json = {"PluginName": driver.name, "NodeID": driver.node_id}
-    if driver.most:
-        shown["MaxVolumesPerNode"] = driver.most
+    shown |= omitempty(MaxVolumesPerNode=driver.most)
     if driver.topology:
         shown["AccessibleTopology"] = {"Segments": dict(driver.topology)}
     return shown

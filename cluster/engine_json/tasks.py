@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from cluster import spec as s
 from cluster.api.spec_json import spec_json
-from cluster.engine_json.base import Json, NetworkOf, meta
+from cluster.engine_json.base import Json, NetworkOf, meta, omitempty
 from cluster.engine_json.networks import ipv6_of, swarm_network_json
 from cluster.objects import Network, NetworkAttachment, Service, Task, TaskStatus
 from cluster.spec.sent_objects import with_objects
@@ -28,7 +28,7 @@ def tasks_json(tasks: Iterable[Task], network: NetworkOf, service: ServiceOf = _
     def described(id: str) -> tuple[Network | None, Json]:
         if id not in networks:
             attached = network(id)
-            networks[id] = attached, _attached_network_json(id, attached)
+            networks[id] = attached, swarm_network_json(attached) if attached else {"ID": id}
         return networks[id]
 
     result = []
@@ -52,10 +52,7 @@ def _task_json(task: Task, spec: Json, network: Callable[[str], tuple[Network | 
     result["Labels"] = {}
     result["Spec"] = spec
     result["ServiceID"] = task.service_id
-    if task.shown_slot:
-        result["Slot"] = task.shown_slot
-    if task.node_id:
-        result["NodeID"] = task.node_id
+    result |= omitempty(Slot=task.shown_slot, NodeID=task.node_id)
     result["Status"] = task_status_json(task.status)
     if task.held and task.status.error:
         result["Status"]["Reason"] = TaskReason.DEPENDENCY.value
@@ -94,10 +91,6 @@ def task_status_json(status: TaskStatus) -> Json:
             result["ContainerStatus"]["AnonymousVolumes"] = list(container.anonymous_volumes)
     result["PortStatus"] = {"Ports": spec_json(status.ports)} if status.ports else {}
     return result
-
-
-def _attached_network_json(id: str, network: Network | None) -> Json:
-    return swarm_network_json(network) if network else {"ID": id}
 
 
 def _attachment_json(

@@ -1,7 +1,7 @@
 """Builds the JSON of cluster volumes for GET /volumes."""
 
 from cluster.api.spec_json import spec_json
-from cluster.engine_json.base import Json, meta
+from cluster.engine_json.base import Json, meta, omitempty
 from cluster.objects import Publication, Volume, VolumeInfo
 from cluster.values.timestamps import rfc3339
 
@@ -30,19 +30,11 @@ def volume_json(volume: Volume) -> Json:
 
 def _publication(place: Publication) -> Json:
     shown: Json = {"NodeID": place.node_id, "State": place.state.value}
-    if place.context:
-        shown["PublishContext"] = dict(place.context)
-    if place.error:
-        shown["Error"] = place.error
-    return shown
+    return shown | omitempty(PublishContext=dict(place.context), Error=place.error)
 
 
 def _info(info: VolumeInfo) -> Json:
-    shown: Json = {"VolumeID": info.volume_id}
-    if info.capacity_bytes:
-        shown["CapacityBytes"] = info.capacity_bytes
-    if info.context:
-        shown["VolumeContext"] = dict(info.context)
-    if info.topology:
-        shown["AccessibleTopology"] = [{"Segments": dict(each)} for each in info.topology]
-    return shown
+    topology = [{"Segments": dict(each)} for each in info.topology]
+    return {"VolumeID": info.volume_id} | omitempty(
+        CapacityBytes=info.capacity_bytes, VolumeContext=dict(info.context), AccessibleTopology=topology
+    )
