@@ -79,10 +79,7 @@ class Evaluator:
             with self._scope(), self._with_dot(item):
                 pairs = zip(names, (key, item) if len(names) == 2 else (item,), strict=False)
                 for name, given in pairs:
-                    if block.pipeline.assigns:
-                        self._assign(name, given)
-                    else:
-                        self._variables.append((name, given))
+                    self._bind(block.pipeline, name, given)
                 try:
                     self._walk(block.body, output)
                 except _Left as left:
@@ -110,10 +107,7 @@ class Evaluator:
                 value = self._operand(command)
         if not ranged:
             for name in pipeline.declares:
-                if pipeline.assigns:
-                    self._assign(name, value)
-                else:
-                    self._variables.append((name, value))
+                self._bind(pipeline, name, value)
         return value
 
     def _operand(self, operand: Operand) -> object:
@@ -133,15 +127,13 @@ class Evaluator:
         return value
 
     def _field(self, value: object, name: str) -> object:
+        if not isinstance(value, Mapping):
+            self._fail(f"can't evaluate field {name} in type {type_name(value)}")
+        if name in value:
+            return value[name]
         if isinstance(value, Record):
-            if name not in value:
-                self._fail(f"there is no field {name}, only {', '.join(value)}")
-            return value[name]
-        if isinstance(value, Mapping):
-            if name not in value:
-                self._fail(f'map has no entry for key "{name}"')
-            return value[name]
-        return self._fail(f"can't evaluate field {name} in type {type_name(value)}")
+            self._fail(f"there is no field {name}, only {', '.join(value)}")
+        self._fail(f'map has no entry for key "{name}"')
 
     def _call(self, call: Call, last: tuple[object, ...]) -> object:
         if call.function in ("and", "or"):
@@ -180,7 +172,10 @@ class Evaluator:
                 return value
         return self._fail(f"undefined variable {name}")
 
-    def _assign(self, name: str, value: object) -> None:
+    def _bind(self, pipeline: Pipeline, name: str, value: object) -> None:
+        if not pipeline.assigns:
+            self._variables.append((name, value))
+            return
         for place in range(len(self._variables) - 1, 0, -1):
             if self._variables[place][0] == name:
                 self._variables[place] = (name, value)

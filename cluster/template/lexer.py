@@ -93,9 +93,7 @@ def _action(text: str, begin: int, start: int) -> tuple[Action | None, int, bool
         end = text.find("*/", inner + 2)
         close = re.compile(r"(?:[ \t\r\n]+-)?\}\}").match(text, end + 2) if end >= 0 else None
         if close is None:
-            raise TemplateError(
-                f"invalid template {_short(text[start : start + 200])}: a comment is not closed with */}}}}"
-            )
+            raise _invalid(text[start:], "a comment is not closed with */}}")
         return None, close.end(), close[0].endswith("-}}")
     tokens: list[Token] = []
     position = begin
@@ -110,7 +108,7 @@ def _action(text: str, begin: int, start: int) -> tuple[Action | None, int, bool
                 why = "an action is not closed with }}"
             else:
                 why = f"unexpected {text[position]!r} in an action"
-            raise TemplateError(f"invalid template {_short(text[start : start + 200])}: {why}")
+            raise _invalid(text[start:], why)
         tokens.append(_token(match, text[start : start + 200]))
         position = match.end()
 
@@ -139,7 +137,7 @@ def _token(match: "re.Match[str]", source: str) -> Token:
         case "char":
             value = _unquoted(text[1:-1], "'", source)
             if len(value) != 1:
-                raise TemplateError(f"invalid template {_short(source)}: malformed character constant {text}")
+                raise _invalid(source, f"malformed character constant {text}")
             return Token(Kind.VALUE, ord(value))
         case _:
             return Token(Kind.SIGN, text)
@@ -158,7 +156,7 @@ def _number(text: str, source: str) -> int | float:
                 return value
         except ValueError:
             pass
-    raise TemplateError(f"invalid template {_short(source)}: bad number syntax {_short(text)}")
+    raise _invalid(source, f"bad number syntax {text[:200]!r}")
 
 
 def _unquoted(text: str, quote: str, source: str) -> str:
@@ -173,16 +171,13 @@ def _unquoted(text: str, quote: str, source: str) -> str:
         elif match[5] in _SINGLE:
             return _SINGLE[match[5]]
         else:
-            raise TemplateError(f"invalid template {_short(source)}: unknown escape sequence \\{match[5]}")
+            raise _invalid(source, f"unknown escape sequence \\{match[5]}")
         if code > 0x10FFFF or 0xD800 <= code < 0xE000 or (match[4] and code > 0xFF):
-            raise TemplateError(
-                f"invalid template {_short(source)}: escape sequence {match[0]} is no character"
-            )
+            raise _invalid(source, f"escape sequence {match[0]} is no character")
         return chr(code)
 
     return _ESCAPE.sub(plain, text)
 
 
-def _short(text: str) -> str:
-    """Quoted for a message, bounded."""
-    return repr(text[:200])
+def _invalid(source: str, why: str) -> TemplateError:
+    return TemplateError(f"invalid template {source[:200]!r}: {why}")

@@ -116,25 +116,19 @@ class _Reader:
 
     def into(self, stack: list[_Open]) -> None:
         """Put what the action says into the tree."""
-        self._skip()
-        word = self._peek().value if self._peek().kind is Kind.WORD else None
-        if word in ("if", "with", "range"):
-            self._at += 1
-            self._open(str(word), stack)
-        elif word == "else":
-            self._at += 1
+        if word := self._take(Kind.WORD, "if", "with", "range"):
+            self._open(word, stack)
+        elif self._take(Kind.WORD, "else"):
             self._else(stack)
-        elif word == "end":
-            self._at += 1
+        elif self._take(Kind.WORD, "end"):
             self._done()
             self._close(stack)
-        elif word in ("break", "continue"):
-            self._at += 1
+        elif word := self._take(Kind.WORD, "break", "continue"):
             self._done()
             if not any(each.within_range for each in stack):
                 self._fail(f"{word} outside {{{{range}}}}")
-            stack[-1].target.append(Jump(str(word)))
-        elif word in _UNSUPPORTED:
+            stack[-1].target.append(Jump(word))
+        elif word := self._take(Kind.WORD, *_UNSUPPORTED):
             self._fail(f"{word} is not supported")
         else:
             pipeline = self._pipeline("")
@@ -155,11 +149,8 @@ class _Reader:
             self._fail("unexpected {{else}}")
         top.has_else = True
         top.target = top.block.otherwise
-        self._skip()
-        following = self._peek()
-        if following.kind is Kind.WORD and following.value in ("if", "with") and top.block.word != "range":
-            self._at += 1
-            self._open(str(following.value), stack, chained=True)
+        if top.block.word != "range" and (word := self._take(Kind.WORD, "if", "with")):
+            self._open(word, stack, chained=True)
         else:
             self._done()
 
@@ -177,15 +168,11 @@ class _Reader:
         commands: list[Operand] = []
         while True:
             command = self._command()
-            if commands and isinstance(command, Value):
-                self._fail("only functions may follow a |")
-            if commands and isinstance(command, Path):
+            if commands and not isinstance(command, Call):
                 self._fail("only functions may follow a |")
             commands.append(command)
-            self._skip()
-            if self._peek() != Token(Kind.SIGN, "|"):
+            if not self._take(Kind.SIGN, "|"):
                 return Pipeline(tuple(commands), declares, assigns, self._action.source)
-            self._at += 1
 
     def _declaration(self, word: str) -> _Declaration:
         """The variables before := or =, if there are any."""
@@ -198,31 +185,22 @@ class _Reader:
                 break
             names.append(str(token.value))
             self._at += 1
-            self._skip()
-            sign = self._peek()
-            if sign == Token(Kind.SIGN, ",") and word == "range" and len(names) == 1:
-                self._at += 1
+            if word == "range" and len(names) == 1 and self._take(Kind.SIGN, ","):
                 continue
-            if sign in (Token(Kind.SIGN, ":="), Token(Kind.SIGN, "=")):
-                self._at += 1
-                return tuple(names), sign.value == "="
+            if sign := self._take(Kind.SIGN, ":=", "="):
+                return tuple(names), sign == "="
             break
         self._at = begin
         return (), False
 
     def _command(self) -> Operand:
         self._skip()
-        first = self._peek()
-        if first.kind is Kind.WORD:
-            self._at += 1
-            name = str(first.value)
-            if not self._known(name):
-                self._fail(f'function "{name}" not defined')
+        operand = self._operand()
+        if isinstance(operand, Call):
             arguments: list[Operand] = []
             while self._space_then_operand():
                 arguments.append(self._operand())
-            return Call(name, tuple(arguments))
-        operand = self._operand()
+            return Call(operand.function, tuple(arguments))
         if self._space_then_operand():
             self._fail("can't give arguments to what is not a function")
         return operand
@@ -261,10 +239,8 @@ class _Reader:
             if self._depth > MAX_DEPTH:
                 self._fail("parentheses are nested too deep")
             inner = self._pipeline("(")
-            self._skip()
-            if self._peek() != Token(Kind.SIGN, ")"):
+            if not self._take(Kind.SIGN, ")"):
                 self._fail("unclosed left parenthesis")
-            self._at += 1
             self._depth -= 1
             return Path(inner, self._fields())
         if token.kind is Kind.SPACE:
@@ -287,6 +263,15 @@ class _Reader:
     def _skip(self) -> None:
         while self._at < len(self._tokens) - 1 and self._tokens[self._at].kind is Kind.SPACE:
             self._at += 1
+
+    def _take(self, kind: Kind, *texts: str) -> str:
+        """Skip space, and read the next token if it is one of these. Return its text, or ""."""
+        self._skip()
+        token = self._peek()
+        if token.kind is not kind or token.value not in texts:
+            return ""
+        self._at += 1
+        return str(token.value)
 
     def _done(self) -> None:
         self._skip()
