@@ -311,10 +311,8 @@ def _redirect(text: str) -> Redirect | None:
     scheme, host, port, path = match.groups("") if match else ("", "", "", "")
     if not (host or (path and not scheme and not port)) or "*" in host or int(port or 0) > 65535:
         raise InvalidArgument(f"write example.org, https://example.org/new or /new, not {text[:80]!r}")
-    if path and not path.endswith("/"):
-        path = _path(path).removesuffix("/")
-    elif path:
-        path = _path(path)
+    if path:
+        path = _path(path) if path.endswith("/") else _path(path).removesuffix("/")
     return Redirect(scheme=scheme.lower(), host=host and _host(host), port=int(port or 0), path=path)
 
 

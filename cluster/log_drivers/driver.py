@@ -2,16 +2,25 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from cluster.api.support import Support, no_effect
 from cluster.errors import InvalidArgument
 from cluster.values.ports import host_and_port
 
+_T = TypeVar("_T")
 Options = Mapping[str, str]
 
 WAITS_ON_DISK = no_effect("lines wait in files on the node, and are sent again until the server takes them")
 """This is the entry for options of buffers and retries."""
+
+
+def option_value(name: str, text: str, parse: Callable[[str], _T]) -> _T:
+    """Parse an option's text. Raises InvalidArgument, which names the option."""
+    try:
+        return parse(text)
+    except InvalidArgument as error:
+        raise InvalidArgument(f"invalid value for {name}: {error}") from error
 
 
 class Target(NamedTuple):

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from cluster.errors import InvalidArgument
-from cluster.log_drivers.driver import WAITS_ON_DISK, Driver, Options, Server, Target
+from cluster.log_drivers.driver import WAITS_ON_DISK, Driver, Options, Server, Target, option_value
 from cluster.values.booleans import truth
 from cluster.values.quantities import duration, size, whole
 
@@ -45,10 +45,7 @@ def _check(options: Options) -> None:
         )
     for name, read in _KINDS.items():
         if text := options.get(name, ""):
-            try:
-                read(text)
-            except InvalidArgument as error:
-                raise InvalidArgument(f"invalid value for {name}: {error}") from error
+            option_value(name, text, read)
 
 
 FLUENTD = Driver(

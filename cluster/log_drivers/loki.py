@@ -11,7 +11,7 @@ from urllib.parse import unquote_to_bytes, urlsplit
 
 from cluster.api.support import no_effect, refused, warned
 from cluster.errors import InvalidArgument
-from cluster.log_drivers.driver import Driver, Options, Server, Target
+from cluster.log_drivers.driver import Driver, Options, Server, Target, option_value
 from cluster.log_drivers.tag import tag
 from cluster.seams import SECOND
 from cluster.values.booleans import truth
@@ -101,10 +101,7 @@ def external_labels(options: Options) -> dict[str, str]:
 def _number(options: Options, name: str, read: Callable[[str], int | None], default: int) -> int:
     if not (text := options.get(name, "")):
         return default
-    try:
-        number = read(text)
-    except InvalidArgument as error:
-        raise InvalidArgument(f"invalid value for {name}: {error}") from error
+    number = option_value(name, text, read)
     if number is None or number < 0:
         raise InvalidArgument(f"invalid value for {name}: {text!r}: it must be a number of at least 0")
     return number
@@ -121,10 +118,7 @@ def _check(options: Options) -> None:
     if options.get("loki-tls-key-file") and not options.get("loki-tls-cert-file"):
         raise InvalidArgument("loki-tls-key-file needs loki-tls-cert-file")
     for name in ("no-file", "keep-file"):
-        try:
-            truth(options.get(name) or "0")
-        except InvalidArgument as error:
-            raise InvalidArgument(f"invalid value for {name}: {error}") from error
+        option_value(name, options.get(name) or "0", truth)
 
 
 class _Loki(Driver):

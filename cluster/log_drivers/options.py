@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from cluster import log_drivers
 from cluster.api.support import HONOURED, Table, Verdict, honoured, no_effect, refused, warned
 from cluster.errors import InvalidArgument
-from cluster.log_drivers.driver import Driver
+from cluster.log_drivers.driver import Driver, option_value
 from cluster.log_drivers.loki import MAX_BATCH_SIZE
 from cluster.log_drivers.tag import tag
 from cluster.values.booleans import truth
@@ -108,10 +108,7 @@ def check_log_options(name: str, options: Mapping[str, str]) -> None:
     _check_delivery(options)
     tag(options.get("tag", ""))
     for option in ("labels-regex", "env-regex"):
-        try:
-            compiled(options.get(option, ""))
-        except InvalidArgument as error:
-            raise InvalidArgument(f"invalid value for {option}: {error}") from error
+        option_value(option, options.get(option, ""), compiled)
 
 
 def _truth(options: Mapping[str, str], name: str) -> bool:

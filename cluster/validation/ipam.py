@@ -12,6 +12,7 @@ from cluster.objects import Network, Node
 from cluster.objects.claims import conflict, reported
 from cluster.spec import IPAM, IPAMConfig, NetworkSpec
 from cluster.states import NodeState
+from cluster.values.addresses import is_ip
 
 IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -102,14 +103,9 @@ def _range_complaints(text: str, subnet: IPNetwork) -> Iterator[str]:
 
 
 def _misplaced(text: str, subnet: IPNetwork) -> Iterator[str]:
-    try:
-        if "%" in text:  # a zone
-            raise ValueError(text)
-        address = ipaddress.ip_address(text)
-    except ValueError:
+    if not is_ip(text):
         yield "invalid address"
-        return
-    if address.version != subnet.version:
+    elif (address := ipaddress.ip_address(text)).version != subnet.version:
         yield f"parent subnet is an IPv{subnet.version} block"
     elif address not in subnet:
         yield f"parent subnet {subnet} doesn't contain this address"
@@ -253,11 +249,9 @@ def check_subnets_free(spec: NetworkSpec, others: Iterable[Network]) -> None:
 
 def check_nodes_apart(spec: NetworkSpec, nodes: Iterable[Node]) -> None:
     """Refuse a subnet that a node's own address is in (InvalidArgument): the node would be cut off."""
-    wanted = _configured(spec)
-    for node in nodes if wanted else ():
+    for node in nodes if _configured(spec) else ():
         for address in node.addresses:
-            subnet = next((each for each in wanted if ipaddress.ip_address(address) in each), None)
-            if subnet is not None:
+            if subnet := subnet_with(spec, address):
                 raise InvalidArgument(
                     f"invalid network config: subnet {subnet} contains {address}, the address of node "
                     f"{node.display_name}, which would be cut off: give another --subnet, or none to have "

@@ -26,9 +26,8 @@ def _explained(error: json.JSONDecodeError) -> str:
     before = error.doc[: error.pos].rstrip()
     if _REMARK.match(rest):
         return "JSON has no remarks: take this one out"
-    if before.endswith(",") and rest.lstrip()[:1] in ("}", "]"):
-        return "found a comma after the last entry: take it out"
-    if error.msg.startswith("Illegal trailing comma"):  # Python 3.13 and newer stand before it
+    at_comma = error.msg.startswith("Illegal trailing comma")  # Python 3.13 and newer stand before it
+    if at_comma or (before.endswith(",") and rest.lstrip()[:1] in ("}", "]")):
         return "found a comma after the last entry: take it out"
     character = rest.lstrip()[:1]
     what = f"found {character!r}" if character else "the file ends too early"

@@ -1,6 +1,5 @@
 """Defines a trace's result, and the state that a trace reads."""
 
-import ipaddress
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -12,11 +11,12 @@ from cluster.defaults import DATA_PATH_PORT
 from cluster.errors import InvalidArgument
 from cluster.objects import TakenPort
 from cluster.protocol.dataplane import EndpointRecord, PublishedPort, ServiceRecord, address6_for
+from cluster.values.addresses import ip_or_none
 from cluster.values.ports import host_and_port
 from netplane.errors import InvalidNetwork
 from netplane.firewalls.ruleset import Table
 from netplane.kernel.links import Link
-from netplane.model import LocalNetwork, SandboxRecord, Segment
+from netplane.model import Interface, LocalNetwork, SandboxRecord, Segment
 from netplane.names.dns.zone import Tiers, Zone
 from netplane.networks.records import ClusterRecords, bare
 
@@ -52,10 +52,7 @@ class Target(msgspec.Struct, frozen=True):
     @property
     def address(self) -> str:
         """Return the host in canonical form if it is an IP address, else ""."""
-        try:
-            return str(ipaddress.ip_address(self.host))
-        except ValueError:
-            return ""
+        return str(ip_or_none(self.host) or "")
 
     def __str__(self) -> str:
         host = f"[{self.host}]" if ":" in self.host and self.port else self.host
@@ -159,6 +156,18 @@ class Scene:
                 each
                 for each in self.records.endpoints(network_id)
                 if self.like(address, network_id, each.address) == address
+            ),
+            None,
+        )
+
+    def resident(self, network_id: str, address: str) -> tuple[SandboxRecord, Interface] | None:
+        """Return the sandbox of this node that has an address, with its interface."""
+        return next(
+            (
+                (each, end)
+                for each in self.sandboxes.values()
+                for end in each.interfaces
+                if end.network_id == network_id and address in (end.address, end.address6)
             ),
             None,
         )

@@ -63,7 +63,7 @@ class PathTracer:
             return
         if interface is not None and not self._leaves(links, interface, network_id):
             return
-        resident = self._resident(network_id, address)
+        resident = scene.resident(network_id, address)
         endpoint = scene.endpoint(network_id, address)
         if resident is not None:
             other, end = resident
@@ -110,7 +110,7 @@ class PathTracer:
         links = await walk.kernel.links()
         if not wire.leaves(walk, self._interface(network.id), links, network):
             return
-        resident = self._resident(network.id, address)
+        resident = scene.resident(network.id, address)
         endpoint = scene.endpoint(network.id, address)
         if resident is not None:
             if wire.meets(walk, self._source, resident[0], network, address):
@@ -119,18 +119,6 @@ class PathTracer:
             await self._through_tunnel(network.id, endpoint, address, links, port)
         else:
             wire.unknown(walk, network, address)
-
-    def _resident(self, network_id: str, address: str) -> tuple[SandboxRecord, Interface] | None:
-        """The sandbox of this node that has an address."""
-        return next(
-            (
-                (each, end)
-                for each in self._walk.scene.sandboxes.values()
-                for end in each.interfaces
-                if end.network_id == network_id and address in (end.address, end.address6)
-            ),
-            None,
-        )
 
     def _interface(self, network_id: str) -> Interface | None:
         sandbox = self._source.sandbox
@@ -249,11 +237,7 @@ class PathTracer:
         if not policy.lets_in(walk, self._source, endpoint, port):
             return
         if not endpoint.serving:
-            walk.bad(
-                "arrival",
-                f"{endpoint.task_name} takes no new connections: it starts, is not healthy, or stops",
-                f"see `shoal task explain {endpoint.task_name}`",
-            )
+            self._not_serving(endpoint.task_name)
             return
         what = f"port {port} is listened on" if port else "it answers"
         command = f"shoal network trace {from_there} {Target(address, port)}"
@@ -284,11 +268,7 @@ class PathTracer:
         sandbox = self._source.sandbox
         if sandbox is None:
             whose = "its" if self._source.elsewhere is not None else "this"
-            walk.unchecked(
-                "way",
-                "what lies behind, which is outside what Shoal knows",
-                f"{address} is in no network of Shoal's: {whose} node's routes decide",
-            )
+            self._beyond(f"{address} is in no network of Shoal's: {whose} node's routes decide")
             return
         leading = (default_interface6 if ":" in address else default_interface)(sandbox.interfaces)
         if leading is None:
@@ -304,23 +284,22 @@ class PathTracer:
         local = scene.local.get(leading.network_id)
         gateway = leading.gateway6 if ":" in address else leading.gateway
         if leading.kind and local is not None:  # nothing of this host's is in its way
-            walk.unchecked(
-                "way",
-                "what lies behind, which is outside what Shoal knows",
+            self._beyond(
                 f"{address} is outside: {leading.device} → this node's {local.parent}"
-                + (f" → router {gateway} of that wire" if gateway else ""),
+                + (f" → router {gateway} of that wire" if gateway else "")
             )
             return
         if not changed.as_made(walk, sandbox.sandbox.id, leading.network_id, SYSCTLS):
             return
         if not firewalls.lets_out(walk, address):
             return
-        walk.unchecked(
-            "way",
-            "what lies behind, which is outside what Shoal knows",
+        self._beyond(
             f"{address} is outside: {leading.device} → gateway {gateway} of network "
-            f"{scene.network_name(leading.network_id)} → this node's routes",
+            f"{scene.network_name(leading.network_id)} → this node's routes"
         )
+
+    def _beyond(self, known: str) -> None:
+        self._walk.unchecked("way", "what lies behind, which is outside what Shoal knows", known)
 
     def _has(self, network_id: str, address: str) -> bool:
         scene = self._walk.scene
@@ -330,7 +309,7 @@ class PathTracer:
             subnets += [local.subnet, local.subnet6]
         if wire.wire_of(scene, (network_id,), address) is not None:
             # The wire is the host's too: routes lead there, but to no container of this node.
-            return self._resident(network_id, address) is not None
+            return scene.resident(network_id, address) is not None
         return any(within(address, each) for each in subnets if each)
 
     # --- arrival ------------------------------------------------------------------------------------------
@@ -342,11 +321,7 @@ class PathTracer:
         if endpoint is not None and not policy.lets_in(walk, self._source, endpoint, port):
             return
         if endpoint is not None and endpoint.service_id and not endpoint.serving:
-            walk.bad(
-                "arrival",
-                f"{title} takes no new connections: it starts, is not healthy, or stops",
-                f"see `shoal task explain {title}`",
-            )
+            self._not_serving(title)
             return
         if not port:
             walk.unchecked("arrival", "whether it listens: give a port to see that", f"{title} is there")
@@ -370,3 +345,7 @@ class PathTracer:
                 f"nothing listens on {where} in {title}: connections are refused",
                 f"see its log (`docker logs {other.sandbox.id[:12]}`) and which port the program uses",
             )
+
+    def _not_serving(self, task: str) -> None:
+        text = f"{task} takes no new connections: it starts, is not healthy, or stops"
+        self._walk.bad("arrival", text, f"see `shoal task explain {task}`")

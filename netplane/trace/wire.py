@@ -31,12 +31,7 @@ def wire_of(scene: Scene, network_ids: Collection[str], address: str) -> LocalNe
 
 def has_container(scene: Scene, network: LocalNetwork, address: str) -> bool:
     """Return whether a known container has this address in a macvlan or ipvlan network."""
-    here = any(
-        end.network_id == network.id and address in (end.address, end.address6)
-        for each in scene.sandboxes.values()
-        for end in each.interfaces
-    )
-    return here or scene.endpoint(network.id, address) is not None
+    return (scene.resident(network.id, address) or scene.endpoint(network.id, address)) is not None
 
 
 def leaves(walk: Walk, interface: Interface | None, links: Mapping[str, Link], network: LocalNetwork) -> bool:
