@@ -35,8 +35,7 @@ from manager.images.controller import ClusterImages
 from manager.leader import Leadership
 from manager.locking import KeyStore, LockFollower, NoKeyStore
 from manager.metrics.counts import Counts
-from manager.metrics.measured import MeasuredProposer, MeasuredSessions
-from manager.metrics.task_lives import TaskLives
+from manager.metrics.measured import MeasuredProposer, MeasuredSessions, TaskLives
 from manager.notifications.controller import NotificationController
 from manager.one_offs.controller import OneOffController
 from manager.orchestrator.failover import TaskFailover
@@ -95,7 +94,9 @@ class Core(Reader):
         self.tracer = Tracer(clock, rng, collector.take if collector else None)
         self.authority = Authority(self.store, clock, rng)
         self.relays = Relays(clock)
-        self._relay = Relay(node_id, self._shares, self.leader_member, self.dial_relay, clock)
+        self._relay = Relay(
+            node_id, lambda: many(self.store.view()), self.leader_member, self.dial_relay, clock
+        )
         self.agents = Dispatcher(
             self.store,
             clock,
@@ -160,10 +161,6 @@ class Core(Reader):
             *([self._collector.run()] if self._collector else []),
             self._relay.run(),
         )
-
-    def _shares(self) -> bool:
-        """Whether this manager takes a share of the agents' sessions."""
-        return many(self.store.view())
 
     async def dial_relay(self, leader: str) -> Wire:
         """Open a connection that relays agents' sessions to the leader. Raises ShoalError, as always here."""

@@ -14,19 +14,19 @@ from msgspec.structs import replace
 
 from cluster.api.request import body
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import Unavailable
+from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects import Cluster, Node
 from cluster.pki.identity import Identity, check_identity
 from cluster.pki.tls import server_context
 from cluster.protocol.join import RenewRequest
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.seams import Clock, Random
+from cluster.telemetry import logs
 from manager.acme import Acme
 from manager.api.answer import answer
 from manager.api.app import MAX_BODY, engine_app
 from manager.api.membership.leave import leave
 from manager.api.monitoring.health import own_health
-from manager.api.monitoring.log_settings import change_log
 from manager.ca.authority import first_identity, found_cluster
 from manager.ca.external import ExternalCAs, https
 from manager.certificates import load_identity, save_identity
@@ -319,3 +319,12 @@ class Manager(Core):
     async def ask_leader(self, method: str, path: str) -> None:
         """Send a request of this manager's own to the leader's cluster port."""
         await self._client.call(method, path)
+
+
+async def change_log(request: web.Request) -> web.Response:
+    """PUT /internal/log: take shoald's changed log settings, `level` and `format`."""
+    level, log_format = request.query.get("level", ""), request.query.get("format", "")
+    if level not in logs.LEVELS:
+        raise InvalidArgument(f"invalid log level {level!r}: use one of {', '.join(logs.LEVELS)}")
+    logs.configure(level, log_format)
+    return web.Response(status=204)

@@ -8,6 +8,7 @@ from aiohttp import web
 from prometheus_client.metrics_core import Metric
 
 from cluster.telemetry.metrics import CONTENT_TYPE, text
+from manager.api.monitoring.health import snapshot_time
 from manager.core import Core
 from manager.metrics.cluster_state import backup_metrics, certificate_metrics, cluster_state, job_metrics
 from manager.metrics.measured import session_count
@@ -38,7 +39,7 @@ class MetricsAnswer:
                 status=status,
                 applied_index=raft.applied_index,
                 syncs=raft.sync_latency(),
-                snapshot_at=_written(self._state_dir / "snapshot"),
+                snapshot_at=snapshot_time(self._state_dir),
                 reachable=len(core.reachable(status) & status.members.keys()) if leads else None,
             )
         )
@@ -50,10 +51,3 @@ class MetricsAnswer:
             yield from backup_metrics(core.store.view())
             yield from certificate_metrics(core.store.view())
             yield from volume_metrics(core.store.view(), core.clock.now())
-
-
-def _written(path: Path) -> int | None:
-    try:
-        return path.stat().st_mtime_ns
-    except FileNotFoundError:
-        return None

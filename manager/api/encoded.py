@@ -7,6 +7,7 @@ objects. Nothing expires and nothing can be stale.
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Sequence
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -100,10 +101,7 @@ class Encoded:
 
     def tasks(self, view: View, tasks: Iterable[Task]) -> bytes:
         """Encode the body of GET /tasks."""
-
-        def network(id: str) -> Network | None:
-            return view.get(Network, id)
-
+        network = partial(view.get, Network)
         notices = Notices(view)
 
         def others(task: Task) -> tuple[object, ...]:
@@ -118,9 +116,7 @@ class Encoded:
         self, view: View, services: list[Service], status: Callable[[Service], tuple[int, int, int]] | None
     ) -> bytes:
         """Encode the body of GET /services, with each one's running, desired and completed tasks."""
-
-        def network(id: str) -> Network | None:
-            return view.get(Network, id)
+        network = partial(view.get, Network)
 
         def networks(service: Service) -> tuple[object, ...]:
             endpoint = service.endpoint

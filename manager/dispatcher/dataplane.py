@@ -33,6 +33,7 @@ from manager.dispatcher.records import (
 from manager.dispatcher.versions import is_mixed
 from manager.store import Event, View
 
+K = TypeVar("K")
 R = TypeVar("R")
 T = TypeVar("T", Network, Node, Service, Task)
 
@@ -226,21 +227,13 @@ class DataplaneIndex:
         now = self._records(node, container_records, before) if node is not None else {}
         if now == before:
             return
-        for key in {**before, **now}:
-            if before.get(key) == now.get(key):
-                continue
+        for key in _changed(before, now):
             network_id, container_id = key
             delta.endpoints.add(key)
             known = self.networks.setdefault(network_id, NetworkRecords())
-            if key in now:
-                known.endpoints[container_id] = now[key]
-            else:
-                known.endpoints.pop(container_id, None)
-                self._forget_if_empty(network_id)
-        if now:
-            self._of_node[node_id] = now
-        else:
-            del self._of_node[node_id]
+            _keep(known.endpoints, container_id, now.get(key))
+            self._forget_if_empty(network_id)
+        _keep(self._of_node, node_id, now)
 
     def _node(self, view: View, node_id: str, delta: Delta) -> None:
         node = view.get(Node, node_id)
@@ -255,10 +248,7 @@ class DataplaneIndex:
             return
         delta.peers = True
         delta.urgent |= not _can_wait(before, record)
-        if record is None:
-            del self.peers[node_id]
-        else:
-            self.peers[node_id] = record
+        _keep(self.peers, node_id, record)
         self.peer_sums.changed(node_id, before, record)
         self.peer_log.note(node_id)
 
@@ -269,17 +259,11 @@ class DataplaneIndex:
         for network_id in _changed(before, now):
             delta.services.add((network_id, service_id))
             known = self.networks.setdefault(network_id, NetworkRecords())
-            if network_id in now:
-                known.services[service_id] = now[network_id]
-            else:
-                known.services.pop(service_id, None)
-                self._forget_if_empty(network_id)
+            _keep(known.services, service_id, now.get(network_id))
+            self._forget_if_empty(network_id)
         _keep(self._of_service, service_id, now)
         routes = (route for record in now.values() for route in record.http_routes)
-        if with_keys := [route for route in routes if route.tls or route.password]:
-            self._with_keys[service_id] = with_keys
-        else:
-            self._with_keys.pop(service_id, None)
+        _keep(self._with_keys, service_id, [route for route in routes if route.tls or route.password])
 
     def _task(self, view: View, task_id: str, delta: Delta) -> None:
         task = view.get(Task, task_id)
@@ -291,11 +275,8 @@ class DataplaneIndex:
         for network_id in _changed(before, now):
             delta.endpoints.add((network_id, task_id))
             known = self.networks.setdefault(network_id, NetworkRecords())
-            if network_id in now:
-                known.endpoints[task_id] = now[network_id]
-            else:
-                known.endpoints.pop(task_id, None)
-                self._forget_if_empty(network_id)
+            _keep(known.endpoints, task_id, now.get(network_id))
+            self._forget_if_empty(network_id)
             if (
                 network_id in before
                 and before[network_id].serving
@@ -332,11 +313,12 @@ def hand_over(old: DataplaneIndex, new: DataplaneIndex) -> Delta:
     return delta
 
 
-def _changed(before: Mapping[str, object], now: Mapping[str, object]) -> list[str]:
+def _changed(before: Mapping[K, object], now: Mapping[K, object]) -> list[K]:
     return [key for key in {**before, **now} if before.get(key) != now.get(key)]
 
 
-def _keep(index: dict[str, dict[str, R]], key: str, value: dict[str, R]) -> None:
+def _keep(index: dict[str, R], key: str, value: R | None) -> None:
+    """Store the value, or remove the key if the value is None or empty."""
     if value:
         index[key] = value
     else:

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -14,7 +15,6 @@ from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeReport, TraceQuery
 from cluster.protocol.log_search import LOG_SEARCH
 from cluster.protocol.messages import (
-    AgentMessage,
     Hello,
     LeaderChanged,
     LogChunk,
@@ -286,11 +286,8 @@ class Dispatcher(ControlLoop):
         self._relays.arrived(peer.node_id)
         log.info("session opened", extra={"node": peer.node_id, "session": session.id})
 
-        def received(message: AgentMessage) -> None:
-            term.received(session, message)
-
         try:
-            await session.run(received, lambda: term.drained(session))
+            await session.run(partial(term.received, session), partial(term.drained, session))
         finally:
             term.closed(session)
         return False

@@ -1,20 +1,28 @@
-"""Updates a node's object when its session begins or its status changes."""
+"""Updates a node's object when its session begins, or its status or description changes."""
 
+import asyncio
 import ipaddress
+import logging
+from functools import partial
 
 from msgspec.structs import replace
 
+from cluster.errors import ShoalError
 from cluster.objects import Cluster, Node, NodeDescription, NodeTLSInfo
 from cluster.objects.node import NodeNAT
 from cluster.pki.root_ca import issuer_among
 from cluster.protocol import peer_digests
 from cluster.protocol.messages import Hello
+from cluster.seams import MILLISECOND, Clock
 from cluster.states import NodeState
 from cluster.values.addresses import is_ip, within
 from manager.ca.root import signing_roots
 from manager.dispatcher.channel import PeerIdentity
-from manager.store import Transaction
+from manager.store import OVERTAKEN, Store, Transaction
 
+log = logging.getLogger("shoal.dispatcher")
+
+RETRY_AFTER = 250 * MILLISECOND
 MAX_TRUST_ROOT = 64 << 10
 """A node may report at most this many bytes of trusted roots; two roots are some 1.5 KB."""
 
@@ -129,3 +137,37 @@ def _untranslated(description: NodeDescription, source: str) -> bool:
 
 def _is_global(address: str) -> bool:
     return is_ip(address) and ipaddress.ip_address(address).is_global
+
+
+class DescriptionWriter:
+    """The writer queues descriptions from sessions, and `run` stores them. Each leader's term has one."""
+
+    def __init__(self, store: Store, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._waiting: dict[str, NodeDescription] = {}
+        self._arrived = asyncio.Event()
+
+    def take(self, node_id: str, description: NodeDescription) -> None:
+        """Queue a node's description for writing."""
+        self._waiting[node_id] = description
+        self._arrived.set()
+
+    async def run(self) -> None:
+        """Write the queued descriptions one by one until cancelled."""
+        while True:
+            await self._arrived.wait()
+            self._arrived.clear()
+            while self._waiting:
+                node_id = next(iter(self._waiting))
+                description = self._waiting.pop(node_id)
+                try:
+                    await self._store.update_retrying(
+                        partial(describe, node_id=node_id, description=description)
+                    )
+                except OVERTAKEN as error:
+                    log.info("description not written yet", extra={"node": node_id, "reason": str(error)})
+                    self._waiting.setdefault(node_id, description)
+                    await self._clock.sleep(RETRY_AFTER)
+                except ShoalError as error:
+                    log.error("a description was refused", extra={"node": node_id, "reason": str(error)})

@@ -39,7 +39,7 @@ class Session:
         self.tasks_touched = True  # a new session knows nothing
         self._channel = channel
         self._outgoing: asyncio.Queue[ManagerMessage | None] = asyncio.Queue()
-        self._closing = False
+        self.closing = False
         self._overrun = asyncio.Event()
         self._reports = 0
 
@@ -53,14 +53,9 @@ class Session:
         """Return whether the agent fails to keep up with its messages."""
         return self._outgoing.qsize() >= CONGESTED
 
-    @property
-    def closing(self) -> bool:
-        """Return whether the session is closing."""
-        return self._closing
-
     def send(self, message: ManagerMessage) -> None:
         """Queue a message; nothing after `close`."""
-        if self._closing:
+        if self.closing:
             return
         if self._outgoing.qsize() >= MAX_QUEUED:
             self._break_off("the agent does not read what is sent to it")
@@ -74,20 +69,20 @@ class Session:
             self._break_off("the agent sends statuses faster than they can be written")
 
     def _break_off(self, reason: str) -> None:
-        if not self._closing:
+        if not self.closing:
             log.error("ending a session", extra={"node": self.node_id, "reason": reason})
-            self._closing = True
+            self.closing = True
             while not self._outgoing.empty():
                 self._outgoing.get_nowait()
             self._overrun.set()
 
     def close(self, farewell: ManagerMessage | None = None) -> None:
         """End the session after what is queued, and this last message, were sent."""
-        if self._closing:
+        if self.closing:
             return
         if farewell is not None:
             self._outgoing.put_nowait(farewell)
-        self._closing = True
+        self.closing = True
         self._outgoing.put_nowait(None)
 
     async def run(self, received: Callable[[AgentMessage], None], drained: Callable[[], None]) -> None:
@@ -100,10 +95,10 @@ class Session:
         overrun = asyncio.create_task(self._overrun.wait())
         try:
             await asyncio.wait((sender, receiver, overrun), return_when=asyncio.FIRST_COMPLETED)
-            if self._closing and not sender.done() and not self._overrun.is_set():
+            if self.closing and not sender.done() and not self._overrun.is_set():
                 await asyncio.wait((sender,), timeout=FAREWELL_SECONDS)
         finally:
-            self._closing = True
+            self.closing = True
             sender.cancel()
             receiver.cancel()
             overrun.cancel()

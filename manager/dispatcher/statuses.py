@@ -8,6 +8,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -71,7 +72,9 @@ class StatusWriter:
 
     async def _write(self, batch: list[_Report]) -> None:
         changes = [
-            self._change(session.node_id, update) for session, updates, _ in batch for update in updates
+            partial(self._change, session.node_id, update)
+            for session, updates, _ in batch
+            for update in updates
         ]
         if changes:
             await self._commit(changes)
@@ -106,16 +109,12 @@ class StatusWriter:
                     await self._commit((change,))
                 return
 
-    def _change(self, node_id: str, update: TaskStatusUpdate) -> Callable[[Transaction], None]:
-        def change(tx: Transaction) -> None:
-            task = tx.get(Task, update.task_id)
-            if task is None or task.node_id != node_id:
-                return
-            new = written(task, update, self._clock.now())
-            if new is not None:
-                tx.update(new)
-
-        return change
+    def _change(self, node_id: str, update: TaskStatusUpdate, tx: Transaction) -> None:
+        task = tx.get(Task, update.task_id)
+        if task is None or task.node_id != node_id:
+            return
+        if (new := written(task, update, self._clock.now())) is not None:
+            tx.update(new)
 
     @staticmethod
     def _remove(session: Session, task_ids: tuple[str, ...]) -> None:

@@ -32,10 +32,9 @@ from manager.controller.retries import Retries
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.admissions import Admissions, awaits
 from manager.dispatcher.dataplane import DataplaneIndex, Delta, hand_over
-from manager.dispatcher.descriptions import DescriptionWriter
 from manager.dispatcher.liveness import Liveness, heartbeat_period
 from manager.dispatcher.queries.inquiries import Inquiries
-from manager.dispatcher.registration import mark_down, mark_ready
+from manager.dispatcher.registration import DescriptionWriter, mark_down, mark_ready
 from manager.dispatcher.rounds import Rounds
 from manager.dispatcher.session import Session
 from manager.dispatcher.sessions import Sessions

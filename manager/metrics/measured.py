@@ -1,14 +1,20 @@
-"""These wrappers count what passes through the manager's connections to Raft and to the agents."""
+"""Counts what passes through the manager's connections to Raft and the agents, and how tasks fare."""
 
 from prometheus_client.metrics_core import Metric
 
 from cluster.errors import OutOfSequence
+from cluster.objects import Service, Task
 from cluster.protocol.messages import AgentMessage, ManagerMessage
 from cluster.seams import SECOND, Clock
+from cluster.states import TaskState
 from cluster.telemetry.metrics import alone, gauge
+from manager.controller.loop import ControlLoop
 from manager.dispatcher.channel import Channel, PeerIdentity, Sessions
+from manager.metrics.cluster_state import stack_of
 from manager.metrics.counts import Counts
-from manager.store import Outcome, Proposer
+from manager.store import Event, Outcome, Proposer, Store
+
+_FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
 class MeasuredProposer:
@@ -84,3 +90,27 @@ class _MeasuredChannel:
 
     async def close(self) -> None:
         await self._channel.close()
+
+
+class TaskLives(ControlLoop):
+    """This controller counts the starts and failures of tasks. Writes nothing."""
+
+    name = "task metrics"
+    watches = (Task, Service)
+
+    def __init__(self, store: Store, clock: Clock, counts: Counts) -> None:
+        super().__init__(store, clock)
+        self._counts = counts
+
+    def note(self, event: Event) -> None:
+        """Count a task's start or failure; forget the failures of a removed service."""
+        old, new = event.old, event.new
+        if isinstance(old, Service) and new is None:
+            self._counts.failures.remove(old.spec.name, stack_of(old.spec.labels))
+        if not isinstance(old, Task) or not isinstance(new, Task):
+            return
+        if new.running_at and not old.running_at:
+            waited = new.running_at - max(new.created_at, new.not_before)
+            self._counts.start_seconds.observe(max(0, waited) / SECOND)
+        if new.status.state in _FAILED and old.status.state not in _FAILED:
+            self._counts.failures.labels(new.service_name, stack_of(new.service_labels)).inc()

@@ -1,4 +1,7 @@
-"""Each object, name, volume and host name belongs to at most one stack. Pure."""
+"""Each object, name, volume and host name belongs to at most one stack. Pure.
+
+A service holds the names and the quota of its previous spec until its update has ended.
+"""
 
 from collections.abc import Container, Iterable, Iterator
 from typing import NamedTuple
@@ -10,12 +13,14 @@ from cluster.objects import Node, ReplicatedVolume, Service, Volume
 from cluster.objects.user import team_stacks
 from cluster.rbac import SHARED, STACK
 from cluster.spec import ServiceSpec
+from cluster.states import UpdateState
 from cluster.values.booleans import yes_or_no
 from manager.allocator.ports import ports_of
-from manager.rbac.held_specs import held_specs
+from manager.orchestrator.rollout import as_good
 from manager.rbac.volume_names import mounts_of
 from manager.store import View
 from manager.store.tables import stack_of
+from manager.task_versions import dirty
 
 
 class Route(NamedTuple):
@@ -129,3 +134,28 @@ def _below(host: str, route: Route) -> bool:
 def _depth(route: Route) -> int:
     """Return how near a route is: a name is nearer than the wildcard beside it."""
     return 2 * route.host.count(".") + (not route.host.startswith("*"))
+
+
+def held_specs(view: View, service: Service) -> tuple[ServiceSpec, ...]:
+    """Return a service's spec, and its previous one until the update has ended: tasks of that one still run,
+    and an automatic rollback may bring it back."""
+    before, status = service.previous_spec, service.update_status
+    if before is None:
+        return (service.spec,)
+    if (good := service.last_good) is not None:
+        return service.spec, before, as_good(service, good).spec
+    if status is not None:
+        ended = status.state in (UpdateState.COMPLETED, UpdateState.ROLLBACK_COMPLETED)
+    else:
+        ended = not _about_to_update(view, service, before)
+    return (service.spec,) if ended else (service.spec, before)
+
+
+def _about_to_update(view: View, service: Service, before: ServiceSpec) -> bool:
+    """Tell whether the orchestrator will begin an update; a write that is being checked has no version
+    yet."""
+    if replace(before, mode=service.spec.mode) == service.spec:
+        return False
+    wanted = replace(service, spec_version=0)
+    tasks = (task for task in view.tasks_of_service(service.id) if not task.desired_state.stops)
+    return any(dirty(wanted, task, view.get(Node, task.node_id)) for task in tasks)

@@ -37,8 +37,7 @@ from cluster.values.booleans import yes_or_no
 from manager.allocator.ports import ingress_ports
 from manager.constraint import expression
 from manager.failover.awaited import on_down_node
-from manager.rbac.held_specs import held_specs
-from manager.rbac.owners import Owners
+from manager.rbac.owners import Owners, held_specs
 from manager.store import View
 from manager.store.tables import stack_of
 

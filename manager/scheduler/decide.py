@@ -88,8 +88,7 @@ def _together(table: NodeTable, group: Sequence[Task], needs: Requirements, now:
         if (refused := candidate.refusal()) is not None:
             why = filters.explain({refused: 1})
             return Decision(tuple(placements), tuple(group[len(placements) :]), f"{why}: {reason}")
-        given = needs.volumes.take(home.info.node) if needs.volumes is not None else ()
-        placements.append(Placement(task, home.info.node.id, candidate.claim(), reason, given))
+        placements.append(candidate.placement(task, reason))
         candidate.placed += 1
     return Decision(tuple(placements))
 
@@ -122,9 +121,7 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
             explanation = filters.explain(refusals, fits.errors, _volume_errors(needs, table))
             return Decision(tuple(placements), unplaced, explanation, refusals)
         reason = _LAST_RESORT if candidate is full else f"{fitted}; {_why_there(candidate, preferences)}"
-        node = candidate.info.node
-        given = needs.volumes.take(node) if needs.volumes is not None else ()
-        placements.append(Placement(task, node.id, candidate.claim(), reason, given))
+        placements.append(candidate.placement(task, reason))
     return Decision(tuple(placements))
 
 
@@ -132,10 +129,9 @@ def _at_home(task: Task, home: Home, needs: Requirements) -> Decision:
     """Give a task the node with its data, or leave it waiting for that node."""
     if home.waits:
         return Decision((), (task,), f"no suitable node ({home.waits})")
-    node = home.info.node
-    given = needs.volumes.take(node) if needs.volumes is not None else ()
-    claimed = _Candidate(home.info, needs, 0).claim()
-    return Decision((Placement(task, node.id, claimed, "the node has the data of its volumes", given),))
+    return Decision(
+        (_Candidate(home.info, needs, 0).placement(task, "the node has the data of its volumes"),)
+    )
 
 
 def _volume_errors(needs: Requirements, nodes: Iterable[NodeInfo]) -> set[str]:
@@ -176,9 +172,7 @@ def confirm(table: NodeTable, task: Task) -> Decision:
     reason = (
         "a user moved it there" if task.moves else "the service runs one task on each node that may run it"
     )
-    given = needs.volumes.take(info.node) if needs.volumes is not None else ()
-    claimed = _Candidate(info, needs, 0).claim()
-    return Decision((Placement(task, task.node_id, claimed, reason, given),))
+    return Decision((_Candidate(info, needs, 0).placement(task, reason),))
 
 
 def spread_keys(task: Task) -> list[str]:
@@ -224,7 +218,12 @@ class _Candidate:
         """Why it takes no further task of the group."""
         return filters.refusal(self.info, self._needs, self.placed)
 
-    def claim(self) -> tuple[GenericResource, ...]:
+    def placement(self, task: Task, reason: str) -> Placement:
+        """Give a task this node, with its volumes and generic resources."""
+        node, volumes = self.info.node, self._needs.volumes
+        return Placement(task, node.id, self._claim(), reason, () if volumes is None else volumes.take(node))
+
+    def _claim(self) -> tuple[GenericResource, ...]:
         """Take one task's generic resources: by name where the node has names for the kind."""
         if not self._needs.generic:
             return ()

@@ -26,42 +26,22 @@ READY, RESOURCES, PLUGINS, ENCRYPTION, DEVICES, CONSTRAINTS, PLATFORM, HOST_PORT
 )
 VERSION, DISK, DRBD = 10, 11, 12
 
-_NAMES = (
-    "ready",
-    "resources",
-    "plugins",
-    "encryption",
-    "devices",
-    "constraints",
-    "platform",
-    "host-ports",
-    "max-replicas",
-    "volumes",
-    "version",
-    "disk",
-    "DRBD",
-)
-_PHRASES = {
-    READY: ("1 node not available for new tasks", "{} nodes not available for new tasks"),
-    RESOURCES: ("insufficient resources on 1 node", "insufficient resources on {} nodes"),
-    PLUGINS: ("missing plugin on 1 node", "missing plugin on {} nodes"),
-    ENCRYPTION: ("encrypted networks not possible on 1 node", "encrypted networks not possible on {} nodes"),
-    DEVICES: ("missing device on 1 node", "missing device on {} nodes"),
-    CONSTRAINTS: (
-        "scheduling constraints not satisfied on 1 node",
-        "scheduling constraints not satisfied on {} nodes",
-    ),
-    PLATFORM: ("unsupported platform on 1 node", "unsupported platform on {} nodes"),
-    HOST_PORTS: ("host-mode port already in use on 1 node", "host-mode port already in use on {} nodes"),
-    MAX_REPLICAS: ("max replicas per node limit exceed", "max replicas per node limit exceed"),
-    VOLUMES: (
-        "cannot fulfill requested CSI volume mounts on 1 node",
-        "cannot fulfill requested CSI volume mounts on {} nodes",
-    ),
-    VERSION: ("Shoal is too old on 1 node", "Shoal is too old on {} nodes"),
-    DRBD: ("sync volumes not possible on 1 node", "sync volumes not possible on {} nodes"),
-    DISK: ("disk too full on 1 node", "disk too full on {} nodes"),
+_WORDING = {
+    READY: ("ready", "{nodes} not available for new tasks"),
+    RESOURCES: ("resources", "insufficient resources on {nodes}"),
+    PLUGINS: ("plugins", "missing plugin on {nodes}"),
+    ENCRYPTION: ("encryption", "encrypted networks not possible on {nodes}"),
+    DEVICES: ("devices", "missing device on {nodes}"),
+    CONSTRAINTS: ("constraints", "scheduling constraints not satisfied on {nodes}"),
+    PLATFORM: ("platform", "unsupported platform on {nodes}"),
+    HOST_PORTS: ("host-ports", "host-mode port already in use on {nodes}"),
+    MAX_REPLICAS: ("max-replicas", "max replicas per node limit exceed"),
+    VOLUMES: ("volumes", "cannot fulfill requested CSI volume mounts on {nodes}"),
+    VERSION: ("version", "Shoal is too old on {nodes}"),
+    DISK: ("disk", "disk too full on {nodes}"),
+    DRBD: ("DRBD", "sync volumes not possible on {nodes}"),
 }
+"""Each filter's name, and its phrase in a task's error."""
 _MAX_ERRORS, _MAX_ERROR_LENGTH = 2, 160
 """How much of what nodes say is in a task's error, and how long each may be."""
 
@@ -155,7 +135,7 @@ def _plugins(task: Task, drivers: Mapping[str, str]) -> Iterable[tuple[str, str]
 
 def names(refusals: Mapping[int, int]) -> dict[str, int]:
     """Refusals by the filter's name, for logs."""
-    return {_NAMES[filter]: nodes for filter, nodes in refusals.items()}
+    return {_WORDING[filter][0]: nodes for filter, nodes in refusals.items()}
 
 
 def refusal(info: NodeInfo, needs: Requirements, already: int = 0) -> int | None:
@@ -245,7 +225,8 @@ def explain(
     details = {ENCRYPTION: errors, VOLUMES: of_volumes}
     reasons = sorted(Counter(refusals).items(), key=lambda item: (-item[1], item[0]))
     phrases = [
-        _PHRASES[filter][0 if nodes == 1 else 1].format(nodes) + _why(details.get(filter, ()))
+        _WORDING[filter][1].format(nodes="1 node" if nodes == 1 else f"{nodes} nodes")
+        + _why(details.get(filter, ()))
         for filter, nodes in reasons
         if nodes
     ]

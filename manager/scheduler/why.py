@@ -1,5 +1,6 @@
 """These functions say, with figures, why a node takes a task or refuses it. Pure."""
 
+from collections import Counter
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -197,10 +198,7 @@ _ADVICE = {
 def advice(judged: list[NodeVerdict]) -> list[str]:
     """Return what to do so that a task fits: a sentence for each filter that refuses nodes, the commonest
     first. Of equals, nodes that are away come last: that is told of the nodes themselves."""
-    counts: dict[str, int] = {}
-    for verdict in judged:
-        if verdict.filter:
-            counts[verdict.filter] = counts.get(verdict.filter, 0) + 1
+    counts = Counter(verdict.filter for verdict in judged if verdict.filter)
     if not judged:
         return ["Join a node to the cluster (`docker swarm join-token worker`)."]
     return [_ADVICE[name] for name in sorted(counts, key=lambda name: (-counts[name], name == "ready", name))]

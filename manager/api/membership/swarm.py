@@ -154,7 +154,9 @@ def info(access: Access, view: View) -> dict[str, Any]:
     if warnings:
         result["Warnings"] = warnings
     if cluster is not None:
-        result["Cluster"] = _described(with_shown_period(cluster, len(nodes)))
+        result["Cluster"] = cluster_json(
+            with_shown_period(cluster, len(nodes)), issuer=_issuer(cluster), tokens=False
+        )
     return result
 
 
@@ -181,10 +183,6 @@ def _without_ingress(view: View, nodes: list[Node]) -> list[str]:
     name = f"network {ingress.spec.name} ({', '.join(map(str, subnets))})"
     advice = "make it anew with another --subnet (docker network create --ingress)"
     return [f"{name} can't be on {where}: services' ports are not open there; {advice}"]
-
-
-def _described(cluster: Cluster) -> dict[str, Any]:
-    return cluster_json(cluster, issuer=_issuer(cluster), tokens=False)
 
 
 def _issuer(cluster: Cluster) -> tuple[bytes, bytes]:

@@ -56,7 +56,7 @@ def own_health(access: Access, raft: Raft, advertised: str, state_dir: Path, exp
         role, problem = "learner", "it has no vote yet"
     elif status.no_room:
         problem = status.no_room
-    room = os.statvfs(state_dir)
+    room, written = os.statvfs(state_dir), snapshot_time(state_dir)
     return ManagerHealth(
         id=access.node_id,
         hostname=node.description.hostname if node else "",
@@ -68,7 +68,7 @@ def own_health(access: Access, raft: Raft, advertised: str, state_dir: Path, exp
         last_index=status.last_index,
         applied_index=raft.applied_index,
         snapshot_index=status.snapshot_index,
-        snapshot_age=_age(state_dir / "snapshot", access.clock.now()),
+        snapshot_age=None if written is None else max(0, access.clock.now() - written),
         journal_bytes=status.journal_bytes,
         free_bytes=room.f_bavail * room.f_frsize,
         sync_p50=syncs.p50,
@@ -79,9 +79,10 @@ def own_health(access: Access, raft: Raft, advertised: str, state_dir: Path, exp
     )
 
 
-def _age(path: Path, now: int) -> int | None:
+def snapshot_time(state_dir: Path) -> int | None:
+    """Return when the latest snapshot was written (Unix time, ns); None if there is none."""
     try:
-        return max(0, now - path.stat().st_mtime_ns)
+        return (state_dir / "snapshot").stat().st_mtime_ns
     except FileNotFoundError:
         return None
 

@@ -14,8 +14,7 @@ from cluster.values.quantities import whole
 from cluster.values.timestamps import log_time
 from manager.admission.lookup import find_service, find_task
 from manager.api.access import ACCESS
-from manager.api.monitoring.log_follow import follow_service
-from manager.api.monitoring.log_reading import read_on
+from manager.api.monitoring.log_follow import follow_service, read_on
 from manager.api.reads import state
 
 _FRAME = struct.Struct(">BxxxL")

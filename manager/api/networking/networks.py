@@ -1,30 +1,33 @@
-"""/networks creates, lists, inspects and deletes swarm-scoped networks. Local ones are shoald's."""
+"""/networks serves swarm-scoped networks, and the keys of encrypted ones. Local networks are shoald's."""
 
 from ipaddress import IPv4Address
 from typing import Any
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from cluster.api.address_use import STATUS_SINCE, Range, status_json
+from cluster.api.documented import documented
 from cluster.api.filters import Filters
 from cluster.api.network_details import services_json
 from cluster.api.request import api_version, body, flag, parse_filters
-from cluster.engine_json import network_json
-from cluster.errors import FailedPrecondition, Forbidden
+from cluster.engine_json import Json, network_json
+from cluster.errors import FailedPrecondition, Forbidden, InvalidArgument
 from cluster.ids import new_id
 from cluster.objects import Network, Node, Service, Task
 from cluster.protocol.dataplane import address6_for
 from cluster.spec import NetworkSpec
 from cluster.states import TaskState
+from cluster.values.timestamps import rfc3339
 from manager.admission.lookup import find_network
 from manager.admission.networks import add_network
 from manager.allocator.claims import ADDRESS, claims
-from manager.api.access import ACCESS
+from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
 from manager.api.caller import writes
-from manager.api.networking.network_encryption import encryption_details
 from manager.api.reads import state
 from manager.dispatcher.records import NetworkRecords, records
+from manager.encryption.rotation import awaited, cut_off
 from manager.store import Transaction, View
 
 _FILTERS = frozenset({"dangling", "driver", "id", "label", "name", "scope", "type"})
@@ -165,3 +168,48 @@ def _container(view: View, task_id: str) -> str:
 
 def _address(node: Node | None) -> str:
     return (node.data_path_address or node.status.address) if node is not None else ""
+
+
+def encryption_details(view: View) -> dict[str, Any]:
+    """Return the key epochs in force and each node's progress, for GET /networks/{id}."""
+    epochs = cluster_of(view).key_epochs
+    rotating = epochs.oldest < epochs.newest
+    return {
+        "Epoch": epochs.newest,
+        "OldestEpoch": epochs.oldest,
+        "Since": rfc3339(epochs.since),
+        "Because": epochs.because,
+        "WaitsFor": awaited(view, epochs) if rotating else [],
+        "CutOff": cut_off(view, epochs),
+        "Nodes": [
+            {
+                "ID": node.id,
+                "Hostname": node.description.hostname,
+                "Method": encryption.method,
+                "Trouble": encryption.trouble,
+                "Epochs": sorted(encryption.keys),
+                "Behind": list(encryption.behind),
+            }
+            for node in sorted(view.all(Node), key=lambda node: node.id)
+            if (encryption := node.description.encryption)
+        ],
+    }
+
+
+@documented(returns=Json)
+async def rotate_keys(request: web.Request) -> web.Response:
+    """Rotate the keys of all encrypted networks.
+
+    A new key epoch begins as soon as a rotation under way has ended.
+    """
+    access = request.app[ACCESS]
+
+    def ask(tx: Transaction) -> None:
+        if not any(network.encrypted for network in tx.all(Network)):
+            raise InvalidArgument("there is no encrypted network, so there are no keys to rotate")
+        cluster = cluster_of(tx)
+        if not cluster.key_epochs.asked:
+            tx.update(replace(cluster, key_epochs=replace(cluster.key_epochs, asked=True)))
+
+    await writes(request).update_retrying(ask)
+    return answer({"Epoch": cluster_of(access.store.view()).key_epochs.newest})

@@ -31,7 +31,8 @@ async def take_backup(request: web.Request) -> web.StreamResponse:
     access = request.app[ACCESS]
     wanted = await body(request, BackupRequest)
     view = await access.confirmed()
-    secret, kind = wanted.passphrase, _kind(wanted)
+    kind: SecretKind = "unlock key" if wanted.unlock_key else "passphrase"
+    secret = wanted.passphrase
     if wanted.unlock_key:
         secret = cluster_of(view).unlock_key
         if not secret:
@@ -56,7 +57,3 @@ async def take_backup(request: web.Request) -> web.StreamResponse:
     await response.write_eof()
     log.info("backup taken", extra={"index": view.index, "encrypted_with": kind})
     return response
-
-
-def _kind(wanted: BackupRequest) -> SecretKind:
-    return "unlock key" if wanted.unlock_key else "passphrase"

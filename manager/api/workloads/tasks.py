@@ -1,6 +1,6 @@
 """/tasks lists and inspects tasks."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from collections.abc import Set as AbstractSet
 
 from aiohttp import web
@@ -9,7 +9,7 @@ from cluster.api.filters import Filters
 from cluster.api.request import parse_filters
 from cluster.engine_json import task_json
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import Network, Service, Task
+from cluster.objects import Network, Node, Service, Task
 from cluster.states import TaskState
 from manager.admission.lookup import find_node, find_service, find_task
 from manager.api.answer import answer, encoded_answer
@@ -86,34 +86,25 @@ async def inspect_task(request: web.Request) -> web.Response:
 
 def _candidates(view: View, filters: Filters) -> Iterable[Task]:
     """Tasks of the services and nodes asked for, from the indexes; what doesn't exist has none."""
-    nodes = _node_ids(view, filters["node"]) if filters.get("node") else None
+    nodes = _ids(view, find_node, filters["node"]) if filters.get("node") else None
     if filters.get("service"):
-        tasks = [t for id in _service_ids(view, filters["service"]) for t in view.tasks_of_service(id)]
+        services = _ids(view, find_service, filters["service"])
+        tasks = [t for id in services for t in view.tasks_of_service(id)]
         return [task for task in tasks if nodes is None or task.node_id in nodes]
     if nodes is not None:
         return [task for id in nodes for task in view.tasks_on_node(id)]
     return view.all(Task)
 
 
-def _service_ids(view: View, values: Iterable[str]) -> list[str]:
-    """Return the ids of the services meant. Unlike in dockerd, a removed one is no error: its tasks may still
-    be there. Raises InvalidArgument for an ambiguous prefix."""
+def _ids(view: View, find: Callable[[View, str], Service | Node], values: Iterable[str]) -> list[str]:
+    """Return the ids of the services or nodes meant. Unlike in dockerd, a removed one is no error: its tasks
+    may still be there. Raises InvalidArgument for an ambiguous prefix."""
     ids: dict[str, None] = {}
     for value in values:
-        try:
-            ids[find_service(view, value).id] = None
-        except NotFound:
-            ids[value] = None
-    return list(ids)
-
-
-def _node_ids(view: View, values: Iterable[str]) -> list[str]:
-    ids: dict[str, None] = {}
-    for value in values:
-        if not value:
+        if not value and find is find_node:
             raise InvalidArgument("invalid filter 'node=': give a node id or hostname")
         try:
-            ids[find_node(view, value).id] = None
+            ids[find(view, value).id] = None
         except NotFound:
             ids[value] = None
     return list(ids)

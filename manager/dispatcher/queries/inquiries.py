@@ -1,7 +1,10 @@
-"""Handles the leader's requests to agents besides assignments: logs, diagnoses and usage."""
+"""Handles the leader's requests to agents besides assignments: logs, diagnoses, usage and CSI orders."""
 
+import asyncio
 from collections.abc import Collection, Mapping
+from itertools import count
 
+from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.messages import (
     AgentMessage,
     Diagnosis,
@@ -9,6 +12,7 @@ from cluster.protocol.messages import (
     LogEnd,
     Usage,
     UsersSeen,
+    VolumeOrder,
     VolumeOutcome,
 )
 from cluster.protocol.usage import NodeUsage, Trial
@@ -17,14 +21,14 @@ from manager.dispatcher.queries.connectivity import Paths
 from manager.dispatcher.queries.diagnoses import Diagnoses
 from manager.dispatcher.queries.down_nodes import DownNodes
 from manager.dispatcher.queries.logs import LogBroker
-from manager.dispatcher.queries.observed import Certificate, Observed
-from manager.dispatcher.queries.refusals import Refusals
+from manager.dispatcher.queries.observed import Certificate, Observed, Refusals
 from manager.dispatcher.queries.usages import Usages, Used
 from manager.dispatcher.queries.users import Users
-from manager.dispatcher.queries.volume_orders import VolumeOrders
 from manager.dispatcher.session import Session
 from manager.dispatcher.sessions import Sessions
 from manager.store import Store
+
+_LOST = Outcome(error="the node's session ended before its driver had answered")
 
 
 class Inquiries:
@@ -106,3 +110,34 @@ class Inquiries:
         the requests of `trials` are counted apart."""
         self._usages.trials = trials
         return self._usages.look({id: self._sessions[id] for id in node_ids if id in self._sessions})
+
+
+class VolumeOrders:
+    """This class tracks the orders that have no answer yet."""
+
+    def __init__(self) -> None:
+        self._numbers = count(1)
+        self._waiting: dict[int, tuple[Session, asyncio.Future[Outcome]]] = {}
+
+    async def give(self, session: Session, order: Order) -> Outcome:
+        """Send an order and wait for its outcome; the node decides the timeout."""
+        number = next(self._numbers)
+        answer: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = session, answer
+        try:
+            session.send(VolumeOrder(request=number, order=order))
+            return await answer
+        finally:
+            del self._waiting[number]
+
+    def answered(self, session: Session, message: VolumeOutcome) -> None:
+        """Complete an order with a node's answer."""
+        asked, answer = self._waiting.get(message.request, (None, None))
+        if asked is session and answer is not None and not answer.done():
+            answer.set_result(message.outcome)
+
+    def closed(self, session: Session) -> None:
+        """Fail the pending orders of a session that ended."""
+        for asked, answer in self._waiting.values():
+            if asked is session and not answer.done():
+                answer.set_result(_LOST)

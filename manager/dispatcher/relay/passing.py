@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
@@ -30,26 +31,19 @@ _ANSWER = manager_messages().encode(HeartbeatAck())
 _hello = agent_messages()
 
 
+@dataclass(eq=False)
 class Relay:
     """The relay keeps a connection to the leader while that is `wanted`.
 
     leader: returns its node id and address, or None if unknown. dial: connects to it; raises ShoalError.
     """
 
-    def __init__(
-        self,
-        node_id: str,
-        wanted: Callable[[], bool],
-        leader: Callable[[], tuple[str, str] | None],
-        dial: Callable[[str], Awaitable[Wire]],
-        clock: Clock,
-    ) -> None:
-        self._node_id = node_id
-        self._wanted = wanted
-        self._leader = leader
-        self._dial = dial
-        self._clock = clock
-        self._streams: Streams | None = None
+    node_id: str
+    wanted: Callable[[], bool]
+    leader: Callable[[], tuple[str, str] | None]
+    dial: Callable[[str], Awaitable[Wire]]
+    clock: Clock
+    _streams: Streams | None = field(default=None, init=False)
 
     @property
     def ready(self) -> bool:
@@ -59,33 +53,33 @@ class Relay:
     async def run(self) -> None:
         """Keep the connection until cancelled."""
         while True:
-            leader = self._leader()
-            if leader is None or leader[0] == self._node_id or not self._wanted():
-                await self._clock.sleep(POLL)
+            leader = self.leader()
+            if leader is None or leader[0] == self.node_id or not self.wanted():
+                await self.clock.sleep(POLL)
                 continue
             try:
-                wire = await self._dial(leader[1])
+                wire = await self.dial(leader[1])
             except ShoalError as error:
                 log.debug("the leader takes no sessions from here", extra={"reason": str(error)})
                 await self._pause(leader)
                 continue
             log.info("relaying agents' sessions", extra={"leader": leader[0]})
-            await self._keep(Streams(wire, self._clock), leader)
-            await self._clock.sleep(POLL if self._leader() == leader else 0)
+            await self._keep(Streams(wire, self.clock), leader)
+            await self.clock.sleep(POLL if self.leader() == leader else 0)
 
     async def _pause(self, leader: tuple[str, str]) -> None:
         """Wait before the same leader is asked again."""
-        until = self._clock.monotonic() + RETRY
-        while self._leader() in (leader, None) and self._clock.monotonic() < until:
-            await self._clock.sleep(POLL)
+        until = self.clock.monotonic() + RETRY
+        while self.leader() in (leader, None) and self.clock.monotonic() < until:
+            await self.clock.sleep(POLL)
 
     async def _keep(self, streams: Streams, leader: tuple[str, str]) -> None:
         """Use this connection until it breaks or another manager leads."""
         running = asyncio.create_task(streams.run(), name="relay")
         self._streams = streams
         try:
-            while not running.done() and self._leader() in (leader, None):
-                pause = asyncio.ensure_future(self._clock.sleep(POLL))
+            while not running.done() and self.leader() in (leader, None):
+                pause = asyncio.ensure_future(self.clock.sleep(POLL))
                 await asyncio.wait((running, pause), return_when=asyncio.FIRST_COMPLETED)
                 pause.cancel()
         finally:

@@ -10,8 +10,7 @@ from cluster.errors import Unavailable
 from cluster.objects import ContainerStatus, Node, Service, Task, TaskStatus
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.states import TaskState
-from manager.api.monitoring.log_follow import follow_service
-from manager.api.monitoring.log_reading import TIMEOUT
+from manager.api.monitoring.log_follow import TIMEOUT, follow_service
 from tests.fakes.clock import ManualClock
 from tests.unit.api.manager import LoneManager
 

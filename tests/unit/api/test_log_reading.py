@@ -7,7 +7,7 @@ import pytest
 from cluster.errors import Unavailable
 from cluster.objects import Task
 from cluster.protocol.messages import LogChunk, LogRequest
-from manager.api.monitoring.log_reading import GAP, read_on
+from manager.api.monitoring.log_follow import GAP, read_on
 from tests.fakes.clock import ManualClock
 from tests.unit.api.manager import LoneManager
 

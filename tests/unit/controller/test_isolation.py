@@ -130,7 +130,7 @@ CASES = [
     ),
     Case("images", "images.controller:settled", lambda id: ClusterImage(id=id, published_at=1 << 62)),
     Case("rebalance", "orchestrator.rebalancer:is_rebalanced"),
-    Case("task metrics", "metrics.task_lives:TaskLives.note", seconds=0.5),
+    Case("task metrics", "metrics.measured:TaskLives.note", seconds=0.5),
     Case("dispatcher", "dispatcher.dataplane:service_records"),
     Case("dispatcher", "dispatcher.dataplane:peer_record", node),
     Case(

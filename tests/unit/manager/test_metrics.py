@@ -16,9 +16,8 @@ from cluster.telemetry.metrics import text
 from manager.dispatcher.channel import PeerIdentity
 from manager.metrics.cluster_state import cluster_state
 from manager.metrics.counts import Counts
-from manager.metrics.measured import MeasuredProposer, MeasuredSessions
+from manager.metrics.measured import MeasuredProposer, MeasuredSessions, TaskLives
 from manager.metrics.raft_state import RaftState, raft_state
-from manager.metrics.task_lives import TaskLives
 from manager.raft.status import RaftStatus
 from manager.raft.storage.latency import SyncLatency
 from manager.store import Store
