@@ -8,7 +8,7 @@ import msgspec
 
 from cluster.values.cluster_images import short
 from shoal.backup.manifest import MANIFEST_TAG, Manifest, Missing, read_manifest
-from shoal.backup.restic import Repository, Snapshot
+from shoal.backup.restic import Repository, Snapshot, Stored
 
 
 class Part(msgspec.Struct, frozen=True):
@@ -73,23 +73,13 @@ async def _entry(repository: Repository, snapshot: str, file: Path) -> Entry | N
 
 
 def _summary(manifest: Manifest) -> Entry:
-    parts = [Part("state", "state", "cluster", manifest.state.snapshot, manifest.state.size)]
-    for volume in manifest.volumes:
-        stored = volume.stored
-        parts.append(
-            Part(
-                volume.key, volume.kind, volume.name, stored.snapshot, stored.size, volume.node, volume.stack
-            )
-        )
-    for image in manifest.images:
-        name = short(image.id)
-        parts.append(
-            Part(image.key, "image", name, image.stored.snapshot, image.stored.size, stack=image.stack)
-        )
-    for dump in manifest.dumps:
-        parts.append(
-            Part(dump.key, "dump", dump.service, dump.stored.snapshot, dump.stored.size, stack=dump.stack)
-        )
-    return Entry(
-        manifest.id, manifest.cluster_id, manifest.time, tuple(parts), manifest.failed, manifest.left_out
+    def part(key: str, kind: str, name: str, stored: Stored, node: str = "", stack: str = "") -> Part:
+        return Part(key, kind, name, stored.snapshot, stored.size, node, stack)
+
+    parts = (
+        part("state", "state", "cluster", manifest.state),
+        *(part(v.key, v.kind, v.name, v.stored, v.node, v.stack) for v in manifest.volumes),
+        *(part(i.key, "image", short(i.id), i.stored, stack=i.stack) for i in manifest.images),
+        *(part(d.key, "dump", d.service, d.stored, stack=d.stack) for d in manifest.dumps),
     )
+    return Entry(manifest.id, manifest.cluster_id, manifest.time, parts, manifest.failed, manifest.left_out)

@@ -121,7 +121,8 @@ class Repository:
     async def snapshots(self, tags: Sequence[str] = ()) -> list[Snapshot]:
         """Return the snapshots that have all these tags, oldest first."""
         output = await self._run(STALL_SECONDS, "snapshots", "--json", "--no-lock", *_tags(tags))
-        return [] if output.strip() == b"null" else sorted(self._decode(output, list[Snapshot]), key=_time)
+        snapshots = [] if output.strip() == b"null" else self._decode(output, list[Snapshot])
+        return sorted(snapshots, key=lambda each: each.time)
 
     async def every_snapshot(self) -> list[Snapshot]:
         """Return all snapshots, oldest first. Raises Damaged for one that `snapshots` would pass over."""
@@ -181,7 +182,3 @@ class Repository:
 
 def _tags(tags: Sequence[str]) -> list[str]:
     return [f"--tag={','.join(tags)}"] if tags else []
-
-
-def _time(snapshot: Snapshot) -> datetime:
-    return snapshot.time

@@ -8,6 +8,7 @@ from typing import Annotated, Any, cast
 from cluster.api.spec_json import spec_json
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec
 from cluster.values import quantities, text_file
+from shoal.client.answers import ObjectJson
 from shoal.client.engine.requests import Json
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.typed import typed
@@ -30,6 +31,8 @@ from shoal.compose.syntax.long_form import (
 from shoal.compose.syntax.node import ComposeError, Node, Remarks, placed
 from shoal.earlier.compose.comparison import refused_env_file
 from shoal.released.merging import merge
+from shoal.stack.contents import find
+from shoal.stack.deploy import Deployment
 
 Config = dict[str, Any]
 MOUNT = reading.readers(LongMount)
@@ -290,3 +293,8 @@ def stack(
 
 def read_files(paths: Sequence[str], environ: Mapping[str, str], stdin: str = "") -> compose_file.Source:
     return compose_file.read_files(paths, environ, stdin.encode())
+
+
+def find_payload(deployment: Deployment, kind: str, name: str) -> ObjectJson | None:
+    """Return the secret or config of exactly this name."""
+    return find(deployment.engine, kind, name)

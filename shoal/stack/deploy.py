@@ -41,7 +41,7 @@ from shoal.compose.stack import Stack
 from shoal.compose.steps import explained, first_services
 from shoal.compose.syntax.node import ComposeError
 from shoal.stack.conditions import Progress
-from shoal.stack.contents import Contents, find, with_ids
+from shoal.stack.contents import Contents, with_ids
 from shoal.stack.handover import Handover, is_in_the_way
 from shoal.stack.live_runs import is_in_progress, live_tasks, second_run, silent_hosts
 from shoal.stack.reruns import (
@@ -232,10 +232,6 @@ class Deployment:
             is_replaced(step, spec, existing, ()) or would_change(self.engine, spec, payloads) is not False
         ):
             raise second_run(spec["Name"], hosts)
-
-    def find(self, kind: str, name: str) -> ObjectJson | None:
-        """Return the secret or config of exactly this name."""
-        return find(self.engine, kind, name)
 
     def _tell(self, line: str, *, unchanged: bool = False) -> None:
         if self.options.tell_unchanged or not unchanged:

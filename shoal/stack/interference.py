@@ -1,6 +1,7 @@
 """A deployment has succeeded only if nobody else has changed or removed its services meanwhile."""
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import Conflict, NotFound
@@ -8,7 +9,7 @@ from cluster.extensions.autoscaling import PREFIX as AUTOSCALING
 from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import stored_service
 from shoal.client.answers import SpecJson
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.requests import Engine
 from shoal.client.observing import get_service, list_services
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.typed import typed
@@ -18,11 +19,8 @@ def check_untouched(engine: Engine, namespace: Namespace, written: Mapping[str, 
     """Raise Conflict unless each service still has its spec in `written`, which is by id."""
     now = {each["ID"]: each["Spec"] for each in list_services(engine, namespace.filter)}
     for id in written.keys() - now.keys():  # it may only have lost the stack's label
-        try:
+        with suppress(NotFound):
             now[id] = get_service(engine, id)["Spec"]
-        except EngineError as error:
-            if error.status != NotFound.status:
-                raise
     if lines := list(interference(written, now)):
         raise Conflict("\n".join([*lines, "That stays so; the same command deploys the files again"]))
 

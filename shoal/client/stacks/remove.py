@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 from cluster.errors import NotFound, ShoalError
 from shoal.client.answers import TaskJson
@@ -59,11 +60,8 @@ def _removal(engine: Engine, id: str, name: str, tell: Callable[[str], None]) ->
 
 def _delete(engine: Engine, path: str) -> None:
     """Delete what may be gone by now, as old versions of secrets go by themselves."""
-    try:
+    with suppress(NotFound):
         engine.delete(path)
-    except ShoalError as error:
-        if error.status != 404:
-            raise
 
 
 def _wait_until_stopped(

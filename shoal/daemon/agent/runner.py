@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from cluster.cancellation import cancel_and_wait
 from cluster.errors import NotFound
 from cluster.objects import NodeDescription, NodeSubnet, Task, TaskStatus
 from cluster.objects.replicated_volume import SYNC_VOLUMES
@@ -272,10 +273,7 @@ class AgentRunner:
 
     async def stop(self) -> None:
         """Stop the agent; containers keep running."""
-        for task in self._tasks:
-            task.cancel()
-        if self._tasks:
-            await asyncio.wait(self._tasks)
+        await cancel_and_wait(*self._tasks)
         await self.one_offs.close()
         self._tasks = []
         self._agent = self._session = None
@@ -285,8 +283,7 @@ class AgentRunner:
         if self._session is not None:
             await self._session.take_leave()
         for session in self._tasks[1:]:
-            session.cancel()
-            await asyncio.wait((session,))
+            await cancel_and_wait(session)
         self._log_limit.set(False)
         if self._agent is not None:
             await self._agent.abandon()

@@ -1,6 +1,8 @@
 """Merges several sources of events: past events in order of time, then new ones as they come."""
 
 import asyncio
+import contextlib
+from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
 import msgspec
@@ -11,74 +13,54 @@ QUIET_SECONDS = 0.2
 """A source that is silent for this long has sent all its past events."""
 _WAITING = 256
 """Lines that wait for a slow client; then its sources wait."""
+_Item = bytes | Exception | None
+"""A source gives lines, and then the error that broke it off, or None for its end."""
 
 
 class _Time(msgspec.Struct):
     time_nano: int = msgspec.field(default=0, name="timeNano")
 
 
-class _End:
-    """A source has told all, or `error` broke it off."""
-
-    def __init__(self, error: Exception | None = None) -> None:
-        self.error = error
-
-
 async def merged(sources: Sequence[AsyncIterator[bytes]], *, past: bool) -> AsyncGenerator[bytes]:
     """Yield the lines of all sources. With `past`, the first ones are past events and are sorted by time. A
     source's error is raised after its lines."""
-    queue: asyncio.Queue[bytes | _End] = asyncio.Queue(_WAITING)
+    queue: asyncio.Queue[_Item] = asyncio.Queue(_WAITING)
     pumps = [asyncio.create_task(_pump(source, queue)) for source in sources]
     left = len(sources)
     try:
-        if past:
-            told, ends = await _past(queue, left)
-            for line in sorted(told, key=_moment):
-                yield line
-            left -= len(ends)
-            for end in ends:
-                _check(end)
+        backlog = deque(await _past(queue, left) if past else ())
         while left:
-            item = await queue.get()
-            if isinstance(item, _End):
-                _check(item)
+            item = backlog.popleft() if backlog else await queue.get()
+            if item is None:
                 left -= 1
+            elif isinstance(item, Exception):
+                raise item
             else:
                 yield item
     finally:
         await cancel_and_wait(*pumps)
 
 
-async def _pump(lines: AsyncIterator[bytes], queue: "asyncio.Queue[bytes | _End]") -> None:
-    end = _End()
+async def _pump(lines: AsyncIterator[bytes], queue: asyncio.Queue[_Item]) -> None:
     try:
         async for line in lines:
             await queue.put(line)
     except Exception as error:  # noqa: BLE001 - raised again by who reads the queue
-        end = _End(error)
-    await queue.put(end)
+        await queue.put(error)
+    else:
+        await queue.put(None)
 
 
-async def _past(queue: "asyncio.Queue[bytes | _End]", sources: int) -> tuple[list[bytes], list[_End]]:
+async def _past(queue: asyncio.Queue[_Item], sources: int) -> list[_Item]:
+    """Return the lines that come without a pause, by time, and then the ends among them."""
     lines: list[bytes] = []
-    ends: list[_End] = []
-    while len(ends) < sources:
-        try:
+    ends: list[_Item] = []
+    with contextlib.suppress(TimeoutError):
+        while len(ends) < sources:
             async with asyncio.timeout(QUIET_SECONDS):
                 item = await queue.get()
-        except TimeoutError:
-            break
-        if isinstance(item, _End):
-            ends.append(item)
-        else:
-            lines.append(item)
-    return lines, ends
-
-
-def _moment(line: bytes) -> int:
-    return msgspec.json.decode(line, type=_Time).time_nano
-
-
-def _check(end: _End) -> None:
-    if end.error is not None:
-        raise end.error
+            if item is None or isinstance(item, Exception):
+                ends.append(item)
+            else:
+                lines.append(item)
+    return [*sorted(lines, key=lambda line: msgspec.json.decode(line, type=_Time).time_nano), *ends]

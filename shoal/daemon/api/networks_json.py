@@ -1,6 +1,6 @@
 """Renders this node's networks, and its part of the cluster's, as the Engine API's JSON."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from cluster.api.address_use import Range, status_json
@@ -30,7 +30,7 @@ def network_json(network: LocalNetwork) -> dict[str, Any]:
         "IPAM": {
             "Driver": ipam.driver or "default",
             "Options": ipam.options,
-            "Config": _subnets(network, ipam),
+            "Config": _subnets(network),
         },
         "Internal": network.internal,
         "Attachable": spec.attachable,
@@ -45,15 +45,10 @@ def network_json(network: LocalNetwork) -> dict[str, Any]:
 
 def local_status(engine: Engine, network: LocalNetwork) -> dict[str, Any]:
     """Render how many addresses of a local network are in use."""
-    configs = (network.spec.ipam.config if network.spec.ipam else None) or ()
-    ranges = []
-    for subnet, gateway in ((network.subnet, network.gateway), (network.subnet6, network.gateway6)):
-        if subnet:
-            config = next(
-                (each for each in configs if each.subnet and _same(each.subnet, subnet)), IPAMConfig()
-            )
-            reserved = (gateway, *(config.auxiliary_addresses or {}).values())
-            ranges.append(Range(subnet, config.ip_range or "", reserved))
+    ranges = [
+        Range(subnet, config.ip_range or "", (gateway, *(config.auxiliary_addresses or {}).values()))
+        for config, subnet, gateway in _families(network)
+    ]
     residents, sandboxes = engine.network.residents(network.id), engine.network.sandboxes()
     six = [sandboxes[id].addresses6.get(network.id, "") for id in residents if id in sandboxes]
     return status_json(ranges, (*residents.values(), *six))
@@ -164,22 +159,25 @@ async def dropped_json(engine: Engine, network_id: str) -> dict[str, int]:
     return {"Isolated": drops.isolated, "ToHost": drops.to_host, "Spoofed": drops.spoofed}
 
 
-def _subnets(network: LocalNetwork, ipam: IPAM) -> list[dict[str, Any]] | None:
-    if not (network.subnet or network.subnet6 or network.spec.config_only):
-        return None
-    asked = [config for config in ipam.config or () if config.subnet]
+def _subnets(network: LocalNetwork) -> list[dict[str, Any]] | None:
     if network.spec.config_only:
-        return [_subnet(config, config.subnet, config.gateway) for config in asked]
-    subnets = []
+        return [_subnet(config, config.subnet, config.gateway) for config in _asked(network)]
+    return [
+        _subnet(config, config.subnet or subnet, config.gateway or gateway)
+        for config, subnet, gateway in _families(network)
+    ] or None
+
+
+def _asked(network: LocalNetwork) -> list[IPAMConfig]:
+    return [config for config in (network.spec.ipam or IPAM()).config or () if config.subnet]
+
+
+def _families(network: LocalNetwork) -> Iterator[tuple[IPAMConfig, str, str]]:
+    """Yield what was asked for, the subnet and the gateway of each address family that a network has."""
     for subnet, gateway in ((network.subnet, network.gateway), (network.subnet6, network.gateway6)):
         if subnet:
-            config = next((each for each in asked if _same(each.subnet, subnet)), IPAMConfig())
-            subnets.append(_subnet(config, config.subnet or subnet, config.gateway or gateway))
-    return subnets
-
-
-def _same(text: str, subnet: str) -> bool:
-    return (":" in text) == (":" in subnet)
+            asked = (each for each in _asked(network) if (":" in each.subnet) == (":" in subnet))
+            yield next(asked, IPAMConfig()), subnet, gateway
 
 
 def _subnet(config: IPAMConfig, subnet: str, gateway: str) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from typing import Protocol
 
 import aiohttp
 
+from cluster.cancellation import cancel_and_wait
 from cluster.children import python
 from cluster.errors import ShoalError
 from cluster.seams import SECOND, Clock
@@ -122,20 +123,17 @@ class ManagerProcess:
         self._stopping = True
         self.error = ""
         if self._watch is not None:
-            self._watch.cancel()
-            await asyncio.wait((self._watch,))
+            await cancel_and_wait(self._watch)
             self._watch = None
         await self._end()
         if self._pipe is not None:
-            self._pipe.cancel()
-            await asyncio.wait((self._pipe,))
+            await cancel_and_wait(self._pipe)
             self._pipe = None
         await self._end_dns()
 
     async def _end_dns(self) -> None:
         if self._dns is not None:
-            self._dns.cancel()
-            await asyncio.wait((self._dns,))
+            await cancel_and_wait(self._dns)
             self._dns = None
 
     async def _end(self) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Iterator, Mapping
 from typing import Any
 
 import aiohttp
@@ -112,15 +112,13 @@ class ManagerProxy:
         """Forward a request, optionally with another body, and stream the answer back."""
         if body is None:
             body = await request.read()  # small; and it can be read once only, which a handler may have done
-        try:
+        with _as_unavailable():
             try:
                 answer = await self._send(request, body)
             except (aiohttp.ServerDisconnectedError, OSError):
                 if request.method != "GET":
                     raise  # it may have been carried out
                 answer = await self._send(request, body)  # a manager that has restarted, most likely
-        except (aiohttp.ClientError, OSError) as error:
-            raise Unavailable(_restarting(error)) from error
         try:
             return await _passed_on(request, answer)
         finally:
@@ -139,12 +137,10 @@ class ManagerProxy:
     async def open(self, request: web.Request) -> AsyncGenerator[aiohttp.ClientResponse]:
         """Send a GET to the manager, and return the answer as a stream. Raises RemoteError, Unavailable."""
         http = self._require()
-        try:
+        with _as_unavailable():
             answer = await http.get(
                 f"http://manager{request.raw_path}", headers={CALLER: ASKS.get().header()}
             )
-        except (aiohttp.ClientError, OSError) as error:
-            raise Unavailable(_restarting(error)) from error
         async with answer:
             if answer.status >= 400:
                 raise await _refusal(answer)
@@ -153,14 +149,12 @@ class ManagerProxy:
     @contextlib.asynccontextmanager
     async def websocket(self, path: str) -> AsyncGenerator[aiohttp.ClientWebSocketResponse]:
         """Open a WebSocket to the manager, on behalf of the caller. Raises Unavailable."""
-        try:
+        with _as_unavailable():
             socket = await self._require().ws_connect(
                 f"http://manager{path}",
                 headers={CALLER: ASKS.get().header()},
                 timeout=aiohttp.ClientWSTimeout(ws_close=1.0),
             )
-        except (aiohttp.ClientError, OSError) as error:
-            raise Unavailable(_restarting(error)) from error
         async with socket:
             yield socket
 
@@ -198,7 +192,7 @@ class ManagerProxy:
         headers = {**(headers or {}), CALLER: ASKS.get().header()}
         if (trace := CURRENT.get()) is not None:
             headers[TRACEPARENT] = str(trace)
-        try:
+        with _as_unavailable():
             async with (
                 asyncio.timeout(timeout),
                 http.request(method, f"http://manager{path}", json=body, headers=headers) as answer,
@@ -206,30 +200,24 @@ class ManagerProxy:
                 if answer.status >= 400:
                     raise await _refusal(answer)
                 content = await answer.json(content_type=None) if answer.status != 204 else None
-        except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            raise Unavailable(_restarting(error)) from error
         return content, answer.headers
 
     async def download(self, path: str, body: Any) -> AsyncGenerator[bytes]:
         """Yield the answer to a POST. Raises RemoteError, and Unavailable if the answer is not whole."""
-        try:
+        with _as_unavailable():
             async with self._require().post(f"http://manager{path}", json=body) as answer:
                 if answer.status >= 400:
                     raise await _refusal(answer)
                 async for piece in answer.content.iter_any():
                     yield piece
-        except (aiohttp.ClientError, OSError) as error:
-            raise Unavailable(_restarting(error)) from error
 
     async def text(self, path: str, *, timeout: float) -> bytes:
         """Return the undecoded body of a GET to the manager. `timeout` is in seconds. Raises Unavailable."""
         http = self._require()
-        try:
+        with _as_unavailable():
             async with asyncio.timeout(timeout), http.get(f"http://manager{path}") as answer:
                 answer.raise_for_status()
                 return await answer.read()
-        except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            raise Unavailable(_restarting(error)) from error
 
     def _require(self) -> aiohttp.ClientSession:
         if self._http is None:
@@ -265,7 +253,11 @@ def _end_to_end(headers: Mapping[str, str]) -> CIMultiDict[str]:
     return CIMultiDict([item for item in headers.items() if item[0].lower() not in _HOP_BY_HOP])
 
 
-def _restarting(error: Exception) -> str:
-    return (
-        f"the manager of this node does not answer ({str(error) or type(error).__name__}): try again shortly"
-    )
+@contextlib.contextmanager
+def _as_unavailable() -> Iterator[None]:
+    """Raise Unavailable for a connection that fails or times out: the manager is most likely restarting."""
+    try:
+        yield
+    except (aiohttp.ClientError, OSError) as error:
+        why = str(error) or type(error).__name__
+        raise Unavailable(f"the manager of this node does not answer ({why}): try again shortly") from error

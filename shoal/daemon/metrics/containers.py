@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 from prometheus_client.metrics_core import Metric
 
+from cluster.seams import SECOND
 from cluster.telemetry.metrics import counter, gauge
 from shoal.daemon.metrics.belonging import service_of, stack_of, task_of
 from worker.containers.inspection import stats
@@ -15,7 +16,6 @@ from worker.model.container import ContainerConfig, ContainerState
 
 Containers = Sequence[tuple[ContainerConfig, ContainerState]]
 _LABELS = ("container", "service", "task", "stack")
-_NANOSECONDS = 1e9
 
 
 class Used(NamedTuple):
@@ -53,10 +53,7 @@ def container_metrics(listed: Containers, samples: Sequence[Used]) -> Iterator[M
     yield counter(
         "shoal_container_cpu_seconds_total",
         "CPU time that a container has used",
-        [
-            (each.labels, each.sample["cpu_stats"]["cpu_usage"]["total_usage"] / _NANOSECONDS)
-            for each in samples
-        ],
+        [(each.labels, each.sample["cpu_stats"]["cpu_usage"]["total_usage"] / SECOND) for each in samples],
         _LABELS,
     )
     yield gauge(
@@ -71,20 +68,12 @@ def container_metrics(listed: Containers, samples: Sequence[Used]) -> Iterator[M
         [(each.labels, each.sample["memory_stats"]["limit"]) for each in samples],
         _LABELS,
     )
-    for name, key, meaning in (
-        (
-            "shoal_container_network_receive_bytes_total",
-            "rx_bytes",
-            "Bytes received by a container with its own network",
-        ),
-        (
-            "shoal_container_network_transmit_bytes_total",
-            "tx_bytes",
-            "Bytes sent by a container with its own network",
-        ),
-    ):
+    for way, key, verb in (("receive", "rx_bytes", "received"), ("transmit", "tx_bytes", "sent")):
         yield counter(
-            name, meaning, [(each.labels, _sum(each, key)) for each in samples if each.own_network], _LABELS
+            f"shoal_container_network_{way}_bytes_total",
+            f"Bytes {verb} by a container with its own network",
+            [(each.labels, _sum(each, key)) for each in samples if each.own_network],
+            _LABELS,
         )
     yield counter(
         "shoal_container_restarts_total",

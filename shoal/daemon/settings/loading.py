@@ -58,11 +58,9 @@ def _file(named: Path | None) -> ConfigFile:
     path = named or DEFAULT_CONFIG_FILE
     try:
         return parse(path.read_bytes(), str(path))
-    except FileNotFoundError as error:
-        if named is None:
-            return parse(b"", str(path))
-        raise InvalidArgument(f"can't read the configuration file {path}: {error.strerror}") from error
     except OSError as error:
+        if named is None and isinstance(error, FileNotFoundError):
+            return parse(b"", str(path))
         raise InvalidArgument(f"can't read the configuration file {path}: {error.strerror}") from error
 
 

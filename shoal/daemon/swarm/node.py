@@ -2,13 +2,13 @@
 
 import asyncio
 import logging
-from collections.abc import Coroutine
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
 from cluster.api.restore import RestoreRequest
+from cluster.cancellation import cancel_and_wait
 from cluster.defaults import DATA_PATH_PORT
 from cluster.errors import Conflict, Unavailable
 from cluster.ids import new_id
@@ -39,7 +39,6 @@ STATE_LOST = (
 
 READY_TIMEOUT = 5 * SECOND
 """How long init and join wait for the managers to count this node as ready."""
-T = TypeVar("T")
 
 
 class NodeState(NamedTuple):
@@ -147,10 +146,7 @@ class SwarmNode:
 
     async def stop(self) -> None:
         """End the manager process and the agent; containers run on."""
-        for task in self._under_way:
-            task.cancel()
-        if self._under_way:
-            await asyncio.wait(self._under_way)
+        await cancel_and_wait(*self._under_way)
         await self._member.agents.stop()
         await self._member.manager.stop()
         await self._member.proxy.detach()
@@ -291,7 +287,10 @@ class SwarmNode:
 
     async def leave(self, force: bool) -> None:
         """Leave the cluster: tasks end, certificates and state go."""
-        await self._to_the_end(self._leave(force))
+        task = asyncio.create_task(self._leave(force))  # it goes on when its client goes away
+        self._under_way.add(task)
+        task.add_done_callback(self._finished)
+        await asyncio.shield(task)
 
     async def _leave(self, force: bool) -> None:
         async with self._member.lock:
@@ -318,13 +317,6 @@ class SwarmNode:
                 log.warning(
                     "left the cluster with an incomplete cleanup", extra={"reason": answer["Warning"]}
                 )
-
-    async def _to_the_end(self, work: Coroutine[Any, Any, T]) -> T:
-        """Work that goes on when the client that asked for it goes away."""
-        task = asyncio.create_task(work)
-        self._under_way.add(task)
-        task.add_done_callback(self._finished)
-        return await asyncio.shield(task)
 
     def _finished(self, task: "asyncio.Task[Any]") -> None:
         self._under_way.discard(task)

@@ -151,10 +151,6 @@ def _alone(membership: Membership, request: InitRequest) -> Membership:
         advertise = f"{resolve(host, '--advertise-addr')}:{port or host_and_port(advertise)[1]}"
     given = host_and_port(request.data_path_addr)[0]
     data_path = resolve(given, "--data-path-addr") if given else ""
-    local = _host(advertise) in own_addresses()
+    local = host_and_port(advertise)[0] in own_addresses()
     alone = replace(membership, listen_address=listen, managers=(ManagerAddress(membership.node_id, ""),))
     return moved(alone, advertise, advertise_local=local, data_path=data_path)
-
-
-def _host(address: str) -> str:
-    return address.rpartition(":")[0].strip("[]")
