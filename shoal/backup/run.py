@@ -5,19 +5,22 @@ Nothing that exists is changed before the new manifest is stored, so a run may b
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from datetime import datetime, tzinfo
 from typing import NamedTuple, Protocol
 
 from msgspec.structs import replace
 
 from cluster.api.backup import RunResult
 from cluster.errors import ShoalError, Unavailable
-from cluster.objects.backup import BACKUP, MAY_BE_DAMAGED, BackupSettings, VolumeBackup
+from cluster.objects.backup import BACKUP, MAY_BE_DAMAGED, BackupSettings, Retention, VolumeBackup
+from cluster.seams import SECOND
 from cluster.validation.backup import schedule_of
 from cluster.values.task_output import quote_of
-from shoal.backup.catalog import list_backups
+from shoal.backup.catalog import Entry, list_backups
 from shoal.backup.manifest import (
+    MANIFEST_TAG,
     STATE_FILE,
     TAG,
     DumpPart,
@@ -26,12 +29,12 @@ from shoal.backup.manifest import (
     Missing,
     VolumePart,
     find_manifest,
+    tag_of,
     tags,
     write_manifest,
 )
 from shoal.backup.restic import Snapshot, Stored
 from shoal.backup.restic_process import Damaged, Locked, ResticError
-from shoal.backup.retention import expired, kept
 from shoal.backup.settings import Opened
 
 SILENCE_SECONDS = 3600.0
@@ -217,3 +220,36 @@ async def _flowing(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
             await chunks.aclose()
     if empty:
         raise Unavailable("it gave no data")
+
+
+def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
+    """Return the ids of the backups to keep, of one cluster's.
+
+    Only periods that have a backup count, so nothing expires while backups fail. A part that failed in the
+    newest backup also keeps the newest backup that has it.
+    """
+    newest_first = sorted(backups, key=lambda each: each.time, reverse=True)
+    ids = {each.id for each in newest_first[: max(1, keep.last)]}
+    periods: list[tuple[int, Callable[[datetime], object]]] = [
+        (keep.daily, datetime.date),
+        (keep.weekly, lambda time: time.isocalendar()[:2]),
+        (keep.monthly, lambda time: (time.year, time.month)),
+    ]
+    for count, period in periods:
+        newest: dict[object, str] = {}
+        for each in newest_first:
+            newest.setdefault(period(datetime.fromtimestamp(each.time // SECOND, zone)), each.id)
+        ids.update(list(newest.values())[:count])
+    for failed in newest_first[0].failed if newest_first else ():
+        ids.update([each.id for each in newest_first if each.has(failed.key)][:1])
+    return ids
+
+
+def expired(snapshots: Sequence[Snapshot], cluster_id: str, keep: set[str]) -> list[Snapshot]:
+    """Return the cluster's snapshots that belong to no kept backup, those of broken-off backups included.
+
+    Manifests come first, so that no backup is listed without its parts.
+    """
+    own = (each for each in snapshots if tag_of(each, "cluster") == cluster_id)
+    gone = (each for each in own if tag_of(each, "backup") not in keep)
+    return sorted(gone, key=lambda each: MANIFEST_TAG not in (each.tags or ()))

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import msgspec
 
@@ -16,7 +16,6 @@ from shoal.client.engine.requests import Json
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.order import Circle, start_order
 from shoal.compose.affinity import with_group_needs
-from shoal.compose.blame import Place, blame, refusal
 from shoal.compose.compose_file import ComposeFiles
 from shoal.compose.sections import cluster_volumes, container_options, networks, payloads, services
 from shoal.compose.sections.payloads import Payload
@@ -37,6 +36,10 @@ _USUAL_MODES = frozenset(
     if owner | group == owner and group | others == group
 )
 """Permissions that people give files, in octal: who writes one without its 0 has forgotten that."""
+Place = tuple[str | int, ...]
+"""Keys and numbers of items, from the outside in."""
+Make = Callable[[Any], object]  # type: ignore[explicit-any]
+"""Makes something of a value, or refuses it with a ShoalError."""
 
 
 class Readings(Protocol):
@@ -298,3 +301,37 @@ class _Checker:
                 command = payloads.command_of(payload)
                 written = self._files.at(part, key, X_SHOAL, "command") if command else None
                 yield Payload(spec.name, node, spec, command, written)
+
+
+def refusal(make: Make, value: object) -> str:
+    """Return the message with which `make` refuses a value; "" if it accepts it."""
+    try:
+        make(value)
+    except ShoalError as error:
+        return str(error)
+    return ""
+
+
+def blame(make: Make, value: object) -> Iterator[tuple[Place, str]]:
+    """Yield the place and the message of each mistake within a value.
+
+    Each part of a refused mapping or list is tried alone. If that brings the same refusal, the parts are to
+    blame, and within them their parts; if not, it is the way in which they go together.
+    """
+    message = refusal(make, value)
+    if not message:
+        return
+    parts: list[tuple[str | int, object, Make]] = []
+    if isinstance(value, dict):
+        parts = [(key, part, partial(_inside, make, key)) for key, part in value.items()]
+    elif isinstance(value, list):
+        parts = [(number, part, lambda inner: make([inner])) for number, part in enumerate(value)]
+    mistakes = [((key, *place), inner) for key, part, alone in parts for place, inner in blame(alone, part)]
+    if any(inner == message for _, inner in mistakes):
+        yield from mistakes
+    else:
+        yield (), message
+
+
+def _inside(make: Make, key: str, value: object) -> object:
+    return make({key: value})

@@ -4,7 +4,9 @@
 From there on a project is checked and converted like any stack.
 """
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -14,11 +16,11 @@ from cluster.values.booleans import yes_or_no
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.builds import Build
 from shoal.compose.compose_file import ComposeFiles, PartReader, Source, read_trees, without_collector
+from shoal.compose.profiles import ALL
 from shoal.compose.project import braces, confidential, connections, settings, storage
 from shoal.compose.project.building import UNBUILT, read_builds
 from shoal.compose.project.discovery import PROJECT_NAME, absolute, discover, listed, project_name
 from shoal.compose.project.origin import origin
-from shoal.compose.project.selection import storage_of, used_payloads, with_profiles
 from shoal.compose.project.service import ServiceReader, refused
 from shoal.compose.project.translation import Translation
 from shoal.compose.project.tree import Trees
@@ -26,10 +28,13 @@ from shoal.compose.sections import payloads
 from shoal.compose.sections.service_section import IGNORED
 from shoal.compose.stack import Stack, check
 from shoal.compose.syntax import reading
-from shoal.compose.syntax.long_form import LongPayload, PayloadPart
+from shoal.compose.syntax.long_form import LongFile, LongPayload, LongService, PayloadPart
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
+from shoal.compose.syntax.reading import X_SHOAL
 
 _MAX_NAME = 63
+STORAGE_KEYS = ("volumes_from", "tmpfs", "user", "scale", "deploy", X_SHOAL)
+"""Besides `volumes`, these keys of a service decide about volumes and affinity groups."""
 
 
 @dataclass(frozen=True)
@@ -210,3 +215,52 @@ def _without_translated(root: Node) -> Node:
         for name, service in reading.mapping(services).items()
     }
     return root.of({**root.items, "services": services.of(kept)})
+
+
+def with_profiles(root: Node, active: Collection[str], remarks: Remarks) -> tuple[Node, list[str]]:
+    """Return the tree without the services of inactive profiles, and their names. Raises ComposeError."""
+    if (services := root.items.get("services")) is None:
+        return root, []
+    kept, left_out = {}, []
+    for name, service in services.items.items():
+        node = service.items.get("profiles")
+        profiles = reading.one_or_more(node) if node is not None else []
+        if not profiles or ALL in active or any(each in active for each in profiles):
+            kept[name] = service
+        else:
+            left_out.append(name)
+            remarks.warn(service, f"left out: add --profile {profiles[0]} to deploy it")
+    if left_out and not kept:
+        raise ComposeError(services, "every service has a profile, and none is active: add --profile NAME")
+    return root.of({**root.items, "services": services.of(kept)}), left_out
+
+
+def used_payloads(config: LongFile, part: PayloadPart) -> dict[str, LongPayload]:
+    """Return the secrets or configs that services use. Compose reads no others, nor does a deployment."""
+    names = {name for service in config["services"].values() for name in _names(service, part)}
+    return {key: payload for key, payload in config.get(part, {}).items() if key in names}
+
+
+def _names(service: LongService, part: PayloadPart) -> Iterator[str]:
+    yield from (reference.get("source", "") for reference in service.get(part, ()))
+    if part == "secrets":
+        labels = service.get("deploy", {}).get("labels", {})
+        for text in (*service.get(X_SHOAL, {}).values(), *labels.values()):
+            yield from re.split(r"[\s,=]+", text or "")
+
+
+def storage_of(service: Node) -> LongService:
+    """Return a service's volumes and those keys. Its mistakes show when it is deployed.
+
+    That is all that is read of an inactive service, which may be deployed now or later.
+    """
+    read = ServiceReader(Remarks())
+    storage: LongService = {"volumes": []}
+    for key in service.items.keys() & STORAGE_KEYS:
+        with suppress(ComposeError):
+            storage |= read("", service.of({key: service.items[key]}))
+    node = service.items.get("volumes")
+    for item in node.value if node is not None and isinstance(node.value, list) else ():
+        with suppress(ComposeError):
+            storage["volumes"] += read("", service.of({"volumes": item.of([item])}))["volumes"]
+    return storage

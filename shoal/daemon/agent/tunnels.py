@@ -2,7 +2,11 @@
 
 import asyncio
 import logging
+import socket
+import struct
+from asyncio.trsock import TransportSocket
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 import aiohttp
@@ -14,7 +18,6 @@ from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.messages import TunnelWanted
 from cluster.protocol.tunnels import Refusal
 from manager.replicated_volumes.transfers import notice_loss
-from shoal.daemon.agent.lost_peer import end_when_lost
 from shoal.daemon.agent.volume_managers import Frames
 from shoal.daemon.membership import Membership, MembershipStore
 from worker.tunnels.serve import TunnelServer
@@ -24,6 +27,9 @@ log = logging.getLogger("shoal.tunnels")
 _TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=5)
 _OPENS_WITHIN_SECONDS = 20.0
 _REPORT_TIMEOUT = aiohttp.ClientTimeout(total=10)
+LOST_AFTER_SECONDS = 10
+_UNANSWERED = 2
+_TCP_INFO = struct.Struct("2xBB52xI")  # <linux/tcp.h>: retransmits, probes, last_ack_recv in ms
 
 
 class NodeTunnels:
@@ -86,3 +92,21 @@ async def _report(http: aiohttp.ClientSession, tunnels: str, wanted: TunnelWante
     except (aiohttp.ClientError, OSError) as error:
         extra = {"task": wanted.task_id, "refusal": reason, "error": str(error)}
         log.warning("can't add a refusal to the audit log", extra=extra)
+
+
+def is_lost(tcp_info: bytes) -> bool:
+    """Return whether a connection's peer has long been silent, although it was asked again and again."""
+    retransmits, probes, silent_ms = _TCP_INFO.unpack_from(tcp_info)
+    return bool(max(retransmits, probes) >= _UNANSWERED and silent_ms >= LOST_AFTER_SECONDS * 1000)
+
+
+async def end_when_lost(sock: TransportSocket | None) -> None:
+    """Shut down a connection with keepalive once its peer is lost, although a slow reader is waited for.
+
+    TCP_USER_TIMEOUT can't tell the two apart (tcp(7)). A slow reader's kernel still answers every probe.
+    """
+    with suppress(OSError):  # it has ended otherwise
+        while sock is not None:
+            if is_lost(sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)):
+                return sock.shutdown(socket.SHUT_RDWR)
+            await asyncio.sleep(1)

@@ -16,8 +16,7 @@ from shoal.daemon.api.overview import OwnOverview
 from shoal.daemon.api.support import add_warning_headers, supported_only
 from shoal.daemon.auth.callers import Callers
 from shoal.daemon.images.builds import StackBuilds
-from shoal.daemon.metrics.counts import Counts
-from shoal.daemon.metrics.requests import CountedRequests
+from shoal.daemon.metrics.counts import CountedRequests, Counts
 from shoal.daemon.request_traces import TracedRequests
 from shoal.daemon.swarm.parts import SwarmParts
 from worker.api import containers, disk_usage, system, unsupported, volumes

@@ -7,8 +7,8 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.daemon.settings.config_file import parse
 from shoal.daemon.settings.kinds import Place
+from shoal.daemon.settings.loading import parse
 
 _TEXT = st.text(st.sampled_from('ab"\\{}[],: \n\té'), max_size=4)
 _VALUES = st.recursive(

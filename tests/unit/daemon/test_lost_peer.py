@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from shoal.daemon.agent.lost_peer import is_lost
+from shoal.daemon.agent.tunnels import is_lost
 
 
 @pytest.mark.parametrize(

@@ -21,10 +21,9 @@ from netplane.errors import NetworkError
 from netplane.model import Requested
 from netplane.rules.table import Drops
 from shoal.daemon.membership import Membership
-from shoal.daemon.metrics.counts import CountedEvents, Counts
+from shoal.daemon.metrics.counts import CountedEvents, CountedRequests, Counts
 from shoal.daemon.metrics.endpoint import Metrics
 from shoal.daemon.metrics.node import InCluster
-from shoal.daemon.metrics.requests import CountedRequests
 from shoal.daemon.settings.loading import load
 from shoal.daemon.settings.values import metrics_place
 from tests.support.metrics import Told

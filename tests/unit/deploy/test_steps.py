@@ -12,12 +12,11 @@ from cluster.errors import Conflict, Forbidden
 from shoal.cli.seconds import SECONDS
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, Json, Unreachable
-from shoal.deploy.failures import CRASHES, crashing
 from shoal.deploy.lease import Lease
 from shoal.deploy.reconnecting import TIMEOUT_SECONDS, Disconnected, reconnecting
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Status
-from shoal.deploy.rollout import Standing, verdict
+from shoal.deploy.rollout import CRASHES, Standing, crashing, verdict
 from tests.fakes.engine_api import FakeEngine, serve
 
 LEASE = "/shoal/stacks/shop/lease"
