@@ -68,12 +68,20 @@ def container_metrics(listed: Containers, samples: Sequence[Used]) -> Iterator[M
         [(each.labels, each.sample["memory_stats"]["limit"]) for each in samples],
         _LABELS,
     )
-    for way, key, verb in (("receive", "rx_bytes", "received"), ("transmit", "tx_bytes", "sent")):
+    for name, key, meaning in (
+        (
+            "shoal_container_network_receive_bytes_total",
+            "rx_bytes",
+            "Bytes received by a container with its own network",
+        ),
+        (
+            "shoal_container_network_transmit_bytes_total",
+            "tx_bytes",
+            "Bytes sent by a container with its own network",
+        ),
+    ):
         yield counter(
-            f"shoal_container_network_{way}_bytes_total",
-            f"Bytes {verb} by a container with its own network",
-            [(each.labels, _sum(each, key)) for each in samples if each.own_network],
-            _LABELS,
+            name, meaning, [(each.labels, _sum(each, key)) for each in samples if each.own_network], _LABELS
         )
     yield counter(
         "shoal_container_restarts_total",
