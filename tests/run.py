@@ -89,7 +89,7 @@ STAGES = (
         modules_at_once(4),
     ),
     Stage("tier 2: the simulator", groups(2, Kind.SIMULATOR), (*BOTH_PROCESSORS, "--timeout=3600"), IDLE),
-    Stage("tier 3: experimental features", groups(3, Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE)),
+    Stage("tier 3: tests outside of CI", groups(3, Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE)),
 )
 
 

@@ -1,5 +1,6 @@
 """A pytest plugin that writes a run's failures, skips and durations to the file given by `--outcomes`."""
 
+import sys
 from collections.abc import Generator
 from pathlib import Path
 
@@ -47,6 +48,8 @@ class Recorder:
     def _note(self, report: pytest.CollectReport | pytest.TestReport) -> None:
         if report.failed:
             self._outcomes.failed.add(report.nodeid)
+            # At once: pytest itself names it only at the end, which may be half an hour away.
+            print(f"\nfailed: {report.nodeid}: {report.longreprtext[-600:]}", file=sys.stderr, flush=True)
         elif report.skipped:
             reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else "expected to fail"
             self._outcomes.skipped[report.nodeid] = reason.removeprefix("Skipped: ")
