@@ -85,12 +85,16 @@ def _inner_pid(pid: int) -> int:
     return next(int(line.split()[-1]) for line in lines if line.startswith("NSpid:"))
 
 
-def await_receiving(shop: Shop, host: str, count: int = 4 * MIB) -> None:
-    """Wait until the host has received so many more bytes: far more than requests and heartbeats take."""
+def received(shop: Shop, host: str) -> int:
+    """Return the bytes that a host has received."""
     pid = processes.inits(shop.playground.layout.directory)[host]
-    counter = Path(f"/proc/{pid}/root/sys/class/net/eth0/statistics/rx_bytes")
-    goal = int(counter.read_text()) + count
-    eventually(f"data arrives at {host}", lambda: int(counter.read_text()) > goal, TIMEOUT_SECONDS)
+    return int(Path(f"/proc/{pid}/root/sys/class/net/eth0/statistics/rx_bytes").read_text())
+
+
+def await_receiving(shop: Shop, host: str, count: int = 4 * MIB, since: int | None = None) -> None:
+    """Wait until the host has received so many more bytes: far more than requests and heartbeats take."""
+    goal = (received(shop, host) if since is None else since) + count
+    eventually(f"data arrives at {host}", lambda: received(shop, host) > goal, TIMEOUT_SECONDS)
 
 
 def used(shop: Shop, host: str) -> int:
