@@ -41,8 +41,7 @@ from manager.orchestrator.start_order import check_circle
 from manager.rbac.scoped import unscoped, with_references
 from manager.replicated_volumes import sync_admission
 from manager.store import Transaction, View
-from manager.store.format import check_allows
-from manager.store.privileges import check_privileges, withheld_warnings
+from manager.store.format import check_allows, check_privileges, withheld_warnings
 
 
 class Origin(Flag):

@@ -83,10 +83,8 @@ class Allocator(ControlLoop):
         obj, key = event.object, (type(event.object), event.object.id)
         if event.new is None:
             self._state.drop(obj)
-            if key in self._blocked:
-                del self._blocked[key]
-            if key in self._todo:
-                del self._todo[key]
+            self._blocked.pop(key, None)
+            self._todo.pop(key, None)
         else:
             self._state.put(obj)
         match obj:

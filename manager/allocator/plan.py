@@ -156,16 +156,15 @@ class Plan:
         specs = service.served_specs
         configs = [config for each in specs for config in each.task_template.networks or each.networks or ()]
         meshed = any(_is_meshed(each, numbered) for each in specs)
-        targets = [network for network, _ in self._targets(configs, spec, meshed=meshed)]
+        targets = self._targets(configs, spec, meshed=meshed)
         before = (
             {vip.network_id: vip.address for vip in service.endpoint.virtual_ips} if service.endpoint else {}
         )
         virtual_ips = []
-        for network in targets:
-            if not networks.has_addresses(network):
-                continue
-            address = "" if spec.mode == DNSRR else self._address(network, before.get(network.id))
-            virtual_ips.append(VirtualIP(network_id=network.id, address=address))
+        for network, _ in targets:
+            if networks.has_addresses(network):
+                address = "" if spec.mode == DNSRR else self._address(network, before.get(network.id))
+                virtual_ips.append(VirtualIP(network_id=network.id, address=address))
         endpoint = Endpoint(spec=spec, ports=numbered, virtual_ips=tuple(virtual_ips))
         return carried(service.endpoint, endpoint) if service.endpoint else endpoint
 

@@ -138,7 +138,6 @@ def askable(view: View, volume: Volume, what: Todo) -> list[str]:
     """
     if what.verb is Verb.RELEASE:
         return [what.node_id]
-    ranked: list[tuple[bool, int, str]] = []
     having = {
         node.id: driver
         for node in view.all(Node)
@@ -146,10 +145,8 @@ def askable(view: View, volume: Volume, what: Todo) -> list[str]:
         and (driver := node.description.csi_driver(volume.spec.driver)) is not None
     }
     controls = any(driver.controls for driver in having.values())
-    for node_id, driver in having.items():
-        if driver.controls or not controls:
-            ranked.append((node_id != volume.made_by, _distance(volume, driver), node_id))
-    return [node_id for _, _, node_id in sorted(ranked)]
+    able = [node_id for node_id, driver in having.items() if driver.controls or not controls]
+    return sorted(able, key=lambda id: (id != volume.made_by, _distance(volume, having[id]), id))
 
 
 def _distance(volume: Volume, driver: CSIDriver) -> int:

@@ -96,17 +96,13 @@ class Provisioner(ControlLoop):
                 if any(went_well):
                     pause = FIRST_PAUSE
                 else:
-                    await self._pause(id, pause)
+                    await race(self._news[id].wait(), self.clock.sleep(pause))
                     pause = min(2 * pause, MAX_PAUSE)
         finally:
             retries.begin(id)
             retries.settle()
             self._workers.pop(id, None)
             self._news.pop(id, None)
-
-    async def _pause(self, id: str, duration: int) -> None:
-        """Until it is time, or something has changed."""
-        await race(self._news[id].wait(), self.clock.sleep(duration))
 
     async def _do(self, id: str, what: Todo) -> bool:
         """Have it done, and write what came of it. False: it is to be tried again."""

@@ -34,7 +34,7 @@ from manager.orchestrator.snapshot import Slot, age, update_paused
 from manager.replicated_volumes.status import sentences
 from manager.scheduler.why import Nodes
 from manager.store import View
-from manager.store.privileges import withheld_warnings
+from manager.store.format import withheld_warnings
 
 _MAX_SHOWN = 20
 _NOTHING = "nothing: it is as its spec asks, until something changes"

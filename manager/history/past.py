@@ -50,14 +50,8 @@ def version_at(view: View, at: int) -> int:
 
 def time_of(view: View, version: int) -> int:
     """Return the time of the latest change up to that version, in ns, or 0 if it is unknown."""
-    return max(
-        (
-            (each.created_version, each.created_at)
-            for each in view.all(AuditRecord)
-            if each.created_version <= version
-        ),
-        default=(0, 0),
-    )[1]
+    earlier = (each for each in view.all(AuditRecord) if each.created_version <= version)
+    return max(((each.created_version, each.created_at) for each in earlier), default=(0, 0))[1]
 
 
 def past(view: View, version: int) -> View:

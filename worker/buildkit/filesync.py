@@ -251,15 +251,10 @@ class Receiver:
 def _same(root: Root, info: Any) -> bool:
     """Whether a file is there as the client has it."""
     try:
-        parent = root.open(f"/{dirname(info.path)}", _FOLDER)
+        with closing_fd(root.open(f"/{dirname(info.path)}", _FOLDER)) as parent:
+            status = os.stat(basename(info.path), dir_fd=parent, follow_symlinks=False)
     except OSError:
         return False
-    try:
-        status = os.stat(basename(info.path), dir_fd=parent, follow_symlinks=False)
-    except OSError:
-        return False
-    finally:
-        os.close(parent)
     return (
         stat.S_ISREG(status.st_mode)
         and status.st_size == info.size

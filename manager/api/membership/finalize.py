@@ -15,8 +15,7 @@ from manager.api.answer import answer
 from manager.api.caller import writes
 from manager.api.reads import read, seen
 from manager.store import Transaction, View
-from manager.store.format import cluster_format, older_managers, waiting_features, with_release
-from manager.store.privileges import withheld
+from manager.store.format import cluster_format, older_managers, waiting_features, with_release, withheld
 
 
 class NodeFormat(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

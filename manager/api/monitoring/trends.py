@@ -17,7 +17,7 @@ from manager.api.caller import caller
 from manager.api.reads import read, seen
 from manager.store import View
 from manager.store.tables import stack_of
-from manager.trends.rows import Mark, Trends
+from manager.trends.day import Mark, Trends
 
 MAX_MARKS = 200
 

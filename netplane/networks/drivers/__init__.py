@@ -5,8 +5,7 @@ from collections.abc import Mapping
 from cluster.errors import Forbidden, ShoalError
 from netplane.networks.drivers.bridge import Bridges
 from netplane.networks.drivers.children import IpvlanNetworks, MacvlanNetworks
-from netplane.networks.drivers.driver import Driver
-from netplane.networks.drivers.plain import OverlayNetworks, Plain
+from netplane.networks.drivers.driver import Driver, OverlayNetworks, Plain
 
 DRIVERS: Mapping[str, Driver] = {
     "bridge": Bridges(),

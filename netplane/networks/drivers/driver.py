@@ -1,4 +1,4 @@
-"""Defines the interface of a network driver.
+"""Defines the interface of a network driver, and the drivers that have no devices here.
 
 Drivers keep no state: `open` makes a network's devices or finds them, and `sweep` removes what no known
 network has.
@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from cluster.errors import Forbidden
 from cluster.objects.claims import Claim
 from cluster.seams import Random
 from cluster.spec import NetworkSpec
@@ -61,3 +62,44 @@ class Driver(Protocol):
 
     def describe(self, network: LocalNetwork) -> Mapping[str, str]:
         """Return the options as `docker network inspect` shows them."""
+
+
+class Plain:
+    """This driver serves networks that have no devices: `host`, `none` and config-only networks."""
+
+    def plan(self, draft: Draft) -> LocalNetwork:
+        """Return the network as requested."""
+        return LocalNetwork(
+            draft.id,
+            draft.spec.name,
+            draft.driver,
+            draft.created_at,
+            draft.spec,
+            predefined=draft.predefined,
+        )
+
+    def open(self, network: LocalNetwork) -> Segment | None:
+        """Return None: such a network is a sandbox's mode and has no segment."""
+        return None
+
+    def check(self, segment: Segment) -> None:
+        """Do nothing: there is no segment to check."""
+
+    def close(self, network: LocalNetwork, others: Collection[LocalNetwork]) -> None:
+        """Do nothing: there is no device to remove."""
+
+    def sweep(self, known: Collection[LocalNetwork]) -> None:
+        """Do nothing: this driver leaves no devices behind."""
+
+    def describe(self, network: LocalNetwork) -> Mapping[str, str]:
+        """Return the options as given."""
+        return dict(network.spec.options or {})
+
+
+class OverlayNetworks(Plain):
+    """This driver refuses to create overlay networks locally: their devices follow the managers' records
+    (netplane.networks.overlay)."""
+
+    def plan(self, draft: Draft) -> LocalNetwork:
+        """Raise Forbidden: only the managers create overlay networks."""
+        raise Forbidden("networks of driver overlay are the cluster's: this node is no swarm manager")

@@ -10,8 +10,7 @@ from cluster.protocol.messages import LogChunk, LogRequest
 from worker.container_logs import ContainerLogs
 from worker.logs.archive import LogArchive
 from worker.logs.format import LogEntry
-from worker.logs.reader import LogQuery, read_log
-from worker.logs.search import found_lines
+from worker.logs.reader import LogQuery, found_lines, read_log
 from worker.model.task_ids import container_id
 
 

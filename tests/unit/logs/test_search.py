@@ -16,8 +16,7 @@ from tests.fakes.clock import settle
 from tests.unit.logs.written import TIME, NoContainers, written
 from worker.agent.log_server import LogServer
 from worker.logs.archive import KeptLog, LogArchive
-from worker.logs.reader import LogQuery, read_log
-from worker.logs.search import found_lines
+from worker.logs.reader import LogQuery, found_lines, read_log
 
 PART = 16 << 10
 SEARCH = LogRequest(request=0, task_ids=(), search=LogSearch("web"))

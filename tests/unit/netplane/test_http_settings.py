@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cluster.objects.ingress import Edge, NodeIngress
-from netplane.node.http_settings import HttpSettings
+from netplane.node.http_ingress import HttpSettings
 from netplane.relays.http_access_log import FILES, Writer, last_lines
 
 TOLD = NodeIngress(http_port=80, https_port=443, edge=Edge(trusted_proxies=("10.0.0.0/8",)))
