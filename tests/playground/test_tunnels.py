@@ -29,7 +29,7 @@ def test_a_command_has_input_signals_and_an_exit_code_and_ends_with_its_client(c
     assert (code, "can't run nothing" in errors) == (127, True)
 
     with open("/dev/zero", "rb") as endless:  # a signal overtakes input that the command does not read
-        script = "trap 'exit 9' TERM; echo up; sleep 1000 & wait"
+        script = "trap 'exit 9' TERM; sh -c 'echo up; exec sleep 1000' & wait"  # it is there by then
         with begun(cluster, "exec", "web", "sh", "-c", script, stdin=endless) as client:
             assert line(client) == "up"
             client.send_signal(signal.SIGTERM)
