@@ -33,17 +33,17 @@ def run() -> Iterator[Run]:
         yield succeed
 
 
-@pytest.mark.parametrize("seed", range(1, 41))
+@pytest.mark.parametrize("seed", range(1, 11))
 def test_a_seed_keeps_every_promise(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}")
 
 
-@pytest.mark.parametrize("seed", range(81, 91))
+@pytest.mark.parametrize("seed", range(81, 83))
 def test_a_seed_keeps_every_promise_while_roles_change(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--role-changes")
 
 
-@pytest.mark.parametrize("seed", [*range(41, 81), *range(91, 101)])
+@pytest.mark.parametrize("seed", [*range(11, 81), *range(83, 101)])
 def test_a_further_seed_keeps_every_promise(run: Run, seed: int) -> None:
     """These are in the second tier."""
     assert "1 seeds, 0 failed" in run(f"--list={seed}", *["--role-changes"] * (seed > 80))
