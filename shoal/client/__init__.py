@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
     from shoal.client.api import Client
-    from shoal.client.engine.errors import Denied, EngineError, RolloutFailed, TimedOut, Unreachable
-    from shoal.client.engine.tunnel import Closed
+    from shoal.client.engine.errors import Closed, Denied, EngineError, RolloutFailed, TimedOut, Unreachable
     from shoal.client.objects import Event, ExecResult, LogLine, Problem, Service, Stack, Task, Volume
     from shoal.client.streams import Stream
 
@@ -41,7 +40,7 @@ __all__ = [
 if not TYPE_CHECKING:  # else a misspelt name would pass the type check
 
     def __getattr__(name: str) -> object:
-        homes = "cluster.errors shoal.client.engine.errors shoal.client.api shoal.client.engine.tunnel"
+        homes = "cluster.errors shoal.client.engine.errors shoal.client.api"
         for module in map(import_module, homes.split() if name in __all__ else ()):
             if name in vars(module):
                 return vars(module)[name]

@@ -52,6 +52,10 @@ class Unreachable(Unavailable):
     """No engine answers at the address."""
 
 
+class Closed(ShoalError):
+    """The node has given up a tunnel's channel; the message is its reason."""
+
+
 class TimedOut(ShoalError):
     """What was waited for has not happened in time."""
 

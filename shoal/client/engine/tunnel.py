@@ -11,14 +11,11 @@ from urllib.parse import unquote
 
 from cluster.errors import ShoalError, Unavailable
 from cluster.protocol.frames import MAX_CHANNELS, MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kind
+from shoal.client.engine.errors import Closed as Closed
 from shoal.client.engine.requests import Engine, Json
 
 _LOOK_SECONDS = 1.0
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
-
-
-class Closed(ShoalError):
-    """The node has given up a channel; the message is its reason."""
 
 
 class Lost(Unavailable):
