@@ -55,6 +55,8 @@ class Project:
     """These say where a service gets other data, or more access, than the files seem to give it."""
     private_files: frozenset[Path] = frozenset()
     """These are the env files and the secrets' source files, which belong in no image."""
+    defaults: str = ""
+    """The files ask for these under `x-shoal.defaults`: safe or plain. Empty if they don't say."""
 
     @property
     def removes_orphans(self) -> bool:
@@ -95,8 +97,12 @@ def load_project(
     profiles: Sequence[str] = (),
     env_files: Sequence[str] = (),
     environ: Mapping[str, str],
+    safe: bool = False,
 ) -> Project:
     """Load the project for a command that is run in a folder.
+
+    `safe` is for a stack with the safe defaults. It turns on the readings that would change the services
+    of an earlier stack.
 
     Raises ComposeError for the mistakes in its files and for what has no translation, and InvalidArgument.
     """
@@ -113,10 +119,11 @@ def load_project(
             whole, profiles or listed(variables.get("COMPOSE_PROFILES", "")), remarks
         )
         private = {*discovered.env_files, *trees.env_files, *confidential.declared(whole, start)}
+        root, defaults = _split_defaults(root)
         read = _read(root, Source((), discovered.folder, variables), remarks)
         inactive = {key: whole.items["services"].items[key] for key in left_out}
         stored = {key: storage_of(service) for key, service in inactive.items()}
-        work = Translation(name, discovered.folder, read, remarks, private, stored)
+        work = Translation(name, discovered.folder, read, remarks, private, stored, safe=safe)
         builds = _translate(work, inactive)
         _check_names(work)
     translated = ComposeFiles(work.config, [_without_translated(root)])
@@ -124,7 +131,16 @@ def load_project(
     warnings = tuple(dict.fromkeys(work.warnings))
     sources = frozenset((*discovered.env_files, *trees.env_files, *confidential.sources(whole)))
     project = Project(
-        name, discovered.folder, builds, notes, translated, variables, tuple(left_out), warnings, sources
+        name,
+        discovered.folder,
+        builds,
+        notes,
+        translated,
+        variables,
+        tuple(left_out),
+        warnings,
+        sources,
+        defaults,
     )
     try:
         project.stack(dict.fromkeys(builds, UNBUILT))
@@ -132,6 +148,17 @@ def load_project(
         remarks.mistakes.append(error)
     remarks.check()
     return project
+
+
+def _split_defaults(root: Node) -> tuple[Node, str]:
+    """Return the tree without `x-shoal.defaults`, and its value. Raises ComposeError."""
+    top = root.items.get(X_SHOAL, root.of(None))
+    if (node := top.items.get("defaults")) is None:
+        return root, ""
+    items = {key: item for key, item in root.items.items() if key != X_SHOAL}
+    if others := {key: item for key, item in top.items.items() if key != "defaults"}:
+        items[X_SHOAL] = top.of(others)
+    return root.of(items), reading.choice("safe", "plain")(node)
 
 
 def _read(root: Node, source: Source, remarks: Remarks) -> ComposeFiles:

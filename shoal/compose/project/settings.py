@@ -97,8 +97,8 @@ def _restart(work: Translation, name: str, given: LongService) -> None:
             work.note(
                 name,
                 work.at(name),
-                "without restart, a task that ends or loses its node is not replaced until the next "
-                "deployment: write `restart: unless-stopped` for a server",
+                f"without restart, a task that {'ends' if work.safe else 'ends or loses its node'} is not "
+                "replaced until the next deployment: write `restart: unless-stopped` for a server",
             )
 
 

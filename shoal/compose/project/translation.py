@@ -27,6 +27,8 @@ class Translation:
     """This is what the services of inactive profiles say about storage."""
     warnings: list[str] = field(default_factory=list)
     _notes: dict[str, dict[str, Node]] = field(default_factory=dict)
+    safe: bool = False
+    """The stack has the safe defaults."""
 
     def __post_init__(self) -> None:
         self.config = self.files.config

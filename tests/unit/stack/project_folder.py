@@ -13,6 +13,7 @@ from shoal.compose.syntax.node import ComposeError
 class Folder:
     def __init__(self, path: Path) -> None:
         self.path = path
+        self.safe = False
 
     def write(self, name: str, data: bytes, mode: int = 0o644) -> None:
         (self.path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -21,7 +22,7 @@ class Folder:
 
     def load(self, web: str, more: str = "") -> Project:
         self.write("compose.yaml", f"services:\n  web: {{image: a, {web}}}\n{more}".encode())
-        return load_project(self.path, name="p", environ={"HOME": str(self.path / "home")})
+        return load_project(self.path, name="p", environ={"HOME": str(self.path / "home")}, safe=self.safe)
 
     def specs(self, web: str, more: str = "") -> dict[str, Any]:
         stack = self.load(web, more).stack({})

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
+from cluster.spec import ReplicatedMode, ServiceMode
 from shoal.compose.project.loading import load_project
 from shoal.compose.project.variables import parse_env, substitute
 from shoal.compose.syntax.node import Remarks
@@ -40,6 +41,24 @@ def test_limits_move_under_deploy(folder: Folder) -> None:
 def test_a_service_restarts_only_if_it_says_so(folder: Folder, web: str, condition: str) -> None:
     assert folder.task(web)["RestartPolicy"]["Condition"] == condition
     assert any("is not replaced" in note for note in folder.load(web).notes) == (not web)
+
+
+def test_a_file_may_ask_for_its_defaults(folder: Folder) -> None:
+    assert folder.load("").defaults == ""
+    for word in ("safe", "plain"):
+        project = folder.load("restart: always", f"x-shoal: {{defaults: {word}}}\n")
+        assert (project.defaults, project.notes) == (word, ())
+    refusal = folder.refusal("", "x-shoal: {defaults: save}\n")
+    assert refusal == "compose.yaml:3: x-shoal.defaults: 'save' is not one of safe, plain"
+    assert "has no effect here" in folder.load("", "x-shoal: {default: safe}\n").notes[0]
+
+
+def test_with_safe_defaults_a_lost_node_and_the_scale_are_the_clusters_matter(folder: Folder) -> None:
+    folder.safe = True
+    (note,) = folder.load("").notes
+    assert "a task that ends is not replaced" in note
+    mode = folder.load("").stack({}).services[0].spec.mode
+    assert mode == ServiceMode(replicated=ReplicatedMode(replicas=None))
 
 
 def test_every_name_of_a_container_reaches_its_service(folder: Folder) -> None:
