@@ -51,6 +51,9 @@ class TaskReason(StrEnum):
     OUT_OF_MEMORY = "out-of-memory"
     NO_IMAGE = "no-image"
     PORT_IN_USE = "port-in-use"
+    NOT_LISTENING = "not-listening"  # it starts, and a port of `shoal.ready.ports` accepts no connection
+    UNHEALTHY = "unhealthy"  # its health check has used up its retries; `quote` has the last output
+    LOST = "lost"  # its program did not end by itself, but with its machine
 
 
 class NodeState(StrEnum):

@@ -5,13 +5,15 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
-from cluster.extensions.options import SINCE_SECOND_RELEASE, Extension, Labels, Option, Who
+from cluster.extensions.options import SINCE_SECOND_RELEASE, Extension, Form, Labels, Option, Who
 from cluster.extensions.parsers import number, time
 from cluster.seams import SECOND
+from cluster.values.ports import port as port_number
 
 PREFIX = "shoal.ready."
 NAMES = ("cmd", "http", "interval", "timeout", "retries")
 CMD, HTTP, INTERVAL, TIMEOUT, RETRIES = (PREFIX + name for name in NAMES)
+PORTS = PREFIX + "ports"
 _PAGE = re.compile(r":?([0-9]{1,5})(/[!-~]*)?")
 
 
@@ -35,8 +37,15 @@ def readiness(labels: Labels) -> Readiness | None:
     return None
 
 
-def _build(labels: Labels) -> Readiness:
+def ready_ports(labels: Labels) -> tuple[int, ...]:
+    """Return the TCP ports on which a new task must listen before it counts as running, in rising order."""
+    return READINESS.by_label[PORTS].get(labels) or ()
+
+
+def _build(labels: Labels) -> Readiness | None:
     given = READINESS.parse(labels, strict=True)
+    if given.pop("ports", None) is not None and not given:
+        return None
     if ("command" in given) == ("http" in given):
         raise InvalidArgument(f"a readiness check needs exactly one of the labels {CMD} and {HTTP}")
     port, path = given.pop("http", (0, "/"))
@@ -47,6 +56,12 @@ def _command(text: str) -> str:
     if not text.strip():
         raise InvalidArgument("the command is empty")
     return text.strip()
+
+
+def _ports(text: str) -> tuple[int, ...]:
+    if text.strip() == "none":
+        return ()
+    return tuple(sorted({port_number(each.strip()) for each in text.split(",")}))
 
 
 def _page(text: str) -> tuple[int, str]:
@@ -79,6 +94,14 @@ READINESS = Extension(
         Option(INTERVAL, time(zero=False), "Time between readiness checks (default 5s)", "2s"),
         Option(TIMEOUT, time(zero=False), "Timeout of a readiness check (default 5s)", "1s"),
         Option(RETRIES, number(1, 1000), "Failures in a row that make a task unready (default 3)", "5"),
+        Option(
+            PORTS,
+            _ports,
+            "TCP ports of the container that must accept connections before a new task runs, or none",
+            "8000,9000",
+            form=Form.LIST,
+            node_feature="ready-ports",
+        ),
     ],
     who=Who.TEAM,
     build=lambda spec: _build(spec.labels),

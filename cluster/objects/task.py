@@ -40,6 +40,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     reason: str = ""  # a TaskReason, or a later release's; read `known_reason`
     missing_path: str = ""  # the bind source for lack of which it was rejected
     quote: str = ""  # what `error` leaves out, as it may hold secrets: cluster.values.task_output
+    listening: tuple[int, ...] = ()  # those of its published TCP target ports that were seen to listen
 
     @property
     def known_reason(self) -> str:

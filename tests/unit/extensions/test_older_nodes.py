@@ -15,6 +15,7 @@ from tests.unit.scheduler.cluster_of import node, task
 ANNOUNCED = {"first": (), "second": ("audit", "volume", "following_volume"), "current": NODE_FEATURES}
 """Nodes of each release have these among what they know."""
 SINCE_SECOND = ("shoal.container.", "shoal.ready.cmd", "shoal.ready.http", "shoal.move")
+LATER = ("shoal.allow", "shoal.secret-env", "shoal.ready.ports", "shoal.health.action")
 
 
 def of_release(name: str) -> Node:
@@ -33,7 +34,7 @@ def releases_that_take(labels: dict[str, str]) -> list[str]:
 
 @pytest.mark.parametrize("label", OPTIONS)
 def test_a_task_goes_to_every_release_that_runs_its_option(label: str) -> None:
-    oldest = 2 if label in ("shoal.allow", "shoal.secret-env") else 1 if label.startswith(SINCE_SECOND) else 0
+    oldest = 2 if label in LATER else 1 if label.startswith(SINCE_SECOND) else 0
     assert releases_that_take({label: OPTIONS[label].example}) == list(ANNOUNCED)[oldest:]
 
 
