@@ -18,6 +18,7 @@ class ErrorCode(StrEnum):
     REGISTRY_DENIED = "registry-denied"
     WRONG_MODE = "wrong-mode"
     NO_ROOM_TO_START_FIRST = "no-room-to-start-first"
+    MANIFEST_UNKNOWN = "manifest-unknown"
 
 
 class ShoalError(Exception):

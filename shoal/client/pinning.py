@@ -26,18 +26,37 @@ def pinned(engine: Engine, task: TaskSpec, auth: str = "", kept: str = "", advic
     remark. `kept` is the image that the service then goes on with, if it has one.
     `advice` says how to send a login.
     """
-    container = task.container_spec or ContainerSpec()
-    image = container.image
-    headers = {"X-Registry-Auth": auth} if auth else {}
     try:
-        manifest = engine.request("GET", f"/distribution/{image}/json", headers=headers)
+        return with_manifest(task, manifest_of(engine, task.image, auth))
     except EngineError as error:
-        _, _, digest = kept.partition("@")
-        outcome = f"the service keeps its old one ({digest})" if digest else "nodes may run different ones"
-        engine.on_warning(f"warning: image {image} could not be pinned to a digest, {outcome}: {error}")
-        if not auth and (error.status == 401 or error.error_code == ErrorCode.REGISTRY_DENIED):
-            engine.on_warning(advice)
+        warn_unpinned(engine, task.image, error, kept, "" if auth else advice)
         return task
+
+
+def manifest_of(engine: Engine, image: str, auth: str) -> Json:
+    """Return the digest and the platforms that an image has in its registry. Raises EngineError."""
+    headers = {"X-Registry-Auth": auth} if auth else {}
+    manifest: Json = engine.request("GET", f"/distribution/{image}/json", headers=headers)
+    return manifest
+
+
+def is_denied(error: EngineError) -> bool:
+    """Return whether a registry wants a login, or another one."""
+    return error.status == 401 or error.error_code == ErrorCode.REGISTRY_DENIED
+
+
+def warn_unpinned(engine: Engine, image: str, error: EngineError, kept: str, advice: str) -> None:
+    """Warn that an image's registry can't tell its digest; `advice` follows if a login may help."""
+    _, _, digest = kept.partition("@")
+    outcome = f"the service keeps its old one ({digest})" if digest else "nodes may run different ones"
+    engine.on_warning(f"warning: image {image} could not be pinned to a digest, {outcome}: {error}")
+    if advice and is_denied(error):
+        engine.on_warning(advice)
+
+
+def with_manifest(task: TaskSpec, manifest: Json) -> TaskSpec:
+    """Return the task spec with the digest and the platforms of its image's manifest."""
+    container, image = task.container_spec or ContainerSpec(), task.image
     if "@" not in image:
         container = changed(container, image=f"{image}@{manifest['Descriptor']['digest']}")
     platforms = [

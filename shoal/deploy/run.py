@@ -320,7 +320,8 @@ class Run:
         return [
             name
             for each in stack.services
-            if states.get(name := each.spec.name) in PAUSED_UPDATES and not self._registries.login(each.image)
+            if states.get(name := each.spec.name) in PAUSED_UPDATES
+            and not self._registries.needs_login(each.image)
         ]
 
     def _is_settled(self, stack: Stack) -> bool:
@@ -329,7 +330,7 @@ class Run:
         ids = {name_of(each): each["ID"] for each in self._services() if name_of(each) in names}
         states = standings(self._engine, ids, Probation(self._engine)).values()
         done = all(each.convergence.done and not each.convergence.unproven for each in states)
-        return done and not any(self._registries.login(each.image) for each in stack.services)
+        return done and not any(self._registries.needs_login(each.image) for each in stack.services)
 
 
 def idle_heading(services: Sequence[PlannedJson]) -> str:

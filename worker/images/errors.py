@@ -26,6 +26,8 @@ class NoSuchImage(NotFound):
 class ManifestUnknown(NotFound):
     """The registry has no such tag or digest (404)."""
 
+    error_code = ErrorCode.MANIFEST_UNKNOWN
+
 
 class AccessDenied(NotFound):
     """The registry refuses, or hides, the repository (404, as dockerd answers it)."""

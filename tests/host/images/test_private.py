@@ -117,6 +117,18 @@ async def test_what_came_without_credentials_is_everybodys(
         assert (await images.get(task("a"), NAME)).id == MADE.id
 
 
+async def test_an_expired_credential_does_not_keep_a_public_image_away(
+    tmp_path: Path, registry: FakeRegistry
+) -> None:
+    registry.token_auth = True
+    async with node(tmp_path, registry) as (store, images):
+        assert "credential was refused" in await refusal(images, task("b", "expired"))
+        registry.login = None
+        registry.fault = lambda asked: FakeResponse(401) if "account=bob" in asked.url else None
+        assert (await images.get(task("b", "expired"), NAME)).id == MADE.id
+        assert not store.get(NAME).private_to
+
+
 async def test_a_manifest_that_only_names_the_image_gives_it_to_nobody(
     tmp_path: Path, registry: FakeRegistry
 ) -> None:

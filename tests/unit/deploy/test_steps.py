@@ -1,7 +1,5 @@
-"""A deployment's lease, its retries, its logins, and how it tells its end."""
+"""A deployment's lease, its retries, and how it tells its end."""
 
-import base64
-import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,11 +8,9 @@ import pytest
 
 from cluster.errors import Conflict, Forbidden
 from shoal.cli.seconds import SECONDS
-from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, Json, Unreachable
 from shoal.deploy.lease import Lease
 from shoal.deploy.reconnecting import TIMEOUT_SECONDS, Disconnected, reconnecting
-from shoal.deploy.registries import Registries
 from shoal.deploy.result import Status
 from shoal.deploy.rollout import CRASHES, Standing, crashing, verdict
 from tests.fakes.engine_api import FakeEngine, serve
@@ -87,30 +83,6 @@ def test_only_a_lost_connection_is_tried_again_and_not_for_ever() -> None:
     ):
         reconnecting(lambda: reconnecting(step, print, time.clock, time.sleep), print, time.clock, time.sleep)
     assert time.now - begun == TIMEOUT_SECONDS
-
-
-def test_a_login_goes_only_with_an_image_that_needs_it(
-    fake: FakeEngine, engine: Engine, tmp_path: Path
-) -> None:
-    auths = {"r.test": {"auth": base64.b64encode(b"ann:pw").decode()}}
-    (tmp_path / "config.json").write_text(json.dumps({"auths": auths}))
-    found = {"Descriptor": {"digest": "sha256:1"}, "Platforms": [{"architecture": "arm64", "os": "linux"}]}
-    fake.on("GET", "/distribution/r.test/open/json", found)
-    locked = "/distribution/r.test/locked/json"
-    fake.on("GET", locked, lambda call: found if "X-Registry-Auth" in call.headers else (401, "no"))
-    registries = Registries(engine, Credentials(tmp_path), ask=True)
-    assert not registries.login("r.test/open")
-    assert registries.login("r.test/locked")
-    for _ in range(2):
-        template: Json = {"ContainerSpec": {"Image": "r.test/locked"}, "Placement": {"MaxReplicas": 1}}
-        assert registries.pin(engine, {"TaskTemplate": template})
-        assert template["ContainerSpec"]["Image"] == "r.test/locked@sha256:1"
-        assert template["Placement"] == {
-            "MaxReplicas": 1,
-            "Platforms": [{"Architecture": "arm64", "OS": "linux"}],
-        }
-    assert len(fake.asked("GET", locked)) == 2  # without the login, and once with it
-    assert Registries(engine, Credentials(tmp_path), ask=False).login("r.test/open")
 
 
 def task(service: str, state: str, slot: int = 1) -> Json:

@@ -1,6 +1,7 @@
 """Finds the images of tasks, on this node or in their registries."""
 
 from collections.abc import Callable, Collection
+from contextlib import suppress
 
 from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.objects import Task
@@ -55,7 +56,7 @@ class TaskImages:
 
             async def pull() -> Image:
                 try:
-                    return await self._images.pull(name, auth=auth, stack=stack, node_login=node_login)
+                    return await self._pull(name, auth, stack, node_login=node_login)
                 except RegistryError as error:
                     if (old := self._usable(name, stack)) is None:
                         raise
@@ -69,6 +70,16 @@ class TaskImages:
                 return await self._pulls.do((name, digest, auth, stack), lambda _: pull())
         except (ShoalError, OSError) as error:
             raise NoImage(told(error, reference.familiar, auth, task.service_name)) from error
+
+    async def _pull(self, name: str, auth: RegistryAuth | None, stack: str, *, node_login: bool) -> Image:
+        """Pull with the service's credential. One that has expired does not keep a public image away."""
+        try:
+            return await self._images.pull(name, auth=auth, stack=stack, node_login=node_login)
+        except (RegistryUnauthorized, AccessDenied):
+            if auth is not None:
+                with suppress(ShoalError):
+                    return await self._images.pull(name, stack=stack, node_login=False)
+            raise
 
     async def _of_cluster(self, task: Task, reference: str, stack: str) -> Image:
         """Return a cluster image, fetched from its holders unless it is here. Raises TaskRejected."""
