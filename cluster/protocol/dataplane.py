@@ -77,6 +77,9 @@ class EndpointRecord(Record, frozen=True):
     without: tuple[str, ...] = ()  # host names with path, and `port_name`s, that its version does not ask for
     http_port: int = 0  # its version's, where a route of its service has another
     http_ports: tuple[tuple[str, int], ...] = ()  # the same for named routes, by their names
+    early: bool = False  # its service has early discovery, and it is no one-off task
+    unready: bool = False  # with early discovery: it runs and is to go on, but does not serve
+    hostname: str = ""  # with early discovery: the one that its spec gives it
 
 
 class PublishedPort(Record, frozen=True):

@@ -9,6 +9,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from cluster.extensions.discovery import discovers_early
 from cluster.extensions.http import HttpKeys, HttpRoute
 from cluster.objects import Cluster, Network, Node, Secret, Service, Task
 from cluster.protocol.dataplane import EndpointRecord, PeerRecord, ServiceRecord
@@ -160,7 +161,7 @@ class DataplaneIndex:
                     tasks[task.id] = None
                 case Service() as service:
                     services[service.id] = None
-                    if any(
+                    if _early(event.old) != _early(event.new) or any(
                         isinstance(each, Service) and self._records(each, is_mixed, False)
                         for each in (event.old, event.new)
                     ):
@@ -323,6 +324,10 @@ def _keep(index: dict[str, R], key: str, value: R | None) -> None:
         index[key] = value
     else:
         index.pop(key, None)
+
+
+def _early(service: object) -> bool:
+    return isinstance(service, Service) and discovers_early(service.spec.labels)
 
 
 def _state(node: object) -> NodeState | None:

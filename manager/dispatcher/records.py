@@ -5,8 +5,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import IPv4Interface
 
+from cluster import template
 from cluster.errors import InvalidArgument
 from cluster.extensions.autoscaling import scaling
+from cluster.extensions.discovery import discovers_early
 from cluster.extensions.http import HttpKeys, HttpRoute
 from cluster.extensions.network_policy import policy as network_policy
 from cluster.extensions.publish import places, policy, proxy_protocol
@@ -22,7 +24,8 @@ from cluster.protocol.dataplane import (
 )
 from cluster.rbac import STACK
 from cluster.spec.payload import payload_bytes
-from cluster.states import NodeState, TaskState
+from cluster.states import NodeState, TaskReason, TaskState
+from cluster.template.task_fields import task_fields
 from cluster.validation.ipam import MIN_MTU, MIN_MTU6, MTU_OPTION
 from cluster.values.htpasswd import users_of
 from cluster.values.ports import Protocol
@@ -88,13 +91,36 @@ def serving(task: Task, node: Node | None, *, admitted: bool = False) -> bool:
 
     `admitted`: the task runs, although that is not stored yet (manager.dispatcher.admissions).
     """
+    return (admitted or (task.status.state == TaskState.RUNNING and task.status.fit)) and _stays(task, node)
+
+
+def _stays(task: Task, node: Node | None) -> bool:
+    """Whether a task is one of its service's replicas, and neither it nor its node is going away."""
     return (
-        (admitted or (task.status.state == TaskState.RUNNING and task.status.fit))
-        and not task.desired_state.stops
+        not task.desired_state.stops
         and task.one_off is None
         and node is not None
         and node.status.state != NodeState.DOWN
     )
+
+
+def _started(task: Task, node: Node | None) -> bool:
+    """Whether a task's program runs and is to go on, ready or not."""
+    status = task.status
+    return (
+        status.state >= TaskState.STARTING
+        and status.reason != TaskReason.MACHINE_STOPS
+        and _stays(task, node)
+    )
+
+
+def _hostname(task: Task, node: Node | None) -> str:
+    """The host name that a task's spec gives it; "" for none, and for one that makes its node reject it."""
+    spec = task.spec.container_spec
+    if spec is not None and spec.hostname and node is not None:
+        with suppress(template.TemplateError):
+            return template.expand(spec.hostname, task_fields(task, node.description))
+    return ""
 
 
 def endpoint_records(view: View, task: Task, *, admitted: bool = False) -> dict[str, EndpointRecord]:
@@ -103,7 +129,9 @@ def endpoint_records(view: View, task: Task, *, admitted: bool = False) -> dict[
         return {}
     node = view.get(Node, task.node_id)
     may_serve = serving(task, node, admitted=admitted)
-    own = traffic(view.get(Service, task.service_id), task, node)
+    service = view.get(Service, task.service_id)
+    own = traffic(service, task, node)
+    early = service is not None and task.one_off is None and discovers_early(service.spec.labels)
     of_node = task.status.container.addresses if task.status.container is not None else {}
     return {
         attachment.network_id: EndpointRecord(
@@ -118,6 +146,9 @@ def endpoint_records(view: View, task: Task, *, admitted: bool = False) -> dict[
             without=own.without,
             http_port=own.http_port,
             http_ports=own.http_ports,
+            early=early,
+            unready=early and not may_serve and _started(task, node),
+            hostname=_hostname(task, node) if early else "",
         )
         for attachment in task.networks
         if (held := attachment.addresses or _of_node(of_node.get(attachment.network_id, ())))

@@ -17,6 +17,7 @@ from netplane.names.dns import upstream
 from netplane.names.dns.server import ResolverConfig
 from netplane.names.dns.upstream import Servers
 from netplane.names.dns.zone import (
+    EMPTY,
     Resident,
     Tiers,
     Zone,
@@ -24,6 +25,7 @@ from netplane.names.dns.zone import (
     by_service,
     containers_part,
     merge,
+    own_parts,
     prefix_of,
     real_names,
     service_part,
@@ -63,6 +65,7 @@ class Names:
         )  # network id → service id → its part
         # By network id: its parts by (stack, real names only), for as long as its zone is the same.
         self._chosen: dict[str, dict[tuple[str | None, bool], Zone]] = {}
+        self._own: dict[str, dict[str, tuple[Zone, Zone]]] = {}  # by network id and task id
         self.generation = 0
         """This version rises whenever an answer may have changed."""
 
@@ -75,6 +78,7 @@ class Names:
         for network_id in networks:
             self._zones.pop(network_id, None)
             self._chosen.pop(network_id, None)
+            self._own.pop(network_id, None)
         if touched is None:
             return
         for network_id in touched.whole:
@@ -90,7 +94,7 @@ class Names:
         """Return the zone of a network."""
         zone = self._zones.get(network_id)
         if zone is None:
-            residents = _residents(self._sandboxes.values(), network_id)
+            residents = self._residents(self._sandboxes.values(), network_id)
             name, prefix6 = self._network_name(network_id), prefix_of(self._subnet6(network_id))
             tasks = by_service(self._records.endpoints(network_id))
             alone = containers_part(name, tasks.pop("", ()), residents, prefix6)
@@ -98,16 +102,36 @@ class Names:
             zone = self._zones[network_id] = merge((alone, *parts))
         return zone
 
-    def preferred(self, networks: Sequence[str], stack: str) -> Tiers:
-        """Return the zones that take precedence for a client in a stack, in a cluster with teams: the real
-        names of its stack's services, the stack's other names, and the real names of all services."""
-        if not self._records.teams:
-            return ()
-        own: list[tuple[str | None, bool]] = [(stack, True), (stack, False)] if stack else []
+    def preferred(self, networks: Sequence[str], stack: str, task_id: str = "") -> Tiers:
+        """Return the zones that take precedence for a client: its own service's names, if it is a task with
+        early discovery; the real names of its stack's services; and the stack's other names. In a cluster
+        with teams the real names of all services follow, so that no alias takes another team's clients."""
+        chosen: list[tuple[str | None, bool]] = [(stack, True), (stack, False)] if stack else []
+        if self._records.teams:
+            chosen.append((None, True))
         return [
-            [self._choose(each, whose, real=real) for each in networks]
-            for whose, real in (*own, (None, True))
+            *zip(*(self._own_parts(each, task_id) for each in networks), strict=True),
+            *([self._choose(each, whose, real=real) for each in networks] for whose, real in chosen),
         ]
+
+    def _own_parts(self, network_id: str, task_id: str) -> tuple[Zone, Zone]:
+        own = self._records.endpoint(network_id, task_id)
+        service = self._records.service((network_id, own.service_id)) if own is not None else None
+        if own is None or service is None or not own.early:
+            return EMPTY, EMPTY
+        cached = self._own.setdefault(network_id, {})
+        if task_id not in cached:
+            stack = self._choose(network_id, service.stack, real=False) if service.stack else EMPTY
+
+            def namesakes(name: str) -> list[bytes]:
+                key = name.lower().encode()
+                own_addresses = self._parts[network_id].get(own.service_id, EMPTY).names.get(key, ())
+                return [each for each in stack.names.get(key, ()) if each not in own_addresses]
+
+            endpoints = list(self._records.tasks((network_id, own.service_id)))
+            name, prefix6 = self._network_name(network_id), prefix_of(self._subnet6(network_id))
+            cached[task_id] = own_parts(name, service, endpoints, own, namesakes, prefix6)
+        return cached[task_id]
 
     def _choose(self, network_id: str, stack: str | None, *, real: bool) -> Zone:
         """Return the part of a network's zone that is a stack's; None: that of all services."""
@@ -121,7 +145,7 @@ class Names:
             else:
                 tasks = (each for each in self._sandboxes.values() if self._records.stack_of(each) == stack)
                 prefix6 = prefix_of(self._subnet6(network_id))
-                claims = [containers_part(name, (), _residents(tasks, network_id), prefix6)]
+                claims = [containers_part(name, (), self._residents(tasks, network_id), prefix6)]
                 claims += [parts[each.service_id] for each in services]
             chosen[stack, real] = merge(claims)
         return chosen[stack, real]
@@ -136,10 +160,11 @@ class Names:
         ports = self._ports(missing)
         for service_id in missing:
             service, endpoints = services.get(service_id), tasks.get(service_id, ())
-            serving = self._records.serving(network_id, service_id, self._withdrawn)
+            serving = self._records.reachable((network_id, service_id), self._withdrawn)
             part = service_part(name, service, endpoints, serving, prefix6)
             if service is not None and service_id in ports:
-                built = build_services(name, [service], endpoints, ports, self._takes)
+                takes = functools.partial(self._takes, serving)
+                built = build_services(name, [service], endpoints, ports, takes)
                 part = dataclasses.replace(part, services=built)
             parts[service_id] = part
         return parts.values()
@@ -158,8 +183,23 @@ class Names:
             if (record := self._records.service((network.id, service_id))) is not None and record.ports
         }
 
-    def _takes(self, endpoint: EndpointRecord) -> bool:
+    def _takes(self, reachable: Collection[str], endpoint: EndpointRecord) -> bool:
+        if endpoint.unready:
+            return bare(endpoint.address) in reachable
         return endpoint.serving and endpoint.task_id not in self._withdrawn
+
+    def _residents(self, records: Iterable[SandboxRecord], network_id: str) -> list[Resident]:
+        """With early discovery a task's host name comes with the records, as for tasks of other nodes."""
+        residents = []
+        for record in records:
+            endpoint = self._records.endpoint(network_id, record.spec.task_id)
+            recorded = endpoint.hostname if endpoint is not None else ""
+            residents += [
+                Resident(each.address, _names_in(record, network_id, but=recorded), each.address6)
+                for each in record.interfaces
+                if each.network_id == network_id
+            ]
+        return residents
 
     def sight(self, record: SandboxRecord) -> ResolverConfig:
         """Return a sandbox's DNS configuration. Names are not resolved in the ingress network."""
@@ -172,7 +212,9 @@ class Names:
         return ResolverConfig(
             networks=served_networks(record),
             links=links_of(record),
-            preferred=lambda: self.preferred(served_networks(record), self._records.stack_of(record)),
+            preferred=lambda: self.preferred(
+                served_networks(record), self._records.stack_of(record), record.spec.task_id
+            ),
             servers=lambda: chosen(self._host_servers()),
             make_socket=functools.partial(self._socket_towards, record),
         )
@@ -296,16 +338,7 @@ def _address(server: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | Non
     return ip_or_none(server.partition("%")[0])
 
 
-def _residents(records: Iterable[SandboxRecord], network_id: str) -> list[Resident]:
-    return [
-        Resident(interface.address, _names_in(record, network_id), interface.address6)
-        for record in records
-        for interface in record.interfaces
-        if interface.network_id == network_id
-    ]
-
-
-def _names_in(record: SandboxRecord, network_id: str) -> tuple[str, ...]:
+def _names_in(record: SandboxRecord, network_id: str, *, but: str) -> tuple[str, ...]:
     spec = record.spec
     names: dict[str, None] = {}
     for attachment in spec.attachments:
@@ -314,5 +347,4 @@ def _names_in(record: SandboxRecord, network_id: str) -> tuple[str, ...]:
         if attachment.network_id == network_id or len(spec.attachments) == 1:
             names.update(dict.fromkeys((*attachment.names, *own_aliases)))
     names.update(dict.fromkeys((spec.hostname, spec.id[:12])))
-    names.pop("", None)
-    return tuple(names)
+    return tuple(name for name in names if name and name != but)

@@ -188,7 +188,7 @@ class ClusterRecords:
 
     def addresses(self, key: ServiceKey) -> list[str]:
         """Return the addresses of a service's tasks, serving or not."""
-        return [bare(self._endpoints[key[0]][task].address) for task in self._members.get(key, ())]
+        return [bare(each.address) for each in self.tasks(key)]
 
     def services_of(self, tasks: Iterable[str]) -> Iterator[ServiceKey]:
         """Yield the keys of these tasks' services, in every network."""
@@ -200,6 +200,10 @@ class ClusterRecords:
     def knows(self, task_id: str) -> bool:
         """Return whether the task is in any network."""
         return any(task_id in endpoints for endpoints in self._endpoints.values())
+
+    def endpoint(self, network_id: str, task_id: str) -> EndpointRecord | None:
+        """Return a task's endpoint in a network, or None."""
+        return self._endpoints.get(network_id, {}).get(task_id)
 
     def endpoints(self, network_id: str) -> Iterable[EndpointRecord]:
         """Return the endpoints of a network's tasks, serving or not."""
@@ -242,6 +246,18 @@ class ClusterRecords:
         addresses = {bare(endpoints[task].address) for task in members}
         return tuple(sorted(addresses, key=_packed))
 
+    def reachable(
+        self, key: ServiceKey, withdrawn: Iterable[str] = (), fresh: Iterable[str] = ()
+    ) -> tuple[str, ...]:
+        """Return the sorted addresses that a service's name leads to: of its serving tasks, or else, with
+        early discovery, of its unready ones. Clients of a service that scales to zero wait instead."""
+        serving, service = self.serving(*key, withdrawn, fresh), self.service(key)
+        if serving or service is None or service.awaited or self.networks[key[0]].ingress:
+            return serving
+        unready = [each for each in self.tasks(key) if each.unready]
+        heard = [each for each in unready if not self._is_silent(each.node_id)] or unready
+        return tuple(sorted({bare(each.address) for each in heard}, key=_packed))
+
     def _is_silent(self, node_id: str) -> bool:
         peer = self.peers.get(node_id)
         return peer is not None and peer.silent
@@ -253,7 +269,7 @@ class ClusterRecords:
         service = self.service(key)
         if service is None or not service.vip:
             return {}
-        return {bare(service.vip): self.serving(*key, withdrawn, fresh)}
+        return {bare(service.vip): self.reachable(key, withdrawn, fresh)}
 
     def routed(
         self, key: ServiceKey, withdrawn: Iterable[str] = (), fresh: Iterable[str] = ()
@@ -264,9 +280,7 @@ class ClusterRecords:
             return {}
         endpoints, trial = self._endpoints.get(key[0], {}), self.trials.get(service.service_id, Trial())
         new = {bare(each.address) for id in trial.tasks if (each := endpoints.get(id)) and each.serving}
-        differing = [
-            each for each in self._tasks(key) if each.serving and (each.http_port or each.http_ports)
-        ]
+        differing = [each for each in self.tasks(key) if each.serving and (each.http_port or each.http_ports)]
         partial = self._partial(key)
         routes = []
         for route in (part for whole in service.http_routes for part in _split(whole, partial)):
@@ -294,9 +308,10 @@ class ClusterRecords:
 
     def _partial(self, key: ServiceKey) -> set[str]:
         """Return the names and ports that some task of a service does not ask for."""
-        return {name for each in self._tasks(key) for name in each.without}
+        return {name for each in self.tasks(key) for name in each.without}
 
-    def _tasks(self, key: ServiceKey) -> Iterator[EndpointRecord]:
+    def tasks(self, key: ServiceKey) -> Iterator[EndpointRecord]:
+        """Yield the endpoints of a service's tasks in a network, serving or not."""
         return (self._endpoints[key[0]][task] for task in self._members.get(key, ()))
 
     def published(

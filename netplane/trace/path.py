@@ -236,7 +236,7 @@ class PathTracer:
         walk = self._walk
         if not policy.lets_in(walk, self._source, endpoint, port):
             return
-        if not endpoint.serving:
+        if not (endpoint.serving or endpoint.unready):
             self._not_serving(endpoint.task_name)
             return
         what = f"port {port} is listened on" if port else "it answers"
@@ -244,7 +244,7 @@ class PathTracer:
         walk.unchecked(
             "arrival",
             f"whether {what}, which its node knows: there, `{command}`",
-            f"{endpoint.task_name} serves",
+            f"{endpoint.task_name} {'serves' if endpoint.serving else 'runs, but is not ready'}",
         )
 
     # --- outwards -----------------------------------------------------------------------------------------
@@ -320,7 +320,7 @@ class PathTracer:
         walk, title = self._walk, self._walk.scene.title(other)
         if endpoint is not None and not policy.lets_in(walk, self._source, endpoint, port):
             return
-        if endpoint is not None and endpoint.service_id and not endpoint.serving:
+        if endpoint is not None and endpoint.service_id and not (endpoint.serving or endpoint.unready):
             self._not_serving(title)
             return
         if not port:

@@ -34,6 +34,13 @@ class Source:
         return self.elsewhere.service_id if self.elsewhere is not None else ""
 
     @property
+    def task_id(self) -> str:
+        """Return the task that the sender is; "" if it is none."""
+        if self.sandbox is not None:
+            return self.sandbox.spec.task_id
+        return self.elsewhere.task_id if self.elsewhere is not None else ""
+
+    @property
     def resolvable(self) -> tuple[str, ...]:
         """Return the networks in which the sender resolves names."""
         return served_networks(self.sandbox) if self.sandbox is not None else self.networks

@@ -101,7 +101,8 @@ def _resolve(walk: Walk, sender: Source) -> list[str]:
     asked = [each for each in sender.resolvable if each not in scene.local or each != "bridge"]
     services = (scene.records.service((each, sender.service_id)) for each in asked)
     stack = next((each.stack for each in services if each is not None), "")
-    tiers = (tier for tier in scene.preferred(asked, stack) if any(name.encode() in z.names for z in tier))
+    preferred = scene.preferred(asked, stack, sender.task_id)
+    tiers = (tier for tier in preferred if any(name.encode() in z.names for z in tier))
     zones = next(tiers, None) or [scene.zone_of(each) for each in asked]
     for network_id, zone in zip(asked, zones, strict=True):
         records = zone.names.get(name.encode())
@@ -193,7 +194,7 @@ async def _balanced(
     scene = walk.scene
     wanted = [
         scene.like(address, network_id, each)
-        for each in scene.records.serving(network_id, service.service_id, scene.withdrawn)
+        for each in scene.records.reachable((network_id, service.service_id), scene.withdrawn)
     ]
     network = scene.network_name(network_id)
     title = f"{address} is the virtual address of service {service.name} in network {network}"

@@ -67,6 +67,28 @@ def test_names_and_traces(cluster: Cluster) -> None:
     assert "connections are refused, because" in told["Summary"]
 
 
+def test_tasks_find_themselves_and_each_other_before_they_are_ready(cluster: Cluster) -> None:
+    cluster.docker("network", "create", "--driver", "overlay", "early")
+    early = ("--network", "early", "--label", "shoal.discovery.early=true", "--health-interval", "500ms")
+    early += ("--health-start-period", "10m", "--health-start-interval", "500ms")
+
+    def check(*names: str) -> tuple[str, str]:
+        return "--health-cmd", " && ".join(f"timeout 2 wget -qO- http://{name}/hostname" for name in names)
+
+    def address_of(name: str) -> str:  # httpd takes no name
+        return f"$(nslookup -type=a {name} | awk '/^Name:/ {{getline; print $2; exit}}')"
+
+    for name, peer in (("left", "right"), ("right", "left")):
+        listens_at_its_name = ("--", "sh", "-c", f"httpd -f -h /etc -p {address_of(name)}:80")
+        cluster.create(name, *early, *check(name, peer), *listens_at_its_name)
+    members = ("--replicas", "2", "--hostname", "member{{.Task.Slot}}", *check("member1", "member2"))
+    cluster.create("ring", *early, *members, "--", "httpd", "-f", "-h", "/etc")
+    (left,), _ = cluster.running("left", 1), cluster.running("right", 1)
+    cluster.running("ring", 2)
+    told = traced(cluster, cluster.host_of(left), "left", "left:80")
+    assert f"left → {own(left, 'early')}," in told["Steps"][1]["Text"]
+
+
 def _names(cluster: Cluster, client: Json, servers: list[Json], address: str) -> None:
     resolv = cluster.enter(client, "cat /etc/resolv.conf")
     assert "search shop" in resolv

@@ -45,7 +45,7 @@ def answers(
         if records:
             return tuple(
                 wire.answer(data, query, turned, more, limit=limit or query.limit)
-                for turned in _orders(records)
+                for turned in ((records,) if zone.ordered else _orders(records))
             )
     return (wire.answer(data, query),) if known else None
 

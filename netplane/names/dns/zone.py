@@ -7,7 +7,7 @@ costs only its own part and the merge.
 import ipaddress
 import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from cluster.protocol.dataplane import EndpointRecord, PublishedPort, ServiceRecord
 from netplane.networks.records import bare
@@ -21,13 +21,15 @@ Ports = Mapping[str, tuple[PublishedPort, ...]]
 class Zone:
     """A zone maps names (lower-case) to their binary addresses, and addresses to their names.
 
-    `services`: names of service records with their ports and hosts (`build_services`).
+    `services`: names of service records with their ports and hosts (`build_services`). `ordered`: a name's
+    addresses are answered in their order, not in turn.
     """
 
     names: dict[bytes, tuple[bytes, ...]]
     pointers: dict[str, str]
     names6: dict[bytes, tuple[bytes, ...]] = field(default_factory=dict)
     services: dict[bytes, Targets] = field(default_factory=dict)
+    ordered: bool = False
 
 
 EMPTY = Zone({}, {})
@@ -72,19 +74,23 @@ def service_part(
 ) -> Zone:
     """Build a service's part of the zone of `network`. `service` None: it was removed and its tasks stop.
 
-    Args: endpoints: its tasks; serving: the addresses of those that serve; prefix6: see `prefix_of`.
+    Args: endpoints: its tasks; serving: the addresses that its name leads to; prefix6: see `prefix_of`.
 
     The service, its aliases and its tasks' aliases → its virtual address, or all serving tasks in dnsrr mode;
-    `tasks.NAME` → all serving tasks; a serving task's name → its address.
+    `tasks.NAME` → all serving tasks; a serving or unready task's name → its address; a host name → the
+    serving tasks that have it, or else the unready ones.
     """
     names = _Names()
     pointers: dict[str, str] = {}
     tasks = tuple(socket.inet_aton(address) for address in serving)
     aliases: set[str] = set()
+    by_hostname: dict[str, list[EndpointRecord]] = {}
     for endpoint in endpoints:
         address = bare(endpoint.address)
         packed = socket.inet_aton(address)
-        names.add(endpoint.task_name, (packed,) if packed in tasks else ())
+        names.add(endpoint.task_name, (packed,) if packed in tasks or endpoint.unready else ())
+        if endpoint.hostname:
+            by_hostname.setdefault(endpoint.hostname.lower(), []).append(endpoint)
         pointers[address] = f"{endpoint.task_name}.{network}"
         aliases.update(endpoint.aliases)
     if service is not None:
@@ -92,11 +98,54 @@ def service_part(
         target = (socket.inet_aton(vip),) if vip else tasks
         for name in {service.name, *service.aliases, *aliases}:
             names.add(name, target)
+            by_hostname.pop(name.lower(), None)
         for name in {service.name, *service.aliases}:
             names.add(f"tasks.{name}", tasks)
         if vip:
             pointers[vip] = f"{service.name}.{network}"
+    for hostname, holders in by_hostname.items():
+        chosen = [each for each in holders if each.serving] or [each for each in holders if each.unready]
+        names.add(hostname, _addresses(chosen))
     return _with_ipv6(names.full(network), pointers, prefix6)
+
+
+def own_parts(
+    network: str,
+    service: ServiceRecord,
+    endpoints: Sequence[EndpointRecord],
+    own: EndpointRecord,
+    namesakes: Callable[[str], Iterable[bytes]],
+    prefix6: bytes = b"",
+) -> tuple[Zone, Zone]:
+    """Build what the names of a service with early discovery mean inside `own`, one of its `endpoints`: the
+    part for the service and its aliases, and the part for `tasks.NAME`.
+
+    Args: namesakes: returns the addresses of the stack's other services that have a name, too.
+
+    `tasks.NAME` → the task and all other started ones. The service and its aliases → the task first, which
+    can so listen there and check itself, then the other started replicas. The task that it replaces is not
+    among them, or a new version would pass its health check by the old one. The names are left out for a
+    serving task that has serving replicas: it reaches them as every client does.
+    """
+    started = [each for each in endpoints if each.serving or each.unready]
+    replicas = [each for each in started if _slot(each) != _slot(own)]
+    names, listings = _Names(), _Names()
+    if not (own.serving and any(each.serving for each in replicas)):
+        for name in {service.name, *service.aliases, *own.aliases}:
+            names.add(name, (*_addresses([own]), *_addresses(replicas), *namesakes(name)))
+    for name in {service.name, *service.aliases}:
+        listings.add(f"tasks.{name}", (*_addresses([own, *started]), *namesakes(f"tasks.{name}")))
+    first, second = (_with_ipv6(each.full(network), {}, prefix6) for each in (names, listings))
+    return replace(first, ordered=True), second
+
+
+def _slot(endpoint: EndpointRecord) -> str:
+    """What a task's name has in common with that of the task that replaces it."""
+    return endpoint.task_name.rpartition(".")[0]
+
+
+def _addresses(endpoints: Iterable[EndpointRecord]) -> list[bytes]:
+    return sorted(socket.inet_aton(bare(each.address)) for each in endpoints)
 
 
 def real_names(part: Zone, service: str, network: str) -> Zone:

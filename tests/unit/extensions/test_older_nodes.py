@@ -15,7 +15,13 @@ from tests.unit.scheduler.cluster_of import node, task
 ANNOUNCED = {"first": (), "second": ("audit", "volume", "following_volume"), "current": NODE_FEATURES}
 """Nodes of each release have these among what they know."""
 SINCE_SECOND = ("shoal.container.", "shoal.ready.cmd", "shoal.ready.http", "shoal.move")
-LATER = ("shoal.allow", "shoal.secret-env", "shoal.ready.ports", "shoal.health.action")
+LATER = (
+    "shoal.allow",
+    "shoal.discovery.early",
+    "shoal.secret-env",
+    "shoal.ready.ports",
+    "shoal.health.action",
+)
 
 
 def of_release(name: str) -> Node:

@@ -1,4 +1,4 @@
-"""In a cluster with teams, a task's own stack comes first in names, and then services' real names."""
+"""A task's own stack comes first in names; in a cluster with teams, services' real names follow."""
 
 import dns.message
 import pytest
@@ -27,7 +27,7 @@ def sandbox(service: str, hostname: str, number: int, *networks: str) -> Sandbox
     )
 
 
-def found(asker: SandboxRecord, name: str, teams: tuple[str, ...] = ("a", "b")) -> list[str]:
+def resolve(asker: SandboxRecord, name: str, teams: tuple[str, ...] = ("a", "b")) -> list[str]:
     records = ClusterRecords()
     networks = tuple(NetworkRecord(each, each, "overlay", teams=teams) for each in ("proxy", "own"))
     records.apply(DataplaneChanges(full=True, networks=networks, services=SERVICES))
@@ -39,19 +39,22 @@ def found(asker: SandboxRecord, name: str, teams: tuple[str, ...] = ("a", "b")) 
 
 
 @pytest.mark.parametrize("networks", [("proxy", "own"), ("own", "proxy")])
-def test_the_own_stack_comes_first_whatever_the_order_of_networks(networks: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("teams", [(), ("a", "b")])
+def test_the_own_stack_comes_first_whatever_the_order_of_networks(
+    networks: tuple[str, ...], teams: tuple[str, ...]
+) -> None:
     web = sandbox("4", "web", 10, *networks)
-    assert found(web, "db") == ["10.2.0.2"]
-    assert found(web, "cache") == []  # its own has no task, and the other team's is no stand-in
-    assert found(web, "db.proxy") == found(web, "a_db") == ["10.1.0.2"]
+    assert resolve(web, "db", teams) == ["10.2.0.2"]
+    assert resolve(web, "cache", teams) == []  # its own has no task, and the other team's is no stand-in
+    assert resolve(web, "db.proxy", teams) == resolve(web, "a_db", teams) == ["10.1.0.2"]
 
 
 def test_a_real_name_beats_an_alias_and_a_host_name() -> None:
-    assert found(sandbox("5", "edge", 11, "proxy"), "b_web") == ["10.1.0.4"]
-    assert found(sandbox("4", "web", 10, "proxy"), "traefik") == ["10.1.0.5"]
+    assert resolve(sandbox("5", "edge", 11, "proxy"), "b_web") == ["10.1.0.4"]
+    assert resolve(sandbox("4", "web", 10, "proxy"), "traefik") == ["10.1.0.5"]
 
 
-def test_without_teams_networks_answer_in_order_with_all_who_have_the_name() -> None:
-    web = sandbox("4", "web", 10, "proxy", "own")
-    assert found(web, "db", ()) == ["10.1.0.2"]
-    assert found(web, "b_web", ()) == ["10.1.0.2", "10.1.0.4"]
+def test_outside_stacks_and_without_teams_networks_answer_in_order_with_all_who_have_the_name() -> None:
+    web = sandbox("5", "edge", 11, "proxy", "own")
+    assert resolve(web, "db", ()) == ["10.1.0.2"]
+    assert resolve(web, "b_web", ()) == ["10.1.0.2", "10.1.0.4"]

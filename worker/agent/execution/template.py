@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from cluster import template
 from cluster.objects import NodeDescription, Task
+from cluster.template.task_fields import task_fields
 from worker.agent.executor import TaskRejected
 
 
@@ -11,18 +12,7 @@ class Template:
     """A Template expands templates for one task on one node."""
 
     def __init__(self, task: Task, node: NodeDescription) -> None:
-        self._fields = template.Fields(
-            service_id=task.service_id,
-            service_name=task.service_name,
-            service_labels=task.service_labels,
-            node_id=task.node_id,
-            node_hostname=node.hostname,
-            os=node.platform.os,
-            architecture=node.platform.architecture,
-            task_id=task.id,
-            task_name=task.name,
-            slot=task.node_id if task.shown_slot is None else str(task.shown_slot),
-        )
+        self._fields = task_fields(task, node)
 
     def expand(self, text: str, functions: Mapping[str, template.Function] | None = None) -> str:
         """Return the text with its templates expanded. Raises TaskRejected if that fails."""

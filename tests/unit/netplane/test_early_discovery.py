@@ -1,0 +1,210 @@
+"""Early discovery, from the managers' tasks to a node's DNS answers and backends."""
+
+from typing import Any
+
+import dns.message
+import pytest
+from msgspec.structs import replace
+
+from cluster.extensions.discovery import LABEL
+from cluster.objects import Endpoint, Network, NetworkAttachment, Service, Task, TaskStatus, VirtualIP
+from cluster.objects.task import OneOff
+from cluster.protocol.dataplane import DataplaneChanges
+from cluster.rbac import STACK
+from cluster.spec import (
+    ContainerSpec,
+    NetworkAttachmentConfig,
+    NetworkSpec,
+    PortConfig,
+    ServiceSpec,
+    TaskSpec,
+)
+from cluster.states import NodeState, TaskReason, TaskState
+from manager.dispatcher.dataplane import DataplaneIndex
+from manager.store import Event
+from netplane.balancing.balanced import BackendTable
+from netplane.model import Interface, Sandbox, SandboxRecord, SandboxSpec
+from netplane.names.dns.answers import answers
+from netplane.names.zones import Names
+from netplane.networks.records import ClusterRecords
+from tests.fakes.world import World
+
+READY = TaskStatus(state=TaskState.RUNNING)
+STARTING = TaskStatus(state=TaskState.STARTING)
+UNHEALTHY = TaskStatus(state=TaskState.RUNNING, healthy=False)
+PULLING = TaskStatus(state=TaskState.PREPARING)
+VIP = 100
+
+
+class Stack(World):
+    """A stack in one network. Tasks and addresses are told by a number, which is the address's last."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.node("n")
+        self.put(Network(id="net", spec=NetworkSpec(name="net", driver="overlay")))
+        self.put(Network(id="in", spec=NetworkSpec(name="in", driver="overlay", ingress=True)))
+
+    def add(self, name: str, *aliases: str, vip: int = VIP, labels: dict[str, str] | None = None) -> Service:
+        template = TaskSpec(networks=(NetworkAttachmentConfig(target="net", aliases=(name, *aliases)),))
+        spec = ServiceSpec(
+            name=f"s_{name}", labels={STACK: "s", LABEL: "true", **(labels or {})}, task_template=template
+        )
+        vips = tuple(
+            VirtualIP(network_id=id, address=f"10.{n}.0.{vip}/24") for n, id in enumerate(("net", "in"))
+        )
+        port = PortConfig(protocol="tcp", target_port=80, published_port=8000 + vip)
+        service = Service(
+            id=name, spec=spec, endpoint=Endpoint(virtual_ips=vips, ports=(port,)) if vip else None
+        )
+        self.put(service)
+        return service
+
+    def task(
+        self, number: int, status: TaskStatus, service: str = "db", hostname: str = "", **fields: Any
+    ) -> None:
+        networks = tuple(
+            NetworkAttachment(network_id=id, addresses=(f"10.{n}.0.{number}/24",))
+            for n, id in enumerate(("net", "in"))
+        )
+        task = Task(
+            id=f"t{number}",
+            service_id=service,
+            service_name=f"s_{service}",
+            slot=number,
+            node_id="n",
+            spec=TaskSpec(container_spec=ContainerSpec(hostname=hostname)),
+            status=status,
+            desired_state=TaskState.RUNNING,
+            networks=networks,
+        )
+        self.put(replace(task, **fields))
+
+    def records(self) -> tuple[ClusterRecords, BackendTable]:
+        networks = DataplaneIndex(self.view).networks.values()
+        changes = DataplaneChanges(
+            full=True,
+            networks=tuple(each.network for each in networks if each.network),
+            endpoints=tuple(record for each in networks for record in each.endpoints.values()),
+            services=tuple(record for each in networks for record in each.services.values()),
+        )
+        records = ClusterRecords()
+        table = BackendTable(records, set(), set())
+        table.update(records.apply(changes))
+        return records, table
+
+    def backends(self) -> list[int]:
+        return sorted(_numbers(self.records()[1].vips["net"][f"10.0.0.{VIP}"]))
+
+    def resolve(self, name: str, asker: int = 99) -> list[list[int]]:
+        """Return the answers that a task gets in turn; 99 is a container outside the stack."""
+        sandboxes = {task.id: _sandbox(task) for task in self.tasks()}
+        names = Names(self.records()[0], sandboxes, str, set())
+        sight = names.sight(sandboxes.get(f"t{asker}") or _sandbox(Task(id="t99")))
+        query = dns.message.make_query(name, "A").to_wire()
+        given = answers(names.zone, query, sight.networks, preferred=sight.preferred())
+        assert given is not None
+        return [
+            _numbers(item for rrset in dns.message.from_wire(each).answer for item in rrset) for each in given
+        ]
+
+
+def _numbers(addresses: Any) -> list[int]:
+    return [int(str(each).rpartition(".")[2]) for each in addresses]
+
+
+def _sandbox(task: Task) -> SandboxRecord:
+    hostname = task.spec.container_spec.hostname if task.spec.container_spec else ""
+    spec = SandboxSpec(task.id, hostname, task_id=task.id, service_id=task.service_id)
+    interface = Interface("net", "eth0", 11, "p", 1450, f"10.0.0.{task.id[1:]}", 24, "")
+    return SandboxRecord(spec, Sandbox(task.id, None), (interface,))
+
+
+@pytest.fixture
+def stack() -> Stack:
+    stack = Stack()
+    stack.add("db", "postgres")
+    return stack
+
+
+@pytest.mark.parametrize("status", [PULLING, STARTING, UNHEALTHY, READY])
+@pytest.mark.parametrize("name", ["db", "s_db", "postgres", "db.net"])
+def test_a_task_finds_itself_and_not_the_one_it_replaces(stack: Stack, status: TaskStatus, name: str) -> None:
+    stack.task(1, READY)
+    stack.task(2, status, slot=1)
+    assert stack.resolve(name, asker=2) == [[2]]
+    assert stack.resolve(name) == [[VIP]]
+
+
+def test_unready_replicas_find_each_other_and_ready_ones_get_the_virtual_ip(stack: Stack) -> None:
+    for number, status in enumerate((READY, READY, STARTING, PULLING), 1):
+        stack.task(number, status)
+    assert stack.resolve("db", asker=3) == [[3, 1, 2]]
+    assert stack.resolve("db", asker=1) == [[VIP]]
+    assert sorted(stack.resolve("tasks.db", asker=1)[0]) == [1, 2, 3]
+    assert sorted(stack.resolve("tasks.db")[0]) == stack.backends() == [1, 2]
+
+
+def test_an_alias_of_several_services_still_means_them_all(stack: Stack) -> None:
+    stack.add("standby", "postgres", vip=101)
+    stack.task(1, STARTING)
+    assert stack.resolve("postgres", asker=1) == [[1, 101]]
+
+
+def test_a_one_off_task_is_a_client_of_its_service(stack: Stack) -> None:
+    stack.task(1, READY, one_off=OneOff(), hostname="first")
+    assert stack.resolve("db", asker=1) == [[VIP]]
+    assert stack.backends() == []
+
+
+def test_a_name_leads_to_unready_tasks_only_while_none_is_ready(stack: Stack) -> None:
+    stack.task(1, STARTING)
+    stack.task(2, UNHEALTHY)
+    stack.task(3, PULLING)
+    stack.task(4, READY, desired_state=TaskState.SHUTDOWN)
+    stack.task(5, replace(READY, ready=False, reason=TaskReason.MACHINE_STOPS))
+    assert sorted(stack.resolve("tasks.db")[0]) == stack.backends() == [1, 2]
+    stack.task(3, READY)
+    assert stack.resolve("tasks.db")[0] == stack.backends() == [3]
+    stack.set_node("n", NodeState.DOWN)
+    assert stack.backends() == []
+
+
+def test_ports_and_routes_lead_to_no_unready_task(stack: Stack) -> None:
+    stack.add("db", labels={"shoal.http.host": "db.example.com", "shoal.http.port": "80"})
+    stack.task(1, STARTING)
+    table = stack.records()[1]
+    assert [each.backends for each in (*table.ports.values(), *table.routes.values())] == [(), ()]
+    assert not table.leads_to("10.1.0.1")
+
+
+def test_clients_of_a_service_that_scales_to_zero_wait_for_a_ready_task(stack: Stack) -> None:
+    stack.add("db", labels={"shoal.scale.min": "0", "shoal.scale.max": "1", "shoal.scale.cpu": "70%"})
+    stack.task(1, STARTING)
+    assert stack.backends() == []
+
+
+def test_without_a_virtual_ip_the_name_itself_gives_the_unready_tasks(stack: Stack) -> None:
+    stack.add("db", vip=0)
+    stack.task(1, STARTING)
+    assert stack.resolve("db") == stack.resolve("s_db.1.t1") == [[1]]
+
+
+def test_a_host_name_means_its_ready_task_and_else_the_unready_one(stack: Stack) -> None:
+    stack.task(1, READY, hostname="etcd{{.Task.Slot}}")
+    stack.task(2, STARTING, hostname="etcd{{.Task.Slot}}")
+    stack.task(3, STARTING, hostname="etcd1", slot=1)
+    stack.task(4, STARTING, hostname="db")
+    stack.task(5, STARTING, hostname="{{.Nothing}}")
+    assert [stack.resolve(name) for name in ("etcd1", "etcd2", "db")] == [[[1]], [[2]], [[VIP]]]
+
+
+def test_without_the_option_only_ready_tasks_are_found_and_a_change_counts_at_once(stack: Stack) -> None:
+    before = stack.add("db", labels={LABEL: "false"})
+    stack.task(1, STARTING)
+    assert stack.resolve("db", asker=1) == [[VIP]]
+    assert stack.resolve("tasks.db", asker=1)[0] == stack.backends() == []
+    index = DataplaneIndex(stack.view)
+    after = stack.add("db")
+    assert ("net", "t1") in index.apply(stack.view, [Event(before, after)]).endpoints
+    assert index.networks == DataplaneIndex(stack.view).networks
