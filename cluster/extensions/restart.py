@@ -15,6 +15,7 @@ RESTARTS_LOST = Option(
     _is_always,
     "Replace a task that went with its node or a reboot: as the restart policy says (default), or always",
     "always",
+    node_feature="lost-tasks",
 )
 RESTART = Extension(
     "Lost tasks", "how-to/services.md#restart-policy", [RESTARTS_LOST], who=Who.TEAM, modes=Modes.NO_JOBS

@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from cluster.extensions.health import STAYS_UNREADY
+from cluster.extensions.readiness import PORTS
 from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
 from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
@@ -114,10 +116,7 @@ def _wanted(
     elif task.desired_state < TaskState.RUNNING:
         _waiting(report, view, snapshot, now)
     elif status.state == TaskState.STARTING:
-        report.why.append(
-            "its container starts; it counts as running once its hooks and checks have succeeded"
-        )
-        report.next.append("then it gets its share of connections")
+        _starting(report)
     else:
         report.why.append(f"node {report.node} gets it ready: {status.message or status.state.word}")
         report.next.append("it starts when its image is there and its network is set up")
@@ -212,6 +211,24 @@ def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | No
     report.why.append("it is ready, and about to be started")
 
 
+def _starting(report: TaskExplanation) -> None:
+    task = report.task
+    if task.status.reason in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY):
+        _lead_with(report, f"it is not ready: {task.status.error}")
+    report.why.append("its container starts; it counts as running once its hooks and checks have succeeded")
+    report.next.append("then it gets its share of connections")
+    if task.status.reason == TaskReason.NOT_LISTENING:
+        report.advice.append(
+            f"Have the program listen at that port on all addresses (0.0.0.0), or correct {PORTS}."
+        )
+
+
+def _lead_with(report: TaskExplanation, why: str) -> None:
+    """Give a first reason that is about this run, so that its check's output is shown beside it."""
+    report.why.insert(0, why)
+    report.ended = None
+
+
 def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int) -> None:
     task = report.task
     if task.status.known_reason == TaskReason.MACHINE_STOPS:
@@ -226,8 +243,11 @@ def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int
         if task.status.known_reason == TaskReason.CONNECTIONS_LOST:
             report.why.append(f"it {task.status.message}")
     else:
-        report.why.append("its health check fails: it gets no connections any more")
-        report.next.append("it is stopped and replaced")
+        _lead_with(report, "its health check fails: it gets no connections any more")
+        stays = STAYS_UNREADY.get(task.service_labels)
+        report.next.append(
+            "it gets them again when the check passes" if stays else "it is stopped and replaced"
+        )
         return
     if task.job_iteration is not None:
         report.next.append("when it ends with exit code 0, its completion counts and it is never run again")
@@ -287,7 +307,7 @@ def _successor(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | 
     if task.job_iteration is not None and task.status.state == TaskState.COMPLETE:
         report.next.append("nothing: its completion counts until the job is executed anew")
         return
-    verdict = judge(task, task.updated_at, NoChance())
+    verdict = judge(task, task.updated_at, NoChance(), service=snapshot.service)
     if verdict.restart and snapshot is not None and task.not_before > snapshot.now:
         report.next.append(f"it is replaced in {span(task.not_before - snapshot.now)} (restart delay)")
         report.next_at = task.not_before

@@ -9,11 +9,12 @@ goes on where the old one stopped.
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from cluster.objects import RestartHistory, Task
+from cluster.extensions.restart import RESTARTS_LOST
+from cluster.objects import RestartHistory, Service, Task
 from cluster.seams import MILLISECOND, SECOND, Random
 from cluster.spec import RestartPolicy
 from cluster.spec.effective import restart_delay
-from cluster.states import RestartCondition, TaskState
+from cluster.states import RestartCondition, TaskReason, TaskState
 from manager.controller.plan import Plan
 from manager.orchestrator.plan import Create, Desire
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, goal, misplaced, stopped, update_paused
@@ -41,8 +42,14 @@ class Verdict:
     history: RestartHistory = NO_RESTARTS
 
 
-def judge(task: Task, now: int, rng: Random, lost: str = "") -> Verdict:
-    """Decide about a task that ended by itself, or that was `lost` with its node (and why)."""
+def judge(task: Task, now: int, rng: Random, lost: str = "", service: Service | None = None) -> Verdict:
+    """Decide about a task that ended by itself, or that was `lost` with its node (and why). Its `service` may
+    have lost tasks replaced whatever their policy."""
+    if service is not None and RESTARTS_LOST.get(service.spec.labels):
+        if task.status.reason == TaskReason.LOST:
+            return Verdict(True, f"task {task.id} went with its node ({task.status.error})", 0, task.restarts)
+        if lost and task.status.state not in ENDED_BY_ITSELF:
+            return Verdict(True, lost, 0, task.restarts)
     policy = task.spec.restart_policy or RestartPolicy()
     condition = policy.condition or RestartCondition.ANY
     if condition == RestartCondition.NONE:
@@ -123,7 +130,9 @@ def supervise(snapshot: ServiceSnapshot, slot: Slot, kept: Collection[str] = ())
         newest = slot.newest
         if not snapshot.dirty(newest) or update_paused(service):
             # Judged as of when it ended, so that time alone never changes the verdict.
-            verdict = judge(newest, newest.updated_at, snapshot.factory.rng, "it has no successor")
+            # A move that was called off is no lost task: the one that stayed has ended since.
+            owner = None if newest.moves and not newest.running_at else service
+            verdict = judge(newest, newest.updated_at, snapshot.factory.rng, "it has no successor", owner)
             replace(plan, snapshot, slot, newest, verdict)
         return plan
     for task in gone:
@@ -133,7 +142,9 @@ def supervise(snapshot: ServiceSnapshot, slot: Slot, kept: Collection[str] = ())
                 seconds = (task.not_before - now) / SECOND
                 plan.notes[slot.name] = f"task {task.id} is replaced in {seconds:.1f} s (restart delay)"
                 continue
-            replace(plan, snapshot, slot, task, judge(task, now, snapshot.factory.rng, lost[task.id]))
+            replace(
+                plan, snapshot, slot, task, judge(task, now, snapshot.factory.rng, lost[task.id], service)
+            )
         else:
             plan.do(Desire(task, TaskState.SHUTDOWN, lost[task.id]))
     for task in alive:
@@ -200,7 +211,7 @@ def _start_when_due(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, task: Tas
 def _retire(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, alive: list[Task]) -> None:
     """Stop what a running successor has made needless; of several up-to-date tasks keep one.
 
-    A successor that ends at once has made nothing needless: what served goes on.
+    A successor that ends or turns unhealthy at once has made nothing needless: what served goes on.
     """
     clean = [task for task in alive if not snapshot.dirty(task)]
     if not clean or (len(alive) > 1 and all(map(snapshot.waiting.awaited, clean))):
@@ -209,7 +220,10 @@ def _retire(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, alive: list[Task]
     ready = keep.status.state == TaskState.RUNNING
     settled = keep.running_at + SETTLES_WITHIN
     for task in alive:
-        if ready and task not in clean and task.status.state == TaskState.RUNNING and settled > snapshot.now:
+        serves = task not in clean and task.status.state == TaskState.RUNNING
+        if serves and task.status.healthy and not keep.status.healthy:
+            plan.notes[slot.name] = f"task {task.id} stops once task {keep.id} is healthy"
+        elif serves and ready and settled > snapshot.now:
             plan.wake(settled, SETTLES_WITHIN)
             plan.notes[slot.name] = f"task {task.id} stops once task {keep.id} has run for a second"
         elif task is not keep and (ready or task in clean):

@@ -8,7 +8,7 @@ from cluster.protocol.usage import Rate
 from cluster.quotas.task_limits import task_limits
 from cluster.rbac import STACK
 from cluster.seams import SECOND
-from cluster.states import Availability, NodeState, TaskState
+from cluster.states import Availability, NodeState, TaskReason, TaskState
 from cluster.validation.specs import mode_word
 from cluster.values.task_output import with_quote
 from manager.controller.board import AUTOSCALER, Board
@@ -17,7 +17,7 @@ from manager.explain import ServiceExplanation, explain_service
 from manager.explain.certificates import MAX_TOLD, bad_certificates, more_certificates
 from manager.explain.failover import left_data
 from manager.explain.formatting import host, many, place, sentence
-from manager.explain.http import unreached
+from manager.explain.http import mistaken, unreached
 from manager.explain.ports import TakenPorts, closed_ports, taken_ports
 from manager.explain.runs import ended_before
 from manager.failover.awaited import on_down_node
@@ -197,7 +197,9 @@ class _Standing:
         update = service.update_status
         self.update = update.state.value if update is not None else ""
         waits = self.running + done < self.desired and not never_ran(service)
-        closed = bool(closed_ports(service, taken) or unreached(view, service)[0])
+        closed = bool(
+            closed_ports(service, taken) or unreached(view, service)[0] or mistaken(view, service)[0]
+        )
         faulty = "paused" in self.update or closed or any(left_data(view, service))
         self.severity = 0 if is_job(service) else severity(self.running, self.desired, closed=closed)
         self._degraded = waits or faulty
@@ -311,7 +313,9 @@ def _starts(view: View, task: Task) -> bool:
         return False
     if node is None or node.status.state is not NodeState.READY:
         return task.held
-    return status.healthy and not status.ready if status.state is TaskState.RUNNING else not status.error
+    if status.state is TaskState.RUNNING:
+        return status.healthy and not status.ready
+    return not status.error or status.reason in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
 
 
 def _node(view: View, node: Node, observed: Observed, leader: str) -> NodeRow:

@@ -5,8 +5,11 @@ It reads /proc/net of the calling thread's namespace.
 
 import ipaddress
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import islice, takewhile
 from pathlib import Path
+from typing import NamedTuple
 
 from pyroute2.netlink.diag import DiagSocket
 from pyroute2.netlink.exceptions import NetlinkError
@@ -15,6 +18,27 @@ _LISTEN, _UNCONNECTED = "0A", "07"
 _PER_PROTOCOL = {"tcp": _LISTEN, "udp": _UNCONNECTED}
 _SCTP_LISTEN = "10"
 _MAPPED = bytes(10) + b"\xff\xff"
+
+
+class Bound(NamedTuple):
+    """A socket is bound to a local address and port. `state` is as /proc/net prints it."""
+
+    address: str
+    port: int
+    state: str
+    inode: int
+
+
+def tcp_listeners() -> list[Bound]:
+    """Return all TCP listeners. One at :: that takes IPv4 is there as 0.0.0.0, too."""
+    sockets: list[Bound] = []
+    for name in ("tcp", "tcp6"):
+        # IPv6 may be off. Listeners come first (Documentation/networking/proc_net_tcp.rst).
+        with suppress(FileNotFoundError), Path("/proc/thread-self/net", name).open() as lines:
+            sockets += takewhile(lambda each: each.state == _LISTEN, _bound(lines))
+    any6 = [each for each in sockets if each.address == "::"]
+    only6 = _ipv6_only("tcp") if any6 else ()
+    return sockets + [each._replace(address="0.0.0.0") for each in any6 if each.port not in only6]
 
 
 def listening(protocol: str, port: int) -> dict[str, int] | None:
@@ -32,7 +56,7 @@ def listening(protocol: str, port: int) -> dict[str, int] | None:
             sockets |= listeners(here.joinpath(name).read_text(), port, _PER_PROTOCOL[protocol])
         except FileNotFoundError:  # IPv6 may be off
             continue
-    if "::" in sockets and not _ipv6_only(protocol, port):
+    if "::" in sockets and port not in _ipv6_only(protocol):
         sockets.setdefault("0.0.0.0", sockets["::"])
     return sockets
 
@@ -53,8 +77,8 @@ def program_of(inodes: Iterable[int]) -> str:
     return ""
 
 
-def _ipv6_only(protocol: str, port: int) -> bool:
-    """Whether what listens on a port at :: takes no IPv4; False, the usual, where the kernel can't tell."""
+def _ipv6_only(protocol: str) -> set[int]:
+    """The ports on which what listens at :: takes no IPv4; none, the usual, where the kernel can't tell."""
     with DiagSocket() as diag:
         try:
             sockets = diag.get_sock_stats(
@@ -63,32 +87,34 @@ def _ipv6_only(protocol: str, port: int) -> bool:
                 states=1 << int(_PER_PROTOCOL[protocol], 16),
             )
         except NetlinkError:
-            return False
+            return set()
         flags = [
-            each.get_attr("INET_DIAG_SKV6ONLY")
+            (each["idiag_sport"], each.get_attr("INET_DIAG_SKV6ONLY"))
             for each in sockets
-            if each["idiag_sport"] == port and each["idiag_src"] == "::"
+            if each["idiag_src"] == "::"
         ]
-    return bool(flags) and all(flags)
+    return {port for port, _ in flags} - {port for port, only in flags if not only}
 
 
 def listeners(text: str, port: int, state: str) -> dict[str, int]:
     """Parse /proc/net/tcp or the like: return the local addresses of a port's sockets in `state` ("" for
     any), with their inodes."""
-    sockets: dict[str, int] = {}
-    for line in text.splitlines()[1:]:
+    sockets = _bound(text.splitlines())
+    return {each.address: each.inode for each in sockets if each.port == port and state in ("", each.state)}
+
+
+def _bound(lines: Iterable[str]) -> Iterator[Bound]:
+    for line in islice(lines, 1, None):
         fields = line.split()
-        address, _, number = fields[1].partition(":")
-        if int(number, 16) == port and state in ("", fields[3]):
-            # As the kernel prints them: 32-bit words in the machine's order.
-            packed = b"".join(
-                int(address[at : at + 8], 16).to_bytes(4, "little") for at in range(0, len(address), 8)
-            )
-            if packed[:12] == _MAPPED:  # an IPv6 socket that was bound to an IPv4 address
-                packed = packed[12:]
-            family = socket.AF_INET6 if len(packed) == 16 else socket.AF_INET
-            sockets[socket.inet_ntop(family, packed)] = int(fields[9])
-    return sockets
+        address, _, port = fields[1].partition(":")
+        # As the kernel prints them: 32-bit words in the machine's order.
+        packed = b"".join(
+            int(address[at : at + 8], 16).to_bytes(4, "little") for at in range(0, len(address), 8)
+        )
+        if packed[:12] == _MAPPED:  # an IPv6 socket that was bound to an IPv4 address
+            packed = packed[12:]
+        family = socket.AF_INET6 if len(packed) == 16 else socket.AF_INET
+        yield Bound(socket.inet_ntop(family, packed), int(port, 16), fields[3], int(fields[9]))
 
 
 def associations(text: str, port: int) -> set[str]:

@@ -3,7 +3,7 @@
 import asyncio
 
 from cluster.objects import ContainerStatus, Task
-from worker.agent.executor import ContainerPresence, Ended, Started, TaskFailed
+from worker.agent.executor import ContainerPresence, Ended, ObstacleSink, Started, TaskFailed, ignore_obstacle
 
 
 class FakeExecutor:
@@ -16,6 +16,9 @@ class FakeExecutor:
         self.sick: dict[str, asyncio.Event] = {}
         self.turns: dict[tuple[str, bool], asyncio.Event] = {}
         """Set for (task, True): it is ready no more."""
+        self.blocked: dict[str, ObstacleSink] = {}
+        """Call a task's to say what keeps it out of traffic."""
+        self.opened: asyncio.Queue[tuple[int, ...]] = asyncio.Queue()
         self.found: dict[str, ContainerPresence] = {}
         self.prepare_gate: asyncio.Event | None = None
         self.take_over_gate: asyncio.Event | None = None
@@ -49,12 +52,17 @@ class FakeExecutor:
             raise self.start_error
         return Started(ContainerStatus(container_id=task.id, pid=42))
 
-    async def healthy(self, task: Task) -> bool | None:
+    async def healthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> bool | None:
+        self.blocked[task.id] = blocked
         verdict = self.verdicts.get(task.id)
         return True if verdict is None else await asyncio.shield(verdict)
 
-    async def unhealthy(self, task: Task) -> None:
+    async def unhealthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> None:
+        self.blocked[task.id] = blocked
         await self.sick.setdefault(task.id, asyncio.Event()).wait()
+
+    async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
+        return await self.opened.get() if wait else task.status.listening
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         await self.turns.setdefault((task.id, ready), asyncio.Event()).wait()

@@ -15,7 +15,15 @@ from tests.simulator.readiness import is_ready
 from tests.simulator.runtime import SimRuntime
 from worker.agent.execution.cluster_volumes import ClusterVolumes
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
-from worker.agent.executor import ContainerPresence, Ended, Started, TaskFailed, TaskRejected
+from worker.agent.executor import (
+    ContainerPresence,
+    Ended,
+    ObstacleSink,
+    Started,
+    TaskFailed,
+    TaskRejected,
+    ignore_obstacle,
+)
 from worker.model.task_ids import container_id
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
@@ -111,7 +119,7 @@ class SimExecutor:
             if container.state == "created":
                 self.machine.start(container)
 
-    async def healthy(self, task: Task) -> bool | None:
+    async def healthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> bool | None:
         id = container_id(task.id)
         if not self._moves.goes_on(id):
             try:
@@ -122,8 +130,13 @@ class SimExecutor:
         container = self.machine.containers.get(task.id)
         return True if container is not None and container.running else None
 
-    async def unhealthy(self, task: Task) -> None:
+    async def unhealthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> None:
         await asyncio.get_running_loop().create_future()
+
+    async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
+        if wait:
+            await asyncio.get_running_loop().create_future()
+        return ()
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         container = self.machine.containers.get(task.id)

@@ -14,11 +14,19 @@ from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
-from cluster.values.task_output import QuotingError
+from cluster.values.task_output import quote_of
 from cluster.volumes.local_data import local_names
 from cluster.volumes.replicated import volumes_of
 from netplane.errors import PortUnavailable, PortUnusable
-from worker.agent.executor import ContainerPresence, Ended, Executor, NoImage, TaskFailed, TaskRejected
+from worker.agent.executor import (
+    ContainerPresence,
+    Ended,
+    Executor,
+    NoImage,
+    Obstacle,
+    TaskFailed,
+    TaskRejected,
+)
 from worker.agent.task_machine import Action, ended_state, next_action
 
 log = logging.getLogger("shoal.agent")
@@ -109,7 +117,7 @@ class TaskDriver:
                     case Action.AWAIT_START | Action.AWAIT_REMOVAL:
                         await self._changed.wait()
                     case Action.REMOVE:
-                        await self._executor.remove(replace(self.task, status=self.status))
+                        await self._executor.remove(self._present)
                         return
             except TaskRejected as error:
                 self._set_failure(TaskState.REJECTED, "preparing", error)
@@ -138,11 +146,9 @@ class TaskDriver:
         match cause := error.__cause__ if isinstance(error, TaskRejected | TaskFailed) else error:
             case MissingBindSource():
                 self.status = replace(self.status, missing_path=cause.source)
-            case QuotingError():
-                self.status = replace(self.status, quote=cause.quote)
             case PortUnavailable() if not isinstance(cause, PortUnusable):
                 reason = TaskReason.PORT_IN_USE
-        self._set(state, message, reason, error=_message(error), container=container)
+        self._set(state, message, reason, error=_message(error), quote=quote_of(cause), container=container)
 
     async def _persistently(self, what: str, work: Callable[[], Awaitable[T]]) -> T:
         while True:
@@ -170,13 +176,14 @@ class TaskDriver:
         if self.status.known_reason == TaskReason.MACHINE_STOPS:
             # Whatever its exit code, it has not done its work: a policy of on-failure must replace it.
             ended = await self._executor.stop(self.task)
-            self._set(TaskState.FAILED, "stopped", error=HALTED, container=ended.container)
+            self._set(TaskState.FAILED, "stopped", TaskReason.LOST, error=HALTED, container=ended.container)
             return
         presence = await self._executor.find(self.task)
         if presence is ContainerPresence.ENDED and self.status.state >= TaskState.STARTING:
             self._ended(await self._executor.wait(self.task))
         elif presence is ContainerPresence.NOTHING and self.status.state >= TaskState.STARTING:
-            self._set(TaskState.FAILED, "started", error="the container was lost while the node was down")
+            error = "the container was lost while the node was down"
+            self._set(TaskState.FAILED, "started", TaskReason.LOST, error=error)
         elif presence is ContainerPresence.RUNNING and self.status.state < TaskState.STARTING:
             self._set(TaskState.STARTING, "starting")
         elif self.status.state < TaskState.STARTING:
@@ -198,7 +205,7 @@ class TaskDriver:
         self._set(TaskState.STARTING, "starting")
         started = await self._executor.start(self.task)
         self._set(TaskState.STARTING, "starting", container=started.container)
-        verdict = await self._unless_stopped(self._executor.healthy(self.task))
+        verdict = await self._unless_stopped(self._executor.healthy(self.task, self._blocked))
         if verdict is _STOPPED:
             return
         if verdict is None:  # a short job in an image with a health check, for one: its exit code decides
@@ -207,8 +214,46 @@ class TaskDriver:
         if not verdict:
             await self._end_unhealthy()
             return
-        self.status = replace(self.status, ports=started.ports)
+        listening = await self._executor.listening(self._present)
+        self.status = replace(self.status, ports=started.ports, listening=listening)
         self._set(TaskState.RUNNING, started.message, started.reason, container=started.container)
+
+    @property
+    def _present(self) -> Task:
+        return replace(self.task, status=self.status)
+
+    @property
+    def _obstacle(self) -> Obstacle | None:
+        status = self.status
+        if status.reason not in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY):
+            return None
+        return Obstacle(TaskReason(status.reason), status.error, status.quote)
+
+    def _blocked(self, obstacle: Obstacle | None) -> None:
+        """Report what keeps the container out of traffic, if that is news."""
+        if obstacle == self._obstacle:
+            return
+        if self.status.state is TaskState.RUNNING:
+            self.status = replace(self.status, healthy=obstacle is None)
+            self._set_running(obstacle)
+        else:
+            self._set_blocked(TaskState.STARTING, "starting", obstacle)
+
+    def _set_running(self, obstacle: Obstacle | None) -> None:
+        if obstacle is not None:
+            self._set_blocked(TaskState.RUNNING, "unhealthy", obstacle)
+        else:
+            self._set(TaskState.RUNNING, "started", error="" if self.status.ready else NOT_READY)
+
+    def _set_blocked(
+        self,
+        state: TaskState,
+        message: str,
+        obstacle: Obstacle | None,
+        container: ContainerStatus | None = None,
+    ) -> None:
+        why = obstacle or Obstacle(TaskReason.NONE, "")
+        self._set(state, message, why.reason, error=why.error, quote=why.quote, container=container)
 
     async def _take_over(self) -> None:
         for other in self._predecessors():
@@ -253,32 +298,39 @@ class TaskDriver:
 
     async def _await_exit(self) -> None:
         waiting = asyncio.ensure_future(self._executor.wait(self.task))
-        sick = asyncio.ensure_future(self._executor.unhealthy(self.task))
+        sick = asyncio.ensure_future(self._executor.unhealthy(self._present, self._blocked))
         turned = asyncio.ensure_future(self._executor.turned(self.task, ready=self.status.ready))
+        opened = asyncio.ensure_future(self._executor.listening(self._present, wait=True))
         changed = asyncio.ensure_future(self._changed.wait())
+        watches = (waiting, sick, turned, opened, changed)
         try:
-            await asyncio.wait((waiting, sick, turned, changed), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(watches, return_when=asyncio.FIRST_COMPLETED)
             if waiting.done():
                 self._ended(waiting.result())
             elif sick.done():
                 sick.result()
                 await _cancel(turned)  # it would bring the task back
-                self.status = replace(self.status, healthy=False)
-                self._set(TaskState.RUNNING, "unhealthy")
+                if self.status.healthy:
+                    self.status = replace(self.status, healthy=False)
+                    self._set(TaskState.RUNNING, "unhealthy")
                 await self._clock.sleep(UNHEALTHY_GRACE)
                 await self._end_unhealthy()
             elif turned.done():
                 turned.result()
-                ready = not self.status.ready
-                self.status = replace(self.status, ready=ready)
-                self._set(TaskState.RUNNING, "started", error="" if ready else NOT_READY)
+                self.status = replace(self.status, ready=not self.status.ready)
+                self._set_running(self._obstacle)
+            elif opened.done():
+                self.status = replace(self.status, listening=opened.result())
+                self._report(self.task, self.status)
         finally:
-            await _cancel(waiting, sick, turned, changed)
+            await _cancel(*watches)
 
     async def _end_unhealthy(self) -> None:
         ended = await self._persistently("stopping", self._stop_container)
-        why = "task: unhealthy container" if self.task.one_off is None else "its client is gone"
-        self._set(TaskState.FAILED, "stopped", error=why, container=ended.container)
+        why = Obstacle(TaskReason.UNHEALTHY, "task: unhealthy container", self.status.quote)
+        if self.task.one_off is not None:
+            why = Obstacle(TaskReason.NONE, "its client is gone")
+        self._set_blocked(TaskState.FAILED, "stopped", why, ended.container)
 
     async def _stop(self) -> None:
         if self.status.state < TaskState.PREPARING:
@@ -288,7 +340,8 @@ class TaskDriver:
         if self.status.state < TaskState.STARTING:
             # Nothing ran, so there are no logs to keep.
             await self._executor.remove(self.task)
-        self._set(TaskState.SHUTDOWN, "shutdown", container=ended.container)
+        # After a rollback, this is the only record of why the task did not serve.
+        self._set_blocked(TaskState.SHUTDOWN, "shutdown", self._obstacle, ended.container)
 
     async def _halt(self) -> None:
         """The task's state stays: the managers would place its successor on this node, or away from its data.
@@ -336,6 +389,7 @@ class TaskDriver:
         reason: TaskReason = TaskReason.NONE,
         *,
         error: str = "",
+        quote: str = "",
         container: ContainerStatus | None = None,
     ) -> None:
         self.status = replace(
@@ -344,6 +398,7 @@ class TaskDriver:
             timestamp=self._clock.now(),
             message=message,
             error=error,
+            quote=quote,
             reason=reason.value,
             container=container or self.status.container,
         )

@@ -1,6 +1,6 @@
 """The executor interface separates a task's driver from the host's images, networks and containers."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
@@ -46,6 +46,23 @@ class Ended:
     reason: TaskReason = TaskReason.NONE
 
 
+@dataclass(frozen=True)
+class Obstacle:
+    """An obstacle keeps a container that runs out of traffic. `quote` is what a check printed."""
+
+    reason: TaskReason
+    error: str
+    quote: str = ""
+
+
+ObstacleSink = Callable[[Obstacle | None], None]
+"""This is called with the present obstacle, or None when there is none; also with the same one again."""
+
+
+def ignore_obstacle(_: Obstacle | None) -> None:
+    """Do nothing."""
+
+
 class ContainerPresence(Enum):
     """A task's container is in one of these states after a restart of the daemon."""
 
@@ -69,13 +86,17 @@ class Executor(Protocol):
     async def start(self, task: Task) -> Started:
         """Start the container. Raises TaskFailed."""
 
-    async def healthy(self, task: Task) -> bool | None:
+    async def healthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> bool | None:
         """Run the post-start hooks, then wait for the checks: True once the container is healthy and ready,
         False once it is unhealthy, None if it exited first. Without hooks and checks, return True at once.
-        Raises TaskFailed if a hook failed; the container is then stopped."""
+        Raises TaskFailed if a hook failed; the container is then stopped. `blocked` hears why it waits."""
 
-    async def unhealthy(self, task: Task) -> None:
-        """Return when a healthy container has become unhealthy; never, when it has no health check."""
+    async def unhealthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> None:
+        """Return when a container is to be replaced as unhealthy. One that stays never is; `blocked` hears
+        whenever its check fails or passes."""
+
+    async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
+        """Return `TaskStatus.listening` as it is now; with `wait`, once it has a further port."""
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         """Return when the container's readiness differs from `ready`; never, if it has no readiness check."""

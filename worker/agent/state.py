@@ -19,7 +19,7 @@ from cluster.extensions.live_migration import moves_live
 from cluster.objects import Record, Task, TaskStatus
 from cluster.protocol.codec import UNREADABLE, Codec
 from cluster.protocol.dataplane import DataplaneChanges
-from cluster.states import TaskState
+from cluster.states import TaskReason, TaskState
 from worker.agent.disk import AppendFile, Disk, SystemDisk
 
 log = logging.getLogger("shoal.agent")
@@ -44,7 +44,8 @@ class Assigned(Record, frozen=True):
         if not (task.moves and moves_live(task.service_labels) and self.status.state < TaskState.STARTING):
             return self
         error = "its node restarted during its live migration"
-        return Assigned(task=task, status=replace(self.status, state=TaskState.FAILED, error=error))
+        status = replace(self.status, state=TaskState.FAILED, error=error, reason=TaskReason.LOST.value)
+        return Assigned(task=task, status=status)
 
 
 class _Entry(msgspec.Struct, frozen=True, array_like=True):

@@ -29,6 +29,8 @@ log = logging.getLogger("shoal.runtime")
 
 UNKNOWN_EXIT_CODE = 255
 """A container that exited unseen (power loss, killed monitor) gets this code, as in dockerd."""
+UNWATCHED = "ended while no daemon was watching"
+"""A container has this error if it went together with its monitor and the daemon, as with its machine."""
 
 _MONITOR_GRACE = 2 * SECOND
 """How long after its process's end a container's monitor may take to write the exit code."""

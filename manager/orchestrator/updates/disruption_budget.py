@@ -18,7 +18,8 @@ def spare(snapshot: ServiceSnapshot, slots: Sequence[Slot], replicas: int) -> in
     minimum = min_running(snapshot.service.spec.labels, replicas)
     if not minimum:
         return None
-    return sum(any(_serves(snapshot, task) for task in slot.runnable) for slot in slots) - minimum
+    serving = (any(_serves(snapshot, t) and t.status.healthy for t in slot.runnable) for slot in slots)
+    return sum(serving) - minimum
 
 
 def kept_until_replaced(snapshot: ServiceSnapshot, slots: Sequence[Slot], replicas: int) -> set[str]:

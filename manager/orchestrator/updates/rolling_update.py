@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from msgspec.structs import replace
 
 from cluster import earlier_messages
+from cluster.extensions.health import STAYS_UNREADY
 from cluster.objects import Task, UpdateStatus
 from cluster.objects.cluster_image import images_of
 from cluster.spec import UpdateConfig
@@ -211,11 +212,12 @@ def _under_way(snapshot: ServiceSnapshot, slot: Slot, since: int, config: Update
 
 
 def _failure(snapshot: ServiceSnapshot, slot: Slot, since: int, config: UpdateConfig) -> Task | None:
-    """A new task of the slot that ended by itself within the monitoring period."""
+    """A new task of the slot that ended by itself, or turned unhealthy, within the monitoring period."""
     monitor = update_monitor(config)
     for task in _attempts(snapshot, slot, since):
         ended = task.status.state in ENDED_BY_ITSELF and not _meant_to_end(snapshot, slot, task)
-        if ended and (not task.running_at or task.updated_at - task.running_at <= monitor):
+        unhealthy = task.running and not task.status.healthy and STAYS_UNREADY.get(task.service_labels)
+        if (ended or unhealthy) and (not task.running_at or task.updated_at - task.running_at <= monitor):
             return task
     return None
 
@@ -266,7 +268,7 @@ def _replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateCo
     start_first = config.order == "start-first" and not any(map(snapshot.waiting.awaited, slot.tasks))
     runnable = slot.runnable
     running = [task for task in runnable if task.status.state == TaskState.RUNNING]
-    kept = running[-1:] if start_first else []
+    kept = sorted(running, key=lambda task: task.status.healthy)[-1:] if start_first else []
     idle = not running
     what = "the service was rolled back" if _rolls_back(snapshot) else "the service was updated"
     if snapshot.present is not None:

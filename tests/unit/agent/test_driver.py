@@ -19,7 +19,7 @@ from tests.fakes.executor import FakeExecutor
 from worker.agent import driver as driver_module
 from worker.agent.driver import TaskDriver
 from worker.agent.execution.hooks import HookFailed
-from worker.agent.executor import ContainerPresence, NoImage, TaskFailed, TaskRejected
+from worker.agent.executor import ContainerPresence, NoImage, Obstacle, TaskFailed, TaskRejected
 
 
 class Story:
@@ -199,6 +199,61 @@ async def test_a_task_that_is_not_ready_runs_on_and_says_so(story: Story) -> Non
     assert [report.ready for report in story.reports[-3:]] == [True, False, True]
     assert [report.error for report in story.reports[-2:]] == ["not ready: it gets no new connections", ""]
     assert "stop t" not in story.executor.calls
+
+
+SICK = Obstacle(TaskReason.UNHEALTHY, "its health check fails", 'the check wrote "no database"')
+
+
+async def _watched(story: Story) -> None:
+    async with asyncio.timeout(5):
+        while "t" not in story.executor.blocked:
+            await asyncio.sleep(0)
+
+
+async def test_a_task_that_stays_unready_says_so_once_and_comes_back(story: Story) -> None:
+    story.begin()
+    await story.until(TaskState.RUNNING)
+    before = len(story.reports)
+    for obstacle in (None, SICK, SICK, None):
+        story.executor.blocked["t"](obstacle)
+    assert [(each.fit, each.reason, each.error, each.quote) for each in story.reports[before:]] == [
+        (False, SICK.reason, SICK.error, SICK.quote),
+        (True, "", "", ""),
+    ]
+
+
+@pytest.mark.parametrize("end", [TaskState.RUNNING, TaskState.FAILED, TaskState.SHUTDOWN])
+async def test_why_a_start_waits_is_kept_unless_it_succeeds(story: Story, end: TaskState) -> None:
+    verdict = story.executor.verdicts["t"] = asyncio.get_running_loop().create_future()
+    story.begin()
+    await _watched(story)
+    story.executor.blocked["t"](SICK)
+    assert (story.reports[-1].state, story.reports[-1].reason) == (TaskState.STARTING, TaskReason.UNHEALTHY)
+    if end is TaskState.SHUTDOWN:
+        story.desire(end)
+    else:
+        verdict.set_result(end is TaskState.RUNNING)
+    status = await story.until(end)
+    assert (status.reason, status.quote) == (
+        ("", "") if end is TaskState.RUNNING else (SICK.reason, SICK.quote)
+    )
+
+
+async def test_a_port_that_opens_later_is_reported_without_a_new_time(story: Story) -> None:
+    story.begin()
+    running = await story.until(TaskState.RUNNING)
+    story.executor.opened.put_nowait((80,))
+    async with asyncio.timeout(5):
+        while story.reports[-1] == running:
+            await asyncio.sleep(0)
+    assert story.reports[-1] == replace(running, listening=(80,))
+
+
+@pytest.mark.parametrize("reason", [TaskReason.NONE, TaskReason.MACHINE_STOPS])
+async def test_a_task_that_went_with_its_machine_is_lost(story: Story, reason: TaskReason) -> None:
+    story.driver.status = TaskStatus(state=TaskState.RUNNING, reason=reason.value)
+    story.begin()
+    assert (await story.until(TaskState.FAILED)).reason == TaskReason.LOST
 
 
 async def test_letting_go_leaves_the_container(story: Story) -> None:

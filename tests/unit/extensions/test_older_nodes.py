@@ -21,6 +21,7 @@ LATER = (
     "shoal.secret-env",
     "shoal.ready.ports",
     "shoal.health.action",
+    "shoal.restart.lost",
 )
 
 

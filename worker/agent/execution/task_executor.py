@@ -4,20 +4,23 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from cluster.errors import NotFound, ShoalError
+from cluster.extensions.health import STAYS_UNREADY
 from cluster.extensions.network_policy import policy as network_policy
 from cluster.extensions.publish import places
+from cluster.extensions.readiness import ready_ports
 from cluster.networks.drivers import BRIDGE, HOST, NONE, OVERLAY
 from cluster.objects import Config, ContainerStatus, NodeDescription, Secret, Task
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.rbac import STACK
 from cluster.seams import Clock
 from cluster.spec import ContainerSpec, PortConfig
-from cluster.states import TaskReason
+from cluster.states import TaskReason, TaskState
 from cluster.telemetry.tracing import Tracer, of_task
 from cluster.values.ports import Protocol
 from cluster.volumes.replicated import volumes_of
@@ -37,10 +40,19 @@ from worker.agent.execution.container_health import ContainerHealth
 from worker.agent.execution.files import TaskFiles
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.execution.node_access import Access, granted
+from worker.agent.execution.ports import TaskPorts
 from worker.agent.execution.readiness import readiness_of
 from worker.agent.execution.task_images import TaskImages, credential
 from worker.agent.execution.template import Template
-from worker.agent.executor import ContainerPresence, Ended, Started, TaskFailed, TaskRejected
+from worker.agent.executor import (
+    ContainerPresence,
+    Ended,
+    ObstacleSink,
+    Started,
+    TaskFailed,
+    TaskRejected,
+    ignore_obstacle,
+)
 from worker.containers.one_offs import OneOffs
 from worker.images.model import Image
 from worker.images.store import ImageStore
@@ -52,6 +64,7 @@ from worker.model.id_map import HOST_NETWORK
 from worker.model.task_ids import container_id, task_id_of
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
+from worker.runtime.exit_watch import UNWATCHED
 from worker.runtime.runtime import Runtime
 from worker.volumes.bound_folder import prepare_folders
 from worker.volumes.mounts import anonymous_targets, resolve_mounts
@@ -90,6 +103,7 @@ class TaskExecutor:
     def __post_init__(self) -> None:
         self._task_images = TaskImages(self.images, self.tracer, self.teams)
         self._health = ContainerHealth(self.runtime, self.network, self.clock)
+        self._task_ports = TaskPorts(self.network, self.networks, self.clock)
         self._ports: dict[str, tuple[PortConfig, ...]] = {}
 
     async def prepare(self, task: Task) -> None:
@@ -168,6 +182,7 @@ class TaskExecutor:
         if not state.running:
             if readiness_of(task) is not None and not self.moves.goes_on(identifier):
                 await self.network.close_ports(identifier)
+            await self._task_ports.before_start(task)
             try:
                 with (
                     self.tracer.span("start container", of_task(task.trace, task.id)),
@@ -194,8 +209,8 @@ class TaskExecutor:
             TaskReason.CONNECTIONS_LOST if self.moves.lost_connections(identifier) else TaskReason.NONE,
         )
 
-    async def healthy(self, task: Task) -> bool | None:
-        """Run the post-start hooks, then wait for the first result of the health and readiness checks."""
+    async def healthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> bool | None:
+        """Run the post-start hooks, then wait for the health check, the ports and the readiness check."""
         identifier = container_id(task.id)
         if self.moves.goes_on(identifier):  # it was all that before
             return True
@@ -203,13 +218,28 @@ class TaskExecutor:
             await after_start(self.runtime, identifier, hooks_of(task).post_start, self.clock)
         except HookFailed as error:
             raise TaskFailed(str(error), (await self.stop(task)).container) from error
-        return await self._health.first(identifier, readiness_of(task))
+        listens = partial(self._task_ports.ready, task, blocked) if ready_ports(task.service_labels) else None
+        stays = bool(STAYS_UNREADY.get(task.service_labels))
+        return await self._health.first(identifier, readiness_of(task), listens, blocked, stays=stays)
 
-    async def unhealthy(self, task: Task) -> None:
-        """Return once the health check fails, and remove the task from this node's load balancer. A one-off
-        has no health check, but needs its client."""
-        watch = self._health.unhealthy if task.one_off is None else self.one_offs.abandoned
-        await watch(container_id(task.id))
+    async def unhealthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> None:
+        """Take the task out of this node's traffic when its health check fails, and return unless it stays.
+        A one-off has no health check, but needs its client."""
+        identifier = container_id(task.id)
+        if task.one_off is not None:
+            await self.one_offs.abandoned(identifier)
+        elif STAYS_UNREADY.get(task.service_labels):
+            await self._health.follow(identifier, blocked, ready=task.status.ready)
+        else:
+            await self._health.unhealthy(identifier, blocked)
+
+    async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
+        """Return the published ports that were seen to listen; with `wait`, once there is a further one."""
+        if not wait:
+            return await self._task_ports.listening(task)
+        state = self._state(container_id(task.id))
+        ports = await self._task_ports.more_listening(task, state.started_at if state else 0)
+        return ports or await asyncio.Future[tuple[int, ...]]()
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         """Return when the readiness check's result differs from `ready`."""
@@ -221,11 +251,13 @@ class TaskExecutor:
         state = await self.runtime.wait(identifier)
         fenced = self.following.fenced(task) if state.exit_code == _KILLED else ""
         await self.network.remove_sandbox(identifier)
-        reason = TaskReason.OUT_OF_MEMORY if state.oom_killed and not fenced else TaskReason.NONE
+        reason = TaskReason.OUT_OF_MEMORY if state.oom_killed else TaskReason.NONE
+        if fenced or state.error == UNWATCHED or not state.started_at:  # a power loss may take its record
+            reason = TaskReason.LOST
         return Ended(self._container_status(identifier), fenced or _error(state), reason)
 
     async def stop(self, task: Task) -> Ended:
-        """Remove the task from the load balancer, run its pre-stop hooks, and stop its container."""
+        """Remove the task from the load balancer, let it answer, run its pre-stop hooks, and stop it."""
         identifier = container_id(task.id)
         state = self._state(identifier)
         if state is None:
@@ -238,6 +270,8 @@ class TaskExecutor:
             spec = task.spec.container_spec or ContainerSpec()
             grace = self.runtime.get(identifier)[0].stop_grace_ns
             grace = grace if spec.stop_grace_period is None else spec.stop_grace_period
+            if task.desired_state is TaskState.SHUTDOWN:
+                await self._task_ports.drain(task, grace)
             hooks = hooks_of(task).pre_stop
             left = await before_stop(self.runtime, identifier, hooks, grace, self.clock)
             await self.runtime.stop(identifier, left)
@@ -251,6 +285,7 @@ class TaskExecutor:
         await self._discard(task)
         await self.one_offs.forget(container_id(task.id))
         self._ports.pop(task.id, None)
+        self._task_ports.forget(task)
 
     async def find(self, task: Task) -> ContainerPresence:
         """Return the state of the task's container, as after a restart."""

@@ -1,0 +1,56 @@
+"""Reads the TCP connections of the calling thread's namespace, through sock_diag(7).
+
+The layouts are those of linux/inet_diag.h, and of `tcp_info` in linux/tcp.h.
+"""
+
+import socket
+import struct
+from contextlib import closing
+from typing import NamedTuple
+
+from cluster.seams import MILLISECOND
+from netplane.kernel.netlink.wire import NetlinkSocket, attributes, message
+
+_SOCK_DIAG, _BY_FAMILY, _INFO = 4, 20, 2
+_ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LAST_ACK, _CLOSING = 1, 3, 4, 8, 9, 11
+_OPEN = sum(1 << state for state in (_ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LAST_ACK, _CLOSING))
+_REQUEST = struct.Struct("=BBBxI48x")
+_REPLY = struct.Struct("=4x2s2x16s32xII8x")
+_TCP_INFO = struct.Struct("=44xI4xI100xI")
+
+
+class Connection(NamedTuple):
+    """A connection has this local port. Times say how long ago data last went each way, in ns, or else how
+    old it is."""
+
+    port: int
+    queued: int = 0  # bytes that the program has not read, or that the peer has not acknowledged
+    since_received: int = 0
+    since_sent: int = 0
+    has_sent: bool = False
+
+
+def connections(address: str) -> list[Connection]:
+    """Return the open connections at a local IPv4 address. Raises OSError or NetlinkError."""
+    packed = socket.inet_aton(address)
+    local = {socket.AF_INET: packed + bytes(12), socket.AF_INET6: bytes(10) + b"\xff\xff" + packed}
+    at_address = []
+    with closing(NetlinkSocket(_SOCK_DIAG)) as diag:
+        for family, wanted in local.items():
+            request = _REQUEST.pack(family, socket.IPPROTO_TCP, 1 << (_INFO - 1), _OPEN)
+            for reply in diag.dump(message(_BY_FAMILY, 0, request)):
+                port, source, unread, unacknowledged = _REPLY.unpack_from(reply)
+                if source != wanted:
+                    continue
+                info = attributes(reply[_REPLY.size :]).get(_INFO, b"")  # a handshake has none
+                sent, received, segments = _TCP_INFO.unpack_from(info.ljust(_TCP_INFO.size, b"\0"))
+                at_address.append(
+                    Connection(
+                        int.from_bytes(port, "big"),
+                        unread + unacknowledged,
+                        received * MILLISECOND,
+                        sent * MILLISECOND,
+                        segments > 0,
+                    )
+                )
+    return at_address

@@ -1,0 +1,110 @@
+"""Which of a task's ports accept connections, and which connections still owe an answer."""
+
+import asyncio
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from cluster.objects import Endpoint, Task
+from cluster.seams import MILLISECOND, SECOND
+from cluster.spec import EndpointSpec, PortConfig
+from netplane.kernel.listening import tcp_listeners
+from netplane.kernel.netlink.tcp_diag import Connection
+from netplane.model import Sandbox
+from netplane.plane import NetPlane
+from tests.fakes.clock import ManualClock
+from worker.agent.execution.ports import WATCHED_FOR, TaskPorts, accepts, in_flight, why_closed
+from worker.model.task_ids import container_id
+
+
+@pytest.mark.parametrize(
+    ("addresses", "at_ingress", "at_any"),
+    [
+        ({"0.0.0.0"}, True, True),
+        ({"10.0.0.5"}, True, True),
+        ({"127.0.0.1", "::1"}, False, False),
+        ({"10.0.7.3"}, False, True),  # its address in another network
+        ({"::"}, False, True),  # IPv6 only
+        (set(), False, False),
+    ],
+)
+def test_a_listener_counts_where_the_traffic_arrives(
+    addresses: set[str], at_ingress: bool, at_any: bool
+) -> None:
+    assert (accepts(addresses, ["10.0.0.5"]), accepts(addresses)) == (at_ingress, at_any)
+
+
+def test_the_reason_names_what_listens_instead() -> None:
+    listeners = {8000: {"127.0.0.1"}, 3000: {"0.0.0.0"}, 40053: {"127.0.0.11"}}
+    assert why_closed(8000, listeners) == "port 8000 listens only on 127.0.0.1, not on 0.0.0.0"
+    assert why_closed(80, listeners) == "nothing listens on port 80; it listens on 3000"
+    assert why_closed(80, {}) == "nothing listens on port 80"
+
+
+@pytest.mark.parametrize(
+    ("received", "sent", "has_sent", "expected"),
+    [
+        pytest.param(10, 10, False, True, id="just connected"),
+        pytest.param(300, 2000, True, True, id="a further request"),
+        pytest.param(600, 200, True, True, id="an answer that pauses"),
+        pytest.param(2000, 2000, True, False, id="kept alive"),
+        pytest.param(20, 20, True, False, id="between two requests"),
+        pytest.param(60_000, 90_000, True, False, id="a long poll"),
+    ],
+)
+def test_what_is_in_flight(received: int, sent: int, has_sent: bool, expected: bool) -> None:
+    connection = Connection(80, 0, received * MILLISECOND, sent * MILLISECOND, has_sent)
+    assert in_flight(connection, 100 * MILLISECOND) is expected
+    assert in_flight(connection._replace(queued=1), 100 * MILLISECOND)
+
+
+@pytest.mark.parametrize("both", [True, False])
+def test_a_listener_of_ipv6_counts_for_ipv4_if_it_takes_that(both: bool) -> None:
+    with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=both) as server:
+        port = server.getsockname()[1]
+        assert ("0.0.0.0" in {each.address for each in tcp_listeners() if each.port == port}) is both
+
+
+class HostTask:
+    """A task in the host's network, whose published port is bound and does not listen yet."""
+
+    def __init__(self, bound: socket.socket) -> None:
+        self.socket, self.port = bound, bound.getsockname()[1]
+        endpoint = Endpoint(spec=EndpointSpec(ports=[PortConfig(target_port=self.port)]))
+        self.task = Task(id="t", service_labels={"shoal.ready.ports": str(self.port)}, endpoint=endpoint)
+        sandboxes = {container_id("t"): Sandbox(id="t", netns=None)}
+        self.clock = ManualClock()
+        self.ports = TaskPorts(cast(NetPlane, SimpleNamespace(sandboxes=lambda: sandboxes)), dict, self.clock)
+
+
+@pytest.fixture
+def host() -> Iterator[HostTask]:
+    with ExitStack() as stack:
+        bound = stack.enter_context(socket.socket())
+        bound.bind(("", 0))
+        yield HostTask(bound)
+
+
+async def test_a_slow_starter_is_noticed(host: HostTask) -> None:
+    watch = asyncio.ensure_future(host.ports.more_listening(host.task, host.clock.now()))
+    await host.clock.advance(60 * SECOND)
+    assert await host.ports.listening(host.task) == ()
+    host.socket.listen()
+    while not watch.done():
+        await host.clock.advance(MILLISECOND)
+    assert watch.result() == (host.port,)
+
+
+async def test_a_port_that_never_listens_is_given_up(host: HostTask) -> None:
+    assert await host.ports.more_listening(host.task, host.clock.now() - WATCHED_FOR - 1) is None
+
+
+async def test_another_programs_listener_in_the_hosts_network_does_not_count(host: HostTask) -> None:
+    host.socket.listen()
+    assert await host.ports.listening(host.task) == (host.port,)
+    await host.ports.before_start(host.task)
+    assert await host.ports.listening(host.task) == ()

@@ -1,0 +1,193 @@
+"""A task's ports are watched in its network namespace: which of them listen, and which owe an answer.
+
+The agent reads the kernel's sockets and makes no connection. So nothing reaches a server's log, and a network
+policy need not admit the node.
+"""
+
+import ipaddress
+import logging
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from typing import TypeVar
+
+from cluster.errors import ShoalError
+from cluster.extensions.http import http_routes
+from cluster.extensions.readiness import ready_ports
+from cluster.objects import Task
+from cluster.protocol.dataplane import NetworkRecord
+from cluster.seams import MILLISECOND, SECOND, Clock
+from cluster.spec import ServiceSpec
+from cluster.states import TaskReason
+from netplane.kernel import netns
+from netplane.kernel.listening import tcp_listeners
+from netplane.kernel.netlink.tcp_diag import Connection, connections
+from netplane.plane import NetPlane
+from worker.agent.executor import Obstacle, ObstacleSink
+from worker.model.task_ids import container_id
+
+log = logging.getLogger("shoal.agent")
+
+T = TypeVar("T")
+Listeners = Mapping[int, Collection[str]]
+"""These local addresses listen on each port."""
+
+USUAL_START = SECOND
+"""A task that listens within this time says nothing of its wait."""
+WATCHED_FOR = 900 * SECOND
+"""A published port that does not listen so long after the start is no longer looked for."""
+DRAINS_WITHIN = 5 * SECOND
+"""A stop signal waits at most this long for answers."""
+_PAUSE_IN_ANSWER = SECOND
+_SHORTEST_PAUSE = 50 * MILLISECOND
+_ANY = "0.0.0.0"
+_MAX_NAMED = 5
+
+
+def published_ports(task: Task) -> set[int]:
+    """Return the container's TCP ports that are published, in the routing mesh or in host mode."""
+    ports = (task.endpoint.spec.ports if task.endpoint else None) or ()
+    return {port.target_port for port in ports if port.protocol in ("", "tcp")}
+
+
+def _outer_ports(task: Task) -> set[int]:
+    """Return the ports that are published, or that an HTTP route leads to."""
+    endpoint = task.endpoint.spec if task.endpoint else None
+    routes = http_routes(ServiceSpec(labels=task.service_labels, endpoint_spec=endpoint))
+    return published_ports(task) | {route.port for route in routes}
+
+
+def accepts(addresses: Collection[str], entrances: Collection[str] = ()) -> bool:
+    """Return whether listeners at these addresses get connections from outside the container. These arrive
+    at one of the `entrances`, or without any at whichever address it has."""
+    if entrances:
+        return any(each == _ANY or each in entrances for each in addresses)
+    return any(not ipaddress.ip_address(each).is_loopback for each in addresses)
+
+
+def why_closed(port: int, listeners: Listeners) -> str:
+    """Return why a port accepts no connection from outside."""
+    if addresses := listeners.get(port):
+        return f"port {port} listens only on {', '.join(sorted(addresses)[:_MAX_NAMED])}, not on {_ANY}"
+    others = [str(each) for each in sorted(listeners) if accepts(listeners[each])][:_MAX_NAMED]
+    return f"nothing listens on port {port}" + (f"; it listens on {', '.join(others)}" if others else "")
+
+
+def in_flight(connection: Connection, waited: int) -> bool:
+    """Return whether a connection seems to be in the middle of a request, `waited` ns into the drain.
+
+    It is if the client spoke last, or if the answer to a request from before the drain may only pause. An
+    idle connection that is kept alive is neither.
+    """
+    if connection.queued:
+        return True
+    if not connection.has_sent or connection.since_received < connection.since_sent:
+        return connection.since_received < DRAINS_WITHIN + waited
+    return connection.since_sent < _PAUSE_IN_ANSWER and connection.since_received > waited
+
+
+def _pause(waited: int) -> int:
+    return max(_SHORTEST_PAUSE, waited // 8)
+
+
+class TaskPorts:
+    """This class watches the ports of this node's tasks."""
+
+    def __init__(
+        self, network: NetPlane, networks: Callable[[], Mapping[str, NetworkRecord]], clock: Clock
+    ) -> None:
+        self._network, self._networks, self._clock = network, networks, clock
+        self._foreign: dict[str, set[int]] = {}
+
+    async def before_start(self, task: Task) -> None:
+        """Note the sockets that listen already in the host's network: they are others', such as those of the
+        task that this one replaces."""
+        sandbox = self._network.sandboxes().get(container_id(task.id))
+        if sandbox is not None and sandbox.netns is None and ready_ports(task.service_labels):
+            self._foreign[task.id] = {each.inode for each in await netns.in_thread(tcp_listeners)}
+
+    def forget(self, task: Task) -> None:
+        """Drop what is known of a task."""
+        self._foreign.pop(task.id, None)
+
+    async def ready(self, task: Task, blocked: ObstacleSink) -> None:
+        """Return once all the ports of `shoal.ready.ports` accept connections; until then say why not."""
+        ports, begun = ready_ports(task.service_labels), self._clock.monotonic()
+        while ports:
+            accepting, listeners = await self._accepting(task, ports)
+            closed = next((port for port in ports if port not in accepting), None)
+            if closed is None:
+                return blocked(None)
+            waited = self._clock.monotonic() - begun
+            if waited >= USUAL_START:
+                blocked(Obstacle(TaskReason.NOT_LISTENING, why_closed(closed, listeners)))
+            await self._clock.sleep(min(_pause(waited), SECOND))
+
+    async def listening(self, task: Task) -> tuple[int, ...]:
+        """Return the published ports that accept connections now, or did by the task's status."""
+        missing = published_ports(task).difference(task.status.listening)
+        accepting = (await self._accepting(task, missing))[0] if missing else ()
+        return tuple(sorted((*task.status.listening, *accepting)))
+
+    async def more_listening(self, task: Task, started_at: int) -> tuple[int, ...] | None:
+        """Return `listening` once it has grown, looking ever more seldom; None if it will not."""
+        while published_ports(task).difference(task.status.listening):
+            if (ports := await self.listening(task)) != task.status.listening:
+                return ports
+            if (age := abs(self._clock.now() - started_at)) > WATCHED_FOR:
+                break
+            await self._clock.sleep(max(_pause(age), SECOND // 2))
+        return None
+
+    async def drain(self, task: Task, limit: int) -> None:
+        """Wait at most `limit` ns until a withdrawn task has answered what came through the routing mesh or
+        an HTTP route. If no other task serves, the wait would only prolong the outage."""
+        ingress = self._ingress(task)
+        known = self._network.known(ingress) if ingress else None
+        serving = (each for each in (known.endpoints if known else ()) if each.serving)
+        if not any(each.service_id == task.service_id and each.task_id != task.id for each in serving):
+            return
+        ports, begun = _outer_ports(task), self._clock.monotonic()
+        for address in self._entrances(task):
+            while (waited := self._clock.monotonic() - begun) < min(limit, DRAINS_WITHIN):
+                try:
+                    accepted = await self._inside(task, partial(connections, address))
+                except (ShoalError, OSError) as error:
+                    log.warning("open requests are unknown", extra={"task": task.id, "error": str(error)})
+                    return
+                if not any(each.port in ports and in_flight(each, waited) for each in accepted):
+                    break
+                await self._clock.sleep(_pause(waited))
+
+    async def _accepting(self, task: Task, ports: Collection[int]) -> tuple[set[int], Listeners]:
+        """Return those of the ports that accept connections, and all that listens."""
+        listeners: dict[int, set[str]] = {}
+        try:
+            sockets = await self._inside(task, tcp_listeners)
+        except (ShoalError, OSError) as error:  # out of descriptors, say: the next look may succeed
+            log.warning("a task's ports can't be read", extra={"task": task.id, "error": str(error)})
+            sockets = ()
+        for each in sockets:
+            if each.inode not in self._foreign.get(task.id, ()):
+                listeners.setdefault(each.port, set()).add(each.address)
+        outer, entrances = _outer_ports(task), self._entrances(task)
+        accepting = {p for p in ports if accepts(listeners.get(p, ()), entrances if p in outer else ())}
+        return accepting, listeners
+
+    async def _inside(self, task: Task, read: Callable[[], Sequence[T]]) -> Sequence[T]:
+        sandbox = self._network.sandboxes().get(container_id(task.id))
+        if sandbox is None:
+            return ()
+        return await (netns.in_thread(read) if sandbox.netns is None else netns.inside(sandbox.netns, read))
+
+    def _ingress(self, task: Task) -> str:
+        networks = self._networks()
+        joined = (networks.get(each.network_id) for each in task.networks)
+        return next((each.id for each in joined if each is not None and each.ingress), "")
+
+    def _entrances(self, task: Task) -> list[str]:
+        """Return the addresses to which published ports and HTTP routes may lead."""
+        sandbox, ingress = self._network.sandboxes().get(container_id(task.id)), self._ingress(task)
+        if sandbox is None:
+            return []
+        ways = [ingress] if ingress else [id for id, gateway in sandbox.gateways.items() if gateway]
+        return [address.partition("/")[0] for id in ways if (address := sandbox.addresses.get(id))]
