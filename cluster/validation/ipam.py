@@ -160,7 +160,7 @@ def check_cluster_subnets(spec: NetworkSpec) -> None:
     if own and not spec.enable_ipv6:
         raise InvalidArgument(
             f"invalid network config: invalid subnet {own[0].subnet}: the network has no IPv6; "
-            "create it with --ipv6"
+            "create it with --ipv6, or with `enable_ipv6: true` in a Compose file"
         )
     if len(own) > 1:
         given = ", ".join(config.subnet for config in own)
@@ -178,7 +178,7 @@ def check_cluster_subnets(spec: NetworkSpec) -> None:
     if spec.enable_ipv6 and mtu.isdecimal() and 0 < int(mtu) < MIN_MTU6:
         raise InvalidArgument(
             f"invalid network config: {MTU_OPTION}={mtu}: a network with IPv6 needs {MIN_MTU6} or more; "
-            "raise it, or leave --ipv6 out"
+            "raise it, or leave --ipv6 out (`enable_ipv6` in a Compose file)"
         )
 
 

@@ -28,6 +28,10 @@ _STEP = 4 << 10
 _CEILING = 288 << 10
 """Such steps end here. One write holds a service's ports five times: in the specification, the previous one,
 the history, and twice in the endpoint."""
+_FEWER_PORTS = (
+    "Publish at most 2500 ports, or none and use the node's own network: `network_mode: host`, "
+    "or `--network host`"
+)
 
 
 def check_service_size(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
@@ -72,9 +76,10 @@ def _check_whole(kind: str, spec: msgspec.Struct, stored: msgspec.Struct | None)
         if size <= before + _STEP and not before <= _CEILING < size:
             return
     largest, place = max(_parts(spec, ""))
+    advice = _FEWER_PORTS if place == "EndpointSpec.Ports" else "Put large data into a config"
     raise InvalidArgument(
         f"the {kind}'s specification has {size} bytes, {largest} of them in {place}; the limit is "
-        f"{MAX_SPEC}. Put large data into a config"
+        f"{MAX_SPEC}. {advice}"
     )
 
 

@@ -5,12 +5,14 @@ from cluster.extensions.http import ACME, HOST, OFF, PASSWORD, PATH, TLS, HttpRo
 from cluster.objects import Node, Secret, Service
 from cluster.objects.formats import Format, format_of
 from cluster.pki.http_certificates import certificate_of, covers
+from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.payload import payload_bytes
 from cluster.states import Role
 from cluster.values.booleans import yes_or_no
 from cluster.values.htpasswd import users_of
 from manager.store import View
+from manager.store.tables import stack_of
 
 
 def check_routes(view: View, spec: ServiceSpec, service_id: str = "") -> None:
@@ -33,9 +35,11 @@ def check_routes(view: View, spec: ServiceSpec, service_id: str = "") -> None:
     for service, held in ((each, held) for each in view.all(Service) for held in each.served_specs):
         for name in routed_names(held) if service.id != service_id else ():
             if name in wanted:
+                advice = f"choose another {wanted[name].label(HOST)} or {wanted[name].label(PATH)}"
+                if stack_of(service) == (spec.labels or {}).get(STACK):
+                    advice += ". If that service was renamed, deploy with --prune, which removes it"
                 raise InvalidArgument(
-                    f"HTTP requests for {name} are led to service '{service.spec.name}' already: choose "
-                    f"another {wanted[name].label(HOST)} or {wanted[name].label(PATH)}"
+                    f"HTTP requests for {name} are led to service '{service.spec.name}' already: {advice}"
                 )
 
 

@@ -28,3 +28,5 @@ class Build:
     platforms: tuple[str, ...] = ()
     place: Node = field(default=Node(None, "compose.yaml", 1, ""), compare=False)
     """Where it is written: `ComposeError(build.place, message)` names file and line."""
+    advice: tuple[str, ...] = field(default=(), compare=False)
+    """This is told if the build fails."""

@@ -139,7 +139,8 @@ class _Exchange:
                 self._send(Upload(listings.values(), last.needs_files))
             else:
                 why = last.error or "the node keeps losing the build's files: is another deployment running?"
-                raise BuildFailed(f"the build of {', '.join(order.services)} failed: {why}")
+                failure = f"the build of {', '.join(order.services)} failed: {why}"
+                raise BuildFailed("\n".join((failure, *self._build.advice)))
             for each in listings.values():
                 each.check_unchanged()
         return last.images

@@ -16,6 +16,7 @@ from shoal.cli.seconds import wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
 from shoal.compose.project.loading import load_project
+from shoal.deploy.addresses import address_lines
 from shoal.deploy.identity import FLAG as TAKE_OVER
 from shoal.deploy.result import Result, Status
 from shoal.deploy.run import Choices, Run
@@ -114,10 +115,8 @@ def deploy(
 def _report(result: Result, show: Callable[[str], None], warned: set[str]) -> None:
     if result.status in (Status.DEPLOYED, Status.UNCHANGED):
         show(f"Stack {result.stack} is {'deployed' if result.status is Status.DEPLOYED else 'up to date'}.")
-    width = max((len(each["Service"]) for each in result.addresses), default=0)
-    for each in result.addresses:
-        others = " (and at every other node)" if each["EveryNode"] else ""
-        show(f"  {each['Service']:<{width}}   {each['URL']}{others}")
+    for line in address_lines(result.addresses):
+        show(line)
     for warning in result.warnings:
         if warning not in warned:
             eprint(f"warning: {warning}")

@@ -1,6 +1,8 @@
 """Read a service's `build` by the Compose specification."""
 
 import re
+import shlex
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, TypedDict
 
@@ -33,8 +35,22 @@ def _refused(node: Node) -> None:
 
 def _context(node: Node) -> Path:
     if "://" in (text := reading.text(node)) or text.startswith(("git@", "github.com/")):
-        raise ComposeError(node, "only folders on this machine are built: clone it into the project")
+        raise ComposeError(node, f"only folders on this machine are built: {_how_to_fetch(text)}")
     return path(node)
+
+
+def _how_to_fetch(url: str) -> str:
+    """Return how to make a folder of `REPOSITORY#REF:FOLDER`, or of an archive. A login is not repeated."""
+    address, _, fragment = re.sub(r"^(https?://)[^/]*@", r"\1", url).partition("#")
+    if re.search(r"\.(tar(\.\w+)?|tgz)$", address := address.partition("?")[0]):
+        return "unpack the archive into the project, and name that folder here"
+    address = f"https://{address}" if address.startswith("github.com/") else address
+    folder = re.split("[/:]", address.rstrip("/"))[-1].removesuffix(".git")
+    reference, _, inner = fragment.partition(":")
+    command = shlex.join(["git", "clone", "--recursive", address, folder])
+    if reference:
+        command += " && " + shlex.join(["git", "-C", folder, "checkout", reference])
+    return f"run `{command}`, and write {f'./{folder}/{inner}'.rstrip('/')} here"
 
 
 def _other_contexts(node: Node) -> dict[str, str]:
@@ -88,15 +104,22 @@ def read_builds(work: Translation) -> dict[str, Build]:
         elif "image" not in given and name not in builds:
             work.refuse(work.at(name), "write image or build")
             given["image"] = UNBUILT
-    for name, build in builds.items() if builders else ():
-        for image in _images_read(build):
-            builder = builders.get(image.removesuffix(":latest"))
-            if builder and builds[builder] != build and image not in build.additional_contexts:
-                advice = f'to use that, add additional_contexts: {{"{image}": "service:{builder}"}}'
-                work.note(
-                    name, build.place, f"{image} in the Dockerfile is not what {builder} builds: {advice}"
-                )
-    return builds
+    builders = {f"{work.name}-{name}": name for name in builds} | builders  # Compose's names for the others
+    return {name: _with_advice(work, name, builds, builders) for name in builds}
+
+
+def _with_advice(work: Translation, name: str, builds: dict[str, Build], builders: dict[str, str]) -> Build:
+    """Return a build with advice on the images that it reads under the name of another service's."""
+    build, advice = builds[name], []
+    for image in _images_read(build) if len(builds) > 1 else ():
+        builder = builders.get(image.removesuffix(":latest"))
+        if builder and builds[builder] != build and image not in build.additional_contexts:
+            advice.append(
+                f"{image} in the Dockerfile is not what {builder} builds: to use that, add "
+                f'additional_contexts: {{"{image}": "service:{builder}"}}'
+            )
+            work.note(name, build.place, advice[-1])
+    return replace(build, advice=tuple(advice))
 
 
 def _images_read(build: Build) -> list[str]:
@@ -105,7 +128,10 @@ def _images_read(build: Build) -> list[str]:
         text = build.dockerfile_inline or text_file.read(build.context / build.dockerfile)
     except InvalidArgument:  # the build reports it
         return []
-    return re.findall(r"(?im)(?:^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*|--from=)(\S+)", text)
+    args = {**dict(re.findall(r"""(?im)^[ \t]*ARG[ \t]+(\w+)=["']?([^\s"']*)""", text)), **build.args}
+    names = re.findall(r"(?im)(?:^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*|--from=)(\S+)", text)
+    filled = (re.sub(r"\$\{?(\w+)\}?", lambda match: args.get(match[1], ""), each) for each in names)
+    return list(dict.fromkeys(filled))
 
 
 def _build(work: Translation, name: str) -> Build:

@@ -17,10 +17,10 @@ from shoal.client.stacks.namespace import Namespace
 from shoal.compose.builds import Build
 from shoal.compose.compose_file import ComposeFiles, PartReader, Source, read_trees, without_collector
 from shoal.compose.profiles import ALL
-from shoal.compose.project import braces, confidential, connections, settings, storage
+from shoal.compose.project import braces, confidential, connections, file_modes, node_paths, settings, storage
 from shoal.compose.project.building import UNBUILT, read_builds
-from shoal.compose.project.discovery import PROJECT_NAME, absolute, discover, listed, project_name
-from shoal.compose.project.origin import origin
+from shoal.compose.project.discovery import PROJECT_NAME, Discovered, absolute, discover, listed, project_name
+from shoal.compose.project.origin import origin, path, shown
 from shoal.compose.project.service import ServiceReader, refused
 from shoal.compose.project.translation import Translation
 from shoal.compose.project.tree import Trees
@@ -126,6 +126,7 @@ def load_project(
         work = Translation(name, discovered.folder, read, remarks, private, stored, safe=safe)
         builds = _translate(work, inactive)
         _check_names(work)
+        _check_env_files(work, discovered)
     translated = ComposeFiles(work.config, [_without_translated(root)])
     notes = (*remarks.warnings, *work.notes())
     warnings = tuple(dict.fromkeys(work.warnings))
@@ -201,7 +202,9 @@ def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Bui
         settings.translate(work, name, given)
     connections.translate(work, left_out)
     braces.note_templates(work)
+    file_modes.translate(work)
     storage.translate(work)
+    node_paths.warn_of_proxies(work)
     braces.escape(work)
     return builds
 
@@ -220,6 +223,24 @@ def _check_not_empty(work: Translation, part: PayloadPart) -> None:
             continue
         work.refuse(given[source], f"{subject} is empty, but a cluster's {part} can't be: give it content")
         work.config[part][key] = {"external": True}  # so that it is reported once
+
+
+def _check_env_files(work: Translation, discovered: Discovered) -> None:
+    """Warn of services that read `.env` although other files are named in its place."""
+    usual = discovered.folder / ".env"
+    if not discovered.env_files or usual in discovered.env_files or not usual.is_file():
+        return
+    named = ", ".join(shown(each, discovered.folder) for each in discovered.env_files)
+    for name in work.services:
+        node = work.at(name).items.get("env_file")
+        items = node.listed if node is not None and node.value is not None else []
+        files = {path(item.items.get("path", item)): item for item in items}
+        if usual in files and not files.keys() & set(discovered.env_files):
+            work.warn(
+                files[usual],
+                f"{name} still gets the variables of .env, as {named} only fills in ${{…}}: write "
+                "`env_file: ${ENV_FILE:-.env}`, and set ENV_FILE there",
+            )
 
 
 def _check_names(work: Translation) -> None:

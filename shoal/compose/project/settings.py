@@ -23,6 +23,8 @@ _WITHOUT_EFFECT = {
     "expose": "no effect: services reach all ports of each other on a network that they share",
     "pull_refresh_after": "no effect: pull_policy decides when a tag is resolved again",
 }
+_CONDITIONS = {"always": "any", "unless-stopped": "any", "no": "none"}
+"""Compose takes the values of `restart` as a restart policy's condition, too."""
 _PULL = re.compile(r"always|never|build|missing|if_not_present|refresh|daily|weekly|every_(?:[0-9]+[wdhms])+")
 
 
@@ -88,7 +90,9 @@ def _resources(work: Translation, name: str, given: LongService) -> None:
 
 
 def _restart(work: Translation, name: str, given: LongService) -> None:
-    if "restart_policy" in given.get("deploy", {}):
+    if (policy := given.get("deploy", {}).get("restart_policy")) is not None:
+        if (condition := policy.get("condition", "")) in _CONDITIONS:
+            policy["condition"] = _CONDITIONS[condition]
         return
     if given.get("restart", "no") == "no":
         given["deploy"]["restart_policy"] = {"condition": "none"}

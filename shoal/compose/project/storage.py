@@ -20,10 +20,11 @@ from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.options import NAMESPACE
 from cluster.volumes import bound_folder
 from shoal.compose.project.bound_files import MAX_FILES, BoundFile, read_bound
+from shoal.compose.project.file_modes import set_owner
+from shoal.compose.project.node_paths import bind_options
 from shoal.compose.project.origin import home, origin, shown
 from shoal.compose.project.translation import Translation
 from shoal.compose.syntax.long_form import (
-    LongBind,
     LongMount,
     LongPayload,
     LongReference,
@@ -38,11 +39,6 @@ _FILE_ENDINGS = re.compile(
 )
 _EMPTY: LongPayload = {"content": "{{/* empty */}}", "template_driver": "golang"}
 """A config can't be empty, but what its template gives can."""
-_RECURSIVE: dict[str, LongBind] = {
-    "disabled": {"non_recursive": True},
-    "writable": {"read_only_non_recursive": True},
-    "readonly": {"read_only_force_recursive": True},
-}
 _SHARED_BY_NODES = ("nfs", "cifs", "smb", "ceph")
 _READABLE = (
     "admins and the stack's deployers can read the bound files that become configs: "
@@ -205,31 +201,12 @@ def _mounts(work: Translation, name: str, mount: LongMount, written: set[Path]) 
     if mount["type"] != "bind":
         yield plain
     elif not _is_users(work, mount):
-        yield plain | _of_node(work, name, mount)
+        yield plain | bind_options(work, name, mount)
     else:
         try:
             yield from _of_user(work, name, mount, writable=mount["path"] in written)
         except InvalidArgument as error:
             work.refuse(mount["place"], f"{_label(work, mount)} {error}")
-
-
-def _of_node(work: Translation, name: str, mount: LongMount) -> LongMount:
-    """Return the options for a path of the node. It is not created unasked: an empty folder on another node
-    would take the place of the data."""
-    given, node = mount.get("bind", {}), mount["place"]
-    options: LongBind = {"propagation": given["propagation"]} if "propagation" in given else {}
-    options |= _RECURSIVE.get(given.get("recursive", ""), {})
-    if "selinux" in given:
-        work.note(name, node, "the node's files get no new SELinux label")
-    if given.get("create_host_path"):
-        options["create_mountpoint"] = True
-        note = "this path is created empty on each node that lacks it: constrain the service to one node"
-    elif mount["source"].endswith("/docker.sock"):
-        note = "this is the socket of the task's node, which lists only that node's containers"
-    else:
-        note = "this is a path on the task's node, and is not created: tasks start only where it exists"
-    work.note(name, node, note)
-    return {"bind": options} if options else {}
 
 
 def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) -> Iterator[LongMount]:
@@ -243,7 +220,9 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
         hidden = {path / other.relative_to(target) for other in others if target in other.parents}
         files, empty = read_bound(path, work.folder, hidden, work.confidential, writable=writable)
     elif _FILE_ENDINGS.search(path.name) or not mount.get("bind", {}).get("create_host_path", True):
-        raise InvalidArgument("does not exist: create it")
+        raise InvalidArgument(
+            "does not exist, and Compose would bind an empty folder: create the file, or make the folder"
+        )
     for file in files:
         inner = file.path.relative_to(path).as_posix()
         _add_file(work, name, str(PurePosixPath(label, inner)), str(target / inner), file)
@@ -365,7 +344,9 @@ def _add_file(work: Translation, name: str, label: str, target: str, file: Bound
         "name": f"{work.name}_{short}{'.' * bool(short)}{_hash(label)}"
     }
     reference: LongReference = {"source": f":{label}", "target": target, "mode": file.mode}
-    if file.owner:
+    if file.owner and work.safe:
+        set_owner(work, name, reference, file.owner, work.at(name, "volumes"))
+    elif file.owner:
         reference |= {"uid": str(file.owner[0]), "gid": str(file.owner[1])}
     work.services[name].setdefault(part, []).append(reference)
 

@@ -44,6 +44,18 @@ async def test_a_named_route_takes_a_name_as_the_first_does(api: Api) -> None:
         assert "a.test/api/ are led to service 'web' already" in said
 
 
+async def test_a_name_that_the_same_stack_has_names_prune(api: Api) -> None:
+    def of_stack(stack: str, name: str) -> object:
+        spec = site(name, "host=a.test")
+        return spec | {"Labels": spec["Labels"] | {"com.docker.stack.namespace": stack}}
+
+    await api.ok("POST", "/services/create", of_stack("shop", "shop_web"))
+    assert "deploy with --prune" in await refusal(
+        api, "POST", "/services/create", of_stack("shop", "shop_app")
+    )
+    assert "--prune" not in await refusal(api, "POST", "/services/create", of_stack("blog", "blog_app"))
+
+
 async def test_a_rollback_tells_that_new_passwords_stay(api: Api) -> None:
     async def update(query: str = "") -> Any:
         index = (await api.ok("GET", "/services/web"))["Version"]["Index"]

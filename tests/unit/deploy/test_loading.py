@@ -8,11 +8,14 @@ import msgspec
 import pytest
 
 from shoal.cli.session import Session
+from shoal.client.engine.requests import Engine
 from shoal.compose.compose_file import Source
 from shoal.compose.project.loading import Project, load_project
 from shoal.compose.syntax.node import Remarks
 from shoal.deploy import command
+from shoal.deploy.building import BuildFailed, build_images
 from shoal.earlier.compose.comparison import read
+from tests.fakes.engine_api import serve
 
 FILLED = """
 x-any: ["$X", {a: "$X"}]
@@ -62,6 +65,21 @@ def test_a_base_that_only_has_the_name_of_a_built_image_gets_a_note(tmp_path: Pa
     (tmp_path / "Dockerfile").write_text("FROM --platform=linux base:1 AS one\n")
     text = f"services:\n  base: {{image: 'base:1', build: b}}\n  web: {{build: {{context: .{more}}}}}"
     assert any("is not what base builds" in each for each in load(tmp_path, text).notes) is (not more)
+
+
+@pytest.mark.parametrize(
+    ("head", "args"), [("ARG B", "{B: base}"), ('ARG B="base:latest"', "{}"), ("ARG B=other", "{B: base}")]
+)
+def test_a_failed_build_names_the_service_whose_image_an_argument_names(
+    tmp_path: Path, head: str, args: str
+) -> None:
+    (tmp_path / "Dockerfile").write_text(f"{head}\nFROM ${{B}}\n")
+    text = f"services:\n  base: {{image: base, build: b}}\n  web: {{build: {{context: ., args: {args}}}}}"
+    with serve(tmp_path / "e.sock") as fake:
+        fake.on("POST", "/shoal/builds/p", b'{"Error": "pull access denied"}\n')
+        engine, web = Engine(f"unix://{tmp_path}/e.sock"), load(tmp_path, text).builds["web"]
+        with pytest.raises(BuildFailed, match=r'denied\nbase.* add additional_contexts: .*"service:base"'):
+            build_images(engine, "p", {"web": web}, print)
 
 
 def test_json_has_its_object_after_any_exception(

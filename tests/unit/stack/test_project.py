@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.spec import ReplicatedMode, ServiceMode
+from cluster.validation.size import check_service_size
 from shoal.compose.project.loading import load_project
 from shoal.compose.project.variables import parse_env, substitute
 from shoal.compose.syntax.node import Remarks
@@ -240,3 +241,88 @@ def test_quoted_texts_come_back_and_others_never_crash(text: str) -> None:
         parse_env(text, "f", {"a": "1"}, Remarks())
     except InvalidArgument as error:
         assert str(error).startswith("f:")  # noqa: PT017
+
+
+@pytest.mark.parametrize(
+    ("word", "condition"), [("always", "any"), ("unless-stopped", "any"), ("no", "none")]
+)
+def test_a_restart_policy_takes_the_words_of_restart(folder: Folder, word: str, condition: str) -> None:
+    task = folder.task(f"deploy: {{restart_policy: {{condition: {word}}}}}")
+    assert task["RestartPolicy"]["Condition"] == condition
+
+
+@pytest.mark.parametrize(
+    ("context", "advice"),
+    [
+        (
+            "git@git.test:a/app.git",
+            "run `git clone --recursive git@git.test:a/app.git app`, and write ./app here",
+        ),
+        (
+            "https://ann:pw@git.test/a/app.git#v1:docker",
+            "run `git clone --recursive https://git.test/a/app.git app && git -C app checkout v1`, "
+            "and write ./app/docker here",
+        ),
+        ("https://git.test/app.tar.gz", "unpack the archive into the project, and name that folder here"),
+    ],
+)
+def test_a_remote_context_is_refused_with_what_to_do(folder: Folder, context: str, advice: str) -> None:
+    assert folder.refusal(f"build: '{context}'").endswith(f"are built: {advice}")
+
+
+@pytest.mark.parametrize(
+    ("env_file", "named", "warned"),
+    [
+        (".env", [".env.staging"], True),
+        ("[{path: ./.env}]", [".env.staging"], True),
+        (".env", [], False),
+        (".env", [".env", ".env.staging"], False),
+        ("[.env, .env.staging]", [".env.staging"], False),
+        ("'${ENV_FILE:-.env}'", [".env.staging"], False),
+    ],
+)
+def test_a_service_that_reads_the_replaced_env_file_gets_a_warning(
+    folder: Folder, env_file: str, named: list[str], warned: bool
+) -> None:
+    folder.write(".env", b"DB=production")
+    folder.write(".env.staging", b"DB=staging\nENV_FILE=.env.staging")
+    folder.load(f"env_file: {env_file}")
+    warnings = load_project(folder.path, name="p", env_files=named, environ={}).warnings
+    assert ["web still gets the variables of .env" in each for each in warnings] == [True] * warned
+
+
+@pytest.mark.parametrize(
+    ("web", "app", "warned"),
+    [
+        ("ports: ['80:80']", "", True),
+        ("ports: ['80:80'], x-shoal: {affinity: web}", "", True),
+        ("ports: ['80:80'], x-shoal: {affinity: web}", "x-shoal: {affinity: web}", False),
+        ("ports: ['80:80'], command: [--providers.swarm]", "", False),
+        ("", "", False),
+    ],
+)
+def test_a_proxy_that_reads_the_socket_is_to_share_its_node(
+    folder: Folder, web: str, app: str, warned: bool
+) -> None:
+    socket = "volumes: ['/var/run/docker.sock:/tmp/docker.sock:ro']"
+    warnings = folder.load(f"{socket}, {web}", f"  app: {{image: a, {app}}}\n").warnings
+    assert [each.endswith("`x-shoal: {affinity: web}`") for each in warnings] == [True] * warned
+
+
+@pytest.mark.parametrize(
+    ("path", "advice"), [("/lib/modules", "create_host_path: true"), ("/var/lib/docker/", "docker-root=")]
+)
+def test_a_nodes_path_is_noted_with_how_to_get_it(folder: Folder, path: str, advice: str) -> None:
+    (note,) = folder.load(f"restart: always, volumes: ['{path}:/a:ro']").notes
+    assert advice in note
+
+
+def test_too_many_ports_are_refused_with_a_number_that_fits(folder: Folder) -> None:
+    def check(count: int) -> None:
+        ports = f"49152-{49151 + count}"
+        (service,) = folder.load(f"ports: ['{ports}:{ports}/udp']").stack({}).services
+        check_service_size(service.spec)
+
+    with pytest.raises(InvalidArgument, match=r"Publish at most 2500 ports.*network_mode: host"):
+        check(4000)
+    check(2500)

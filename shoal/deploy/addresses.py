@@ -1,0 +1,31 @@
+"""A stack's addresses are printed in one line each, and a range of ports in one for all. Pure."""
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+
+from shoal.client.answers import AddressJson
+
+_PORT = re.compile(r"((?:tcp|udp|sctp)://.*:)([0-9]+)")
+
+
+def address_lines(addresses: Sequence[AddressJson]) -> Iterator[str]:
+    """Yield the lines, with the services' names in a column."""
+    width = max((len(each["Service"]) for each in addresses), default=0)
+    places: dict[tuple[str, str, bool], list[int]] = {}
+    for each in addresses:
+        match = _PORT.fullmatch(each["URL"])
+        ports = places.setdefault(
+            (each["Service"], match[1] if match else each["URL"], each["EveryNode"]), []
+        )
+        ports += [int(match[2])] if match else []
+    for (service, place, every_node), ports in places.items():
+        for text in list(_ranges(ports)) or [""]:
+            yield f"  {service:<{width}}   {place}{text}{' (and at every other node)' * every_node}"
+
+
+def _ranges(ports: list[int]) -> Iterator[str]:
+    """Yield three or more ports that follow each other as `FIRST-LAST`, and the others alone."""
+    for _, pairs in groupby(enumerate(sorted(ports)), lambda pair: pair[1] - pair[0]):
+        run = [str(port) for _, port in pairs]
+        yield from [f"{run[0]}-{run[-1]}"] if len(run) > 2 else run
