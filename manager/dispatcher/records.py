@@ -13,6 +13,7 @@ from cluster.extensions.http import HttpKeys, HttpRoute
 from cluster.extensions.network_policy import policy as network_policy
 from cluster.extensions.publish import places, policy, proxy_protocol
 from cluster.objects import Network, Node, Secret, Service, Task
+from cluster.objects.template_fields import task_fields
 from cluster.objects.user import team_stacks
 from cluster.protocol.dataplane import (
     EndpointRecord,
@@ -25,7 +26,6 @@ from cluster.protocol.dataplane import (
 from cluster.rbac import STACK
 from cluster.spec.payload import payload_bytes
 from cluster.states import NodeState, TaskReason, TaskState
-from cluster.template.task_fields import task_fields
 from cluster.validation.ipam import MIN_MTU, MIN_MTU6, MTU_OPTION
 from cluster.values.htpasswd import users_of
 from cluster.values.ports import Protocol

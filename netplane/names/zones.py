@@ -102,17 +102,18 @@ class Names:
             zone = self._zones[network_id] = merge((alone, *parts))
         return zone
 
-    def preferred(self, networks: Sequence[str], stack: str, task_id: str = "") -> Tiers:
-        """Return the zones that take precedence for a client: its own service's names, if it is a task with
-        early discovery; the real names of its stack's services; and the stack's other names. In a cluster
-        with teams the real names of all services follow, so that no alias takes another team's clients."""
+    def preferred(self, networks: Sequence[str], stack: str) -> Tiers:
+        """Return the zones that take precedence for a client: the real names of its stack's services, and the
+        stack's other names. In a cluster with teams the real names of all services follow, so that no alias
+        takes another team's clients."""
         chosen: list[tuple[str | None, bool]] = [(stack, True), (stack, False)] if stack else []
         if self._records.teams:
             chosen.append((None, True))
-        return [
-            *zip(*(self._own_parts(each, task_id) for each in networks), strict=True),
-            *([self._choose(each, whose, real=real) for each in networks] for whose, real in chosen),
-        ]
+        return [[self._choose(each, whose, real=real) for each in networks] for whose, real in chosen]
+
+    def own(self, networks: Sequence[str], task_id: str) -> Tiers:
+        """Return what its service's names mean in a task with early discovery; it precedes `preferred`."""
+        return list(zip(*(self._own_parts(each, task_id) for each in networks), strict=True))
 
     def _own_parts(self, network_id: str, task_id: str) -> tuple[Zone, Zone]:
         own = self._records.endpoint(network_id, task_id)
@@ -209,12 +210,14 @@ class Names:
             addresses = servers_of(record, host)
             return Servers(addresses, inside=any(_within(record, each) for each in addresses))
 
+        networks = served_networks(record)
         return ResolverConfig(
-            networks=served_networks(record),
+            networks=networks,
             links=links_of(record),
-            preferred=lambda: self.preferred(
-                served_networks(record), self._records.stack_of(record), record.spec.task_id
-            ),
+            preferred=lambda: [
+                *self.own(networks, record.spec.task_id),
+                *self.preferred(networks, self._records.stack_of(record)),
+            ],
             servers=lambda: chosen(self._host_servers()),
             make_socket=functools.partial(self._socket_towards, record),
         )

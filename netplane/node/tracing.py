@@ -70,6 +70,7 @@ class Tracer:
             taken_ports=self._taken_ports.ports,
             metrics_ports=shared.balancers.host.metrics_ports,
             preferred=shared.names.preferred,
+            own=shared.names.own,
         )
         return await trace(scene, SystemKernel(shared.backends), source, target, protocol, probe=probe)
 

@@ -132,7 +132,8 @@ class Scene:
     fast_path: Callable[[str, str], str] = field(default=lambda network_id, address: "")  # FastPath.leads
     taken_ports: Sequence[TakenPort] = ()  # the mesh's ports that somebody else has on this host
     metrics_ports: Collection[int] = ()
-    preferred: Callable[[Sequence[str], str, str], Tiers] = field(default=lambda *client: ())  # Names
+    preferred: Callable[[Sequence[str], str], Tiers] = field(default=lambda networks, stack: ())  # Names
+    own: Callable[[Sequence[str], str], Tiers] = field(default=lambda networks, task_id: ())  # Names
 
     def holder(self, port: PublishedPort, address: str) -> str:
         """Return who uses a routing mesh port at an address of this host; "" if the mesh has it."""

@@ -101,7 +101,7 @@ def _resolve(walk: Walk, sender: Source) -> list[str]:
     asked = [each for each in sender.resolvable if each not in scene.local or each != "bridge"]
     services = (scene.records.service((each, sender.service_id)) for each in asked)
     stack = next((each.stack for each in services if each is not None), "")
-    preferred = scene.preferred(asked, stack, sender.task_id)
+    preferred = [*scene.own(asked, sender.task_id), *scene.preferred(asked, stack)]
     tiers = (tier for tier in preferred if any(name.encode() in z.names for z in tier))
     zones = next(tiers, None) or [scene.zone_of(each) for each in asked]
     for network_id, zone in zip(asked, zones, strict=True):

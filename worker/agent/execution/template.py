@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from cluster import template
 from cluster.objects import NodeDescription, Task
-from cluster.template.task_fields import task_fields
+from cluster.objects.template_fields import task_fields
 from worker.agent.executor import TaskRejected
 
 
