@@ -60,7 +60,11 @@ class MissingBindSource(InvalidArgument):
     """The node lacks the path that a container is to bind (400)."""
 
     def __init__(self, source: str) -> None:
-        super().__init__(f'invalid mount config for type "bind": bind source path does not exist: {source}')
+        message = f'invalid mount config for type "bind": bind source path does not exist: {source}'
+        if f"{source}/".startswith("/var/lib/docker/"):  # the path stays last: cluster.earlier_messages
+            setting = '{"docker-root": "/var/lib/docker"} in /etc/shoal/daemon.json'
+            message = f"Shoal has /var/lib/docker only on nodes with {setting}; {message}"
+        super().__init__(message)
         self.source = source
 
 

@@ -149,7 +149,10 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
     report.next_at = plan.wake_at or 0
     if plan.wake_at is not None and service.updating:
         report.next.append(f"the update's next step is due in {span(plan.wake_at - now)}")
-    if (times := schedule(service.spec.labels)) is not None:
+    times = schedule(service.spec.labels)
+    if times and is_replicated_job(service) and not (total_completions(service) and max_concurrent(service)):
+        report.next.append("its schedule starts no task while it is scaled to 0")
+    elif times is not None:
         report.next_at = report.next_at or times.following(now)
         report.next.append(f"it runs next in {span(times.following(now) - now)}")
     if (load := scaling(service.spec)) is not None:

@@ -126,11 +126,8 @@ class _Names:
 
 
 def stream_service_logs(session: Session, name: str, options: Mapping[str, Any]) -> None:
-    """Print the lines of all tasks of a service, or of one task, each with its task and node.
-
-    Raises:
-        InvalidArgument: its containers have terminals, whose output has no lines.
-    """
+    """Print the lines of all tasks of a service, or of one task, each with its task and node. A stream of
+    terminals' output has no lines, and is printed as it is."""
     searches = options["grep"] is not None or options["until"] is not None
     others = [flag for flag in ("follow", "details", "no_resolve") if options[flag]]
     if searches and others:
@@ -144,8 +141,6 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
                     return
         raise
     is_task = path.startswith("/tasks/")
-    if terminal and not options["raw"]:
-        raise InvalidArgument(f"{name} has terminals: their output can be shown with --raw only")
     if not is_task and (searches or (not others and options["tail"] == "all")):
         try:
             _search(session, source["Spec"]["Name"], options)
@@ -155,7 +150,7 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
                 raise
     elif searches:
         raise InvalidArgument(f"{name} is a task: --grep and --until need a service")
-    query = _query(options) | {"details": options["details"] or not options["raw"]}
+    query = _query(options) | {"details": options["details"] or not (terminal or options["raw"])}
     with session.engine.stream("GET", f"{path}/logs", query=query) as response:
         if terminal:
             while data := response.read1(65536):

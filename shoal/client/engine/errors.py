@@ -4,6 +4,7 @@ from cluster.errors import Conflict, ErrorCode, NotFound, ShoalError, Unavailabl
 
 CERTIFICATES = "DOCKER_CERT_PATH, or --tlscacert, --tlscert and --tlskey (for an old swarm --from-certs)"
 """These settings say where the TLS files are."""
+ASK_FOR_TLS = "set DOCKER_TLS_VERIFY=1 or give --tlsverify"
 
 
 class EngineError(ShoalError):

@@ -18,6 +18,7 @@ from cluster.api.versions import MAX_API_VERSION, parsed, written
 from cluster.errors import ERROR_CODE, ErrorCode, InvalidArgument, NotFound, ShoalError
 from shoal.client.engine import plain_http
 from shoal.client.engine.errors import (
+    ASK_FOR_TLS,
     CERTIFICATES,
     EngineError,
     OlderEngine,
@@ -229,7 +230,7 @@ class Engine:
             return answer
         error = engine_error(answer.status, _message(answer), answer.headers.get(ERROR_CODE.lower()))
         if error.error_code == ErrorCode.TLS_ONLY:
-            error.args = (f"{self.host} takes TLS only: use {CERTIFICATES}",)
+            error.args = (f"{self.host} takes TLS only: {ASK_FOR_TLS}, and use {CERTIFICATES}",)
         if error.error_code == ErrorCode.NO_ROUTE and (own := _OWN_ROUTE.match(target)):
             raise self._without_route(unquote(own[1]))
         raise error

@@ -41,5 +41,8 @@ class TLSFiles:
             if self.cert is not None:
                 tls_files.identify(context, self.cert, self.key)
         except InvalidArgument as error:
-            raise InvalidArgument(f"{error}; {CERTIFICATES} say where the files are") from error
+            advice = f"{CERTIFICATES} say where the files are"
+            if self.cert is not None and self.ca.exists() and not self.cert.exists():
+                advice = f"set SHOAL_TOKEN if you log in with a token; else {advice}"
+            raise InvalidArgument(f"{error}; {advice}") from error
         return context

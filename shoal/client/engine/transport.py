@@ -12,8 +12,9 @@ from urllib.parse import urlsplit
 
 from cluster.defaults import API_PORT, API_TLS_PORT
 from cluster.errors import InvalidArgument, Unavailable
-from shoal.client.engine.errors import CERTIFICATES, Unreachable
+from shoal.client.engine.errors import ASK_FOR_TLS, CERTIFICATES, Unreachable
 from shoal.client.engine.keepalive import keep_alive
+from shoal.client.engine.plain_http import BadAnswer
 
 if TYPE_CHECKING:
     import ssl
@@ -163,6 +164,8 @@ class Transport:
 
             if isinstance(error, ssl.SSLError):
                 return f"{what}: TLS failed ({error}); check {CERTIFICATES}"
+        elif not (self._unix or self.tunnel) and isinstance(error, BadAnswer | ConnectionError):
+            return f"{what} without TLS ({error}): if the port takes TLS, as Shoal's does, {ASK_FOR_TLS}"
         if isinstance(error, TimeoutError) and error.errno is None:
             return f"{what}: no answer in {waited:.0f} s; it may be overloaded or without managers"
         return f"{what}: {str(error) or type(error).__name__}"

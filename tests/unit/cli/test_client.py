@@ -1,6 +1,8 @@
 """The Engine API client: addresses, versions, errors, streams."""
 
 import io
+import socket
+from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPResponse
 from pathlib import Path
 from typing import cast
@@ -8,6 +10,7 @@ from typing import cast
 import pytest
 
 from cluster.errors import ErrorCode, InvalidArgument
+from shoal.client.engine.endpoint import Endpoint, connect
 from shoal.client.engine.errors import NotAManager, StaleVersion, engine_error
 from shoal.client.engine.requests import (
     DEFAULT_HOST,
@@ -20,6 +23,7 @@ from shoal.client.engine.requests import (
 )
 from shoal.client.engine.tls import TLSFiles
 from tests.fakes.engine_api import FakeEngine
+from tests.support.cfssl import CertificateAuthority, pem
 
 
 @pytest.fixture
@@ -55,8 +59,32 @@ def test_an_error_keeps_the_engines_words_and_status(engine: FakeEngine, client:
 
 def test_an_engine_that_takes_tls_only_is_told_with_what_to_do(engine: FakeEngine, client: Engine) -> None:
     engine.on("GET", "/info", (400, "Client sent an HTTP request to an HTTPS server.\n"))
-    with pytest.raises(EngineError, match="takes TLS only: use DOCKER_CERT_PATH, or --tlscacert"):
+    with pytest.raises(
+        EngineError, match=r"takes TLS only: set DOCKER_TLS_VERIFY=1 .* use DOCKER_CERT_PATH, or --tlscacert"
+    ):
         client.get("/info")
+
+
+@pytest.mark.parametrize("answer", [b"", b"\x15\x03\x01\x00\x02\x02\x46"], ids=["closed", "alert"])
+def test_a_port_that_ends_a_plain_connection_may_want_tls(answer: bytes) -> None:
+    def refuse() -> None:
+        with server.accept()[0] as connection:
+            connection.recv(65536)
+            connection.sendall(answer)
+
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor(1) as pool:
+        pool.submit(refuse)
+        with pytest.raises(Unreachable, match=r"without TLS.*set DOCKER_TLS_VERIFY=1"):
+            Engine(f"tcp://127.0.0.1:{server.getsockname()[1]}").get("/info")
+
+
+def test_without_a_certificate_the_token_is_asked_for(tmp_path: Path) -> None:
+    endpoint = Endpoint(("tcp://127.0.0.1:1",))
+    with pytest.raises(InvalidArgument, match=r"ca\.pem"):
+        connect(endpoint, on_warning=print, tls=True, folder=tmp_path, token="")
+    (tmp_path / "ca.pem").write_text(pem(CertificateAuthority().certificate))
+    with pytest.raises(InvalidArgument, match=r"cert\.pem.*set SHOAL_TOKEN"):
+        connect(endpoint, on_warning=print, tls=True, folder=tmp_path, token="")
 
 
 def test_no_engine_is_said_with_what_to_do(tmp_path: Path) -> None:

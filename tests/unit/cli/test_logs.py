@@ -49,10 +49,9 @@ def test_a_task_has_logs_of_its_own(logs: FakeEngine, run: Run) -> None:
 def test_a_terminals_output_is_shown_as_it_is(logs: FakeEngine, run: Run) -> None:
     assert WEB["TaskTemplate"]["ContainerSpec"]["TTY"]
     logs.on("GET", "/services/id-web/logs", b"raw\r\n")
-    refused = run("service", "logs", "web")
-    assert refused.status != 0
-    assert "--raw" in refused.err
-    assert run("service", "logs", "--raw", "web").out == "raw\r\n"
+    for flags in ([], ["--raw"], ["--follow"]):
+        assert run("service", "logs", *flags, "web").out == "raw\r\n"
+        assert logs.asked("GET", "/services/id-web/logs")[-1].query["details"] == "false"
 
 
 @pytest.mark.parametrize(

@@ -257,6 +257,14 @@ async def test_scaling_to_zero_hides_no_failure(cron: str) -> None:
     assert "failed" in await site.problem()
 
 
+@pytest.mark.parametrize(("concurrent", "total"), [(2, 0), (0, 2), (0, None)])
+def test_a_cron_job_that_is_scaled_to_zero_has_no_next_run(concurrent: int, total: int | None) -> None:
+    mode = ServiceMode(replicated_job=ReplicatedJobMode(max_concurrent=concurrent, total_completions=total))
+    site = Site(job(mode))
+    report = explain_service(site.view, site.job, site.now)
+    assert (report.next, report.next_at) == (["its schedule starts no task while it is scaled to 0"], 0)
+
+
 def test_a_global_job_that_no_node_matches_says_so() -> None:
     spec, placement = job(GLOBAL, cron=""), Placement(constraints=["node.labels.disk==big"])
     site = Site(replace(spec, task_template=replace(spec.task_template, placement=placement)))

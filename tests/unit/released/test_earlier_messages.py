@@ -57,6 +57,9 @@ def test_records_without_their_fields() -> None:
         False,
     ]
     assert earlier.missing_bind_source(str(MissingBindSource("/srv/data"))) == "/srv/data"
+    for path in ("/var/lib/docker", "/var/lib/docker/containers", "/var/lib/docker-data"):
+        assert earlier.missing_bind_source(message := str(MissingBindSource(path))) == path
+        assert ("docker-root" in message) == (path != "/var/lib/docker-data")
     assert earlier.warns_of_damage((MAY_BE_DAMAGED, "volume a: lost"))
     assert earlier.blocked_port(f"chain input drops {between_nodes(4789, 'udp').what}") == "4789/udp"
 
