@@ -55,7 +55,9 @@ class Storage:
         partial.replace(self._taken_ports)
 
     def load_sandboxes(self) -> list[SandboxRecord]:
-        """Return the saved sandboxes, and delete any record that a power loss left half-written."""
+        """Return the saved sandboxes, and delete any record that a crash left half-written."""
+        for path in self._sandboxes.glob("*.partial"):
+            path.unlink()
         records: list[SandboxRecord] = []
         for path in sorted(self._sandboxes.glob("*.json")):
             try:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster import Cluster, eventually, playground
-from tests.support.remains import daemon_pid, end_daemon, remains
+from tests.support.remains import daemon_pid, end_daemon, nothing_is_left, remains
 
 # Many waits in a row: on a busy machine each may take its time, and one that is in vain is to say so itself.
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(400)]
@@ -85,8 +85,9 @@ def test_killed_at_any_moment(doomed: Cluster) -> None:
         doomed.docker("service", "rm", name)
         eventually("its containers go", lambda: not doomed.client(victim).api.containers(all=True))
     emptied(doomed)
-    eventually("nothing is left", lambda: not remains(doomed, victim) - before, seconds=20)
-    assert sockets(doomed, victim) <= open_before + 4  # the tests' own connections
+    nothing_is_left(doomed, victim, before)
+    own = 4  # the tests' connections
+    eventually("its sockets are closed", lambda: sockets(doomed, victim) <= open_before + own)
 
 
 def test_power_loss_in_the_middle(doomed: Cluster) -> None:
@@ -106,4 +107,4 @@ def test_power_loss_in_the_middle(doomed: Cluster) -> None:
         doomed.docker("service", "rm", name)
         eventually("its containers go", lambda: not doomed.client(victim).api.containers(all=True))
     emptied(doomed)
-    eventually("nothing is left", lambda: not remains(doomed, victim) - before, seconds=20)
+    nothing_is_left(doomed, victim, before)

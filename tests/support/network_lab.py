@@ -33,6 +33,10 @@ class PlaneError(Exception):
         self.kind = kind
 
 
+class PlaneDied(AssertionError):
+    """The plane's process ended without an answer."""
+
+
 class Lab:
     """All that a test starts; `close` ends it, and with it every namespace."""
 
@@ -189,7 +193,8 @@ class Host:
         assert self._plane is not None
         assert self._plane.stdout is not None
         line = self._plane.stdout.readline()
-        assert line, f"the plane of {self.name} died"
+        if not line:
+            raise PlaneDied(f"the plane of {self.name} died")
         reply = json.loads(line)
         if "error" in reply:
             raise PlaneError(reply["error"], reply["message"])

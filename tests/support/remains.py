@@ -53,6 +53,14 @@ def remains(cluster: Cluster, host: str) -> set[str]:
     return {line for line in done.stdout.splitlines() if line}
 
 
+def nothing_is_left(cluster: Cluster, host: str, before: set[str]) -> None:
+    """Wait until the host has no more than it had `before`. The IPv6 relay lingers for ten seconds."""
+    try:
+        eventually("nothing is left", lambda: not remains(cluster, host) - before)
+    except AssertionError as error:
+        raise AssertionError(f"{error}: {sorted(remains(cluster, host) - before)}") from None
+
+
 def daemon_pid(cluster: Cluster, host: str) -> int:
     """The daemon's process in its host; 0 when it does not run."""
     path = cluster.playground.host(host).socket.parent / "daemon.status"

@@ -1,7 +1,13 @@
-"""A kernel that refuses: the n-th thing asked of it fails, half done where the kernel does things so."""
+"""A kernel that refuses: the n-th thing asked of it fails, half done where the kernel does things so.
+
+Or the daemon is killed at that step.
+"""
 
 import errno
+import os
+import signal
 import struct
+import sys
 from collections.abc import Sequence
 from typing import Any
 
@@ -22,7 +28,7 @@ class Faults:
 
     def __init__(self) -> None:
         self._left = 0
-        self.fired = False
+        self.fired = self._kills = False
         self._wrap_netlink()
         self._wrap_rules()
         self._wrap_route()
@@ -32,6 +38,11 @@ class Faults:
         fired, self.fired = self.fired, False
         self._left = step
         return fired
+
+    def kill_at(self, step: int) -> None:
+        """SIGKILL this process before the step. Renaming and deleting a file are steps, too."""
+        self._left, self._kills = step, True
+        sys.addaudithook(lambda event, _: event in ("os.rename", "os.remove") and self._due())
 
     def lack_egress_hook(self) -> None:
         """Be a kernel before Linux 5.16, which refuses that hook to rules."""
@@ -51,6 +62,8 @@ class Faults:
         if self._left:
             self._left -= 1
             self.fired = not self._left
+            if self.fired and self._kills:
+                os.kill(os.getpid(), signal.SIGKILL)
             return self.fired
         return False
 

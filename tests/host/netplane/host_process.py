@@ -113,6 +113,11 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
             return await census()
         case "fail_at":
             return faults.fail_at(*arguments)
+        case "killed_at":
+            faults.kill_at(arguments[0])
+            await plane.create_sandbox(spec := msgspec.json.decode(arguments[1], type=SandboxSpec))
+            await plane.remove_sandbox(spec.id)
+            return faults.fail_at(0)
         case "lack_egress_hook":
             return faults.lack_egress_hook()
         case "remove":

@@ -1,7 +1,5 @@
 """A kernel that refuses at any step, a daemon killed at any moment, two daemons, storms: nothing is left."""
 
-import json
-import time
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from typing import Any
@@ -22,7 +20,7 @@ from netplane.model import Attachment, SandboxSpec
 from tests.host.netplane.kernel_state import left
 from tests.host.netplane.lab_cluster import APP, INGRESS, Cluster
 from tests.support.cluster import eventually
-from tests.support.network_lab import Host, Lab, PlaneError
+from tests.support.network_lab import Host, Lab, PlaneDied, PlaneError
 
 pytestmark = pytest.mark.host
 
@@ -152,25 +150,27 @@ def test_a_sandbox_that_the_kernel_refuses_at_any_step_leaves_nothing(lab: Lab) 
     assert refused >= 3, "or it fails nowhere"
 
 
-def test_a_daemon_that_is_killed_while_it_plugs_a_sandbox_leaves_nothing(lab: Lab) -> None:
+def test_a_daemon_that_is_killed_at_any_step_of_a_sandbox_leaves_nothing(lab: Lab) -> None:
+    """Whether the sandbox's task is removed meanwhile, or prepared again."""
     cluster, host = whole(lab)
     host.create(SPEC)
     host.call("remove", SPEC.id)
     empty = left(host)
-    for milliseconds in (1, 2, 3, 5, 8, 13):
-        assert host._plane is not None
-        assert host._plane.stdin is not None
-        host._plane.stdin.write(json.dumps(["create", json_of(SPEC)]).encode() + b"\n")
-        host._plane.stdin.flush()
-        time.sleep(milliseconds / 1000)
-        host.kill_plane()
+    for step in count(1):
+        try:
+            host.call("killed_at", step, json_of(SPEC))
+            break
+        except PlaneDied:
+            host.kill_plane()
         host.start_plane()
         host.call("join", "node1", host.address, 4789)
         host.apply(cluster.base)
-        survived = SPEC.id in host.call("sandboxes")
+        host.call("remove", SPEC.id)
+        assert left(host) == empty, f"removed after step {step}"
         host.create(SPEC)
         host.call("remove", SPEC.id)
-        assert left(host) == empty, f"killed after {milliseconds} ms, survived: {survived}"
+        assert left(host) == empty, f"made again after step {step}"
+    assert step > 8, "or it is killed nowhere"
 
 
 def test_a_network_that_the_kernel_refuses_keeps_nothing_else_back(lab: Lab) -> None:

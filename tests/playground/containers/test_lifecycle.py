@@ -10,7 +10,7 @@ import pytest
 
 from tests.playground.containers.commands import inspect, run, start
 from tests.support.cluster import Cluster, docker_cli, eventually
-from tests.support.remains import end_daemon, remains
+from tests.support.remains import end_daemon, nothing_is_left, remains
 
 pytestmark = pytest.mark.playground
 
@@ -110,7 +110,7 @@ def test_containers_outlive_the_daemon_and_nothing_is_left(engine: Cluster) -> N
     engine.docker("rm", "-fv", "lives", "again", "stopped", "always")
     end_daemon(engine, "host1")
     place.restart_daemon("host1")
-    eventually("nothing is left", lambda: not remains(engine, "host1") - before, seconds=20)
+    nothing_is_left(engine, "host1", before)
     engine.docker("network", "rm", "back")
 
 
