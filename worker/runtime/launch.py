@@ -3,9 +3,11 @@
 import dataclasses
 import logging
 import os
+import select
 import shlex
 import stat
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,6 +16,7 @@ from msgspec.structs import replace
 
 from cluster import log_drivers
 from cluster.errors import InvalidArgument, MissingBindSource, ShoalError, Unavailable
+from cluster.files import closing_fd
 from cluster.system.programs import Ability, require
 from worker import syscalls
 from worker.logs.attributes import tag_or_id
@@ -44,6 +47,8 @@ INIT_CANDIDATES = (
 
 START_FAILED = 128
 """A container that never ran has this exit code."""
+
+_MONITOR_SECONDS = 10
 
 
 class ContainerStartFailed(ShoalError):
@@ -311,6 +316,7 @@ class Launcher:
             rootfs.remove_tree(state)
         rootfs.remove_tree(paths.files)
         self.cgroups.remove(self.cgroup(id))
+        _await_monitor(paths, id)
         mounting.undo(paths)
         while syscalls.unmount(str(paths.rootfs)):
             pass
@@ -329,11 +335,24 @@ class Launcher:
         self.clear(id)
         rootfs.remove_tree(paths.unsaved)
         doomed = paths.home.with_suffix(directory.REMOVED)
+        rootfs.remove_tree(doomed)  # a task that is prepared again has the same id
         if paths.home.exists():
             # Renamed first: a removal cut short leaves debris, never half a container.
             paths.home.rename(doomed)
             rootfs.remove_files(doomed)
         return doomed
+
+
+def _await_monitor(paths: ContainerPaths, id: str) -> None:
+    """Wait until conmon has ended: its exit file would stay, or be taken for that of the next start."""
+    with suppress(OSError, ValueError):  # it is gone, or never came
+        pid = int((paths.bundle / "conmon.pid").read_text())
+        with closing_fd(os.pidfd_open(pid)) as pidfd:
+            arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+            if id.encode() in arguments:  # or another process has its pid by now
+                ended = select.poll()
+                ended.register(pidfd, select.POLLIN)
+                ended.poll(_MONITOR_SECONDS * 1000)
 
 
 def _check_read_only(config: ContainerConfig, runtime: OCIProgram) -> None:

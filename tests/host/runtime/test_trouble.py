@@ -3,8 +3,11 @@
 import asyncio
 import errno
 import os
+import signal
+import sys
 import threading
 from collections.abc import Callable
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -12,12 +15,13 @@ from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
 from cluster.seams import SECOND
-from tests.host.runtime.conftest import Node
+from tests.host.runtime.conftest import PARENT, Node
 from tests.support.runtime_conformance import MakeConfig
 from tests.support.splicing import splicing_cat
 from worker.model.container import ContainerStatus, MountKind, MountPoint, ResourceLimits
 from worker.runtime import directory
 from worker.runtime.oci import OCIRuntime
+from worker.runtime.process import start_time
 
 pytestmark = pytest.mark.host
 
@@ -186,6 +190,65 @@ class _Killed(Exception):
 
 def _killed(*_: object, **__: object) -> None:
     raise _Killed
+
+
+async def test_a_daemon_that_is_killed_at_any_step_of_a_container_leaves_nothing(
+    node: Node, runtime: OCIRuntime, layer: Path
+) -> None:
+    """The next one knows the container and can remove it, or has removed what there was of it."""
+    await runtime.close()
+    command = [Path(__file__).with_name("killed.py"), node.root, node.run, PARENT, layer]
+    pipe = asyncio.subprocess.PIPE
+    lives = await asyncio.create_subprocess_exec(sys.executable, *command, stdin=pipe, stdout=pipe)
+    assert lives.stdin is not None
+    assert lives.stdout is not None
+    try:
+        for step in count(1):
+            lives.stdin.write(b"%d\n" % step)
+            status = int(await lives.stdout.readline())
+            again = await node.runtime()
+            for made, _ in again.list():
+                await again.remove(made.id, force=True)
+            await again.close()
+            files = [path for top in (node.root, node.run) for path in top.rglob(f"{step:064x}*")]
+            assert files == [], f"step {step}"  # mounts, cgroups and processes: see `node`
+            if status != -signal.SIGKILL:
+                break
+    finally:
+        await lives.communicate(b"")
+    assert status == 0
+    assert step > 30, "or it is killed nowhere"
+
+
+async def test_a_start_that_a_killed_daemon_did_not_record_is_undone_with_its_monitor(
+    node: Node, runtime: OCIRuntime, config: MakeConfig
+) -> None:
+    """A monitor that gets no processor writes its exit file late."""
+    made = config("sleep", "1000")
+    await runtime.create(made)
+    await runtime.start_container(made.id)
+    await runtime.close()
+    (node.root / made.id / directory.STATE).unlink()
+    monitor = int((node.run / "bundles" / made.id / "conmon.pid").read_text())
+    os.kill(monitor, signal.SIGSTOP)
+    late = threading.Timer(0.5, os.kill, (monitor, signal.SIGCONT))
+    late.start()
+    await (await node.runtime()).remove(made.id)
+    late.join()
+    while start_time(monitor) is not None:
+        await asyncio.sleep(0.02)
+    assert list((node.run / "exits").iterdir()) == []
+
+
+async def test_a_container_is_removed_while_the_folders_of_its_namesake_are_still_there(
+    node: Node, runtime: OCIRuntime
+) -> None:
+    """A task that is prepared again has the same container id; the daemon was killed while it did so."""
+    await runtime.close()
+    for name in (f"{1:064x}{directory.REMOVED}", f"{1:064x}"):
+        (node.root / name / "upper").mkdir(parents=True)
+    assert (await node.runtime()).list() == []
+    assert list(node.root.iterdir()) == []
 
 
 async def test_a_volume_is_filled_whole_or_not_at_all(
