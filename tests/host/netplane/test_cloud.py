@@ -201,12 +201,12 @@ def test_a_claim_that_comes_later_is_heeded_and_one_that_goes_is_forgotten(cloud
 
     host.run(f"echo nameserver {six('10.0.1.10')} > /run/systemd/resolve/resolv.conf")
     eventually("the name server is outside", lambda: cloud.who(host.pid, six("10.0.1.10")) == "outside")
-    assert " dev eth0 " in host.run(f"ip route get {gateway6}")
+    eventually("so is the gateway's address", lambda: " dev eth0 " in host.run(f"ip route get {gateway6}"))
     assert cloud.who(host.pid, "2001:db8::1", netns=cluster.netns["t1"][1]) == "itself"
     host.run("echo > /run/systemd/resolve/resolv.conf")
     eventually("the task is reached again", lambda: cloud.who(host.pid, six("10.0.1.10")) == "t1")
-    assert cloud.who(host.pid, gateway6) == "itself"
-    assert host.run("ip rule; ip -6 rule") == before
+    eventually("the host has its address again", lambda: cloud.who(host.pid, gateway6) == "itself")
+    eventually("the rules are back", lambda: host.run("ip rule; ip -6 rule") == before)
 
 
 def test_local_networks_avoid_the_cloud_and_named_ones_take_only_their_containers_addresses(
@@ -321,10 +321,13 @@ def test_containers_come_before_rules_without_a_priority_which_keep_their_order(
         host.run(f"{ip} route add default via {gateway} table 51820")
         host.run(f"{ip} rule add not fwmark 51820 table 51820")
         host.run(f"{ip} rule add table main suppress_prefixlength 0")
+        eventually(
+            f"Shoal's is the first in `{ip} rule`",
+            lambda ip=ip: "lookup 21320" in host.run(f"{ip} rule").splitlines()[1],
+        )
     assert_containers_are_served(cloud, host, netns)
     assert "table 51820" in host.run("ip route get 198.51.100.7")
     assert "table 51820" not in host.run("ip route get 10.0.200.9")
-    assert "lookup 21320" in host.run("ip -6 rule").splitlines()[1]
     host.run("ip rule add pref 10001 to 198.51.100.7 table main")  # without Shoal, this comes before them
     assert "table 51820" not in host.run("ip route get 198.51.100.7")
     host.run("ip rule del pref 10001")
@@ -350,6 +353,7 @@ def test_a_route_in_another_table_is_a_claim_and_stays_the_hosts(cloud: Cloud, p
     assert_containers_are_served(cloud, host, netns)
     assert cloud.who(host.pid, "10.0.1.10") == "outside"
     assert {"subnet": "10.0.0.0/16"} in host.call("subnets")
+    host.kill_plane()  # or it brings its rules back
     remove_routing(host)
     assert [each.split()[-1] for each in host.run("ip rule").splitlines()] == [
         "local",
@@ -369,7 +373,7 @@ def test_what_is_no_conflict_leaves_the_host_its_containers(cloud: Cloud) -> Non
     cloud.run(cloud.underlay, "ip route add fd00:0:0:5::/64 dev br0")
     host.run("ip route add 10.0.0.0/8 via 10.31.0.254 && ip addr add fd00:0:0:5::10/64 dev eth0 nodad")
     eventually("the site has the gateway's address", lambda: cloud.who(host.pid, gateway6) == "outside")
-    assert " src fd00:0:0:5::10 " in host.run(f"ip route get {gateway6}")
+    eventually("it has a source", lambda: " src fd00:0:0:5::10 " in host.run(f"ip route get {gateway6}"))
     for number in (2, 3):  # each look at the routes leaves them as they are
         bridge(host, f"other{number}")
         assert f"local {gateway6} " in host.run(f"ip -6 route show table {routing.NETWORKS}")
