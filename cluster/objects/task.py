@@ -7,7 +7,7 @@ from cluster.objects.base import Record, StoreObject
 from cluster.objects.service import Endpoint
 from cluster.released.structs import Adaptable
 from cluster.spec import DriverConfig, GenericResource, Limits, PortConfig, TaskSpec
-from cluster.states import TaskState
+from cluster.states import TaskReason, TaskState
 
 MACHINE_STOPS = "its machine stops"
 """A task has this message from when its node begins to stop it for a shutdown."""
@@ -46,6 +46,11 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     def known_reason(self) -> str:
         """Return the `TaskReason`, also of a status that an earlier release wrote."""
         return self.reason or earlier_messages.task_reason(self.message, self.error)
+
+    @property
+    def blocked(self) -> bool:
+        """Return whether `error` names the port or health check that keeps or kept the task from traffic."""
+        return self.reason in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
 
     @property
     def fit(self) -> bool:

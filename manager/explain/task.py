@@ -213,7 +213,7 @@ def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | No
 
 def _starting(report: TaskExplanation) -> None:
     task = report.task
-    if task.status.reason in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY):
+    if task.status.blocked:
         _lead_with(report, f"it is not ready: {task.status.error}")
     report.why.append("its container starts; it counts as running once its hooks and checks have succeeded")
     report.next.append("then it gets its share of connections")

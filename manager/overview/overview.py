@@ -8,7 +8,7 @@ from cluster.protocol.usage import Rate
 from cluster.quotas.task_limits import task_limits
 from cluster.rbac import STACK
 from cluster.seams import SECOND
-from cluster.states import Availability, NodeState, TaskReason, TaskState
+from cluster.states import Availability, NodeState, TaskState
 from cluster.validation.specs import mode_word
 from cluster.values.task_output import with_quote
 from manager.controller.board import AUTOSCALER, Board
@@ -315,7 +315,7 @@ def _starts(view: View, task: Task) -> bool:
         return task.held
     if status.state is TaskState.RUNNING:
         return status.healthy and not status.ready
-    return not status.error or status.reason in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
+    return not status.error or status.blocked
 
 
 def _node(view: View, node: Node, observed: Observed, leader: str) -> NodeRow:

@@ -58,6 +58,8 @@ def choose(view: View, tasks: list[Task], request: TunnelRequest) -> tuple[Task,
     """
     attach = request.purpose == "attach"  # it begins before the task does, so that no output is lost
     running = [task for task in tasks if attach or task.status.state is TaskState.RUNNING]
+    if not running and request.purpose == "exec":  # to find out why it does not get ready
+        running = [task for task in tasks if task.status.state is TaskState.STARTING and task.status.blocked]
     if request.purpose == "forward":
         running = [task for task in running if not task.desired_state.stops]
     placed = [(task, node) for task in running if (node := view.get(Node, task.node_id)) is not None]

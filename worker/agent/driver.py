@@ -225,9 +225,7 @@ class TaskDriver:
     @property
     def _obstacle(self) -> Obstacle | None:
         status = self.status
-        if status.reason not in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY):
-            return None
-        return Obstacle(TaskReason(status.reason), status.error, status.quote)
+        return Obstacle(TaskReason(status.reason), status.error, status.quote) if status.blocked else None
 
     def _blocked(self, obstacle: Obstacle | None) -> None:
         """Report what keeps the container out of traffic, if that is news."""

@@ -3,21 +3,22 @@
 import asyncio
 import socket
 from collections.abc import Iterator
-from contextlib import ExitStack
 from types import SimpleNamespace
-from typing import cast
+from typing import Any, cast
 
 import pytest
+from msgspec.structs import replace
 
-from cluster.objects import Endpoint, Task
+from cluster.objects import Endpoint, NetworkAttachment, Task
+from cluster.protocol.dataplane import EndpointRecord
 from cluster.seams import MILLISECOND, SECOND
 from cluster.spec import EndpointSpec, PortConfig
 from netplane.kernel.listening import tcp_listeners
-from netplane.kernel.netlink.tcp_diag import Connection
+from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.model import Sandbox
 from netplane.plane import NetPlane
 from tests.fakes.clock import ManualClock
-from worker.agent.execution.ports import WATCHED_FOR, TaskPorts, accepts, in_flight, why_closed
+from worker.agent.execution.ports import DRAINS_WITHIN, WATCHED_FOR, TaskPorts, accepts, in_flight, why_closed
 from worker.model.task_ids import container_id
 
 
@@ -69,6 +70,13 @@ def test_a_listener_of_ipv6_counts_for_ipv4_if_it_takes_that(both: bool) -> None
         assert ("0.0.0.0" in {each.address for each in tcp_listeners() if each.port == port}) is both
 
 
+class HurriedClock(ManualClock):
+    """Time passes only by sleeping, and that at once."""
+
+    async def sleep(self, nanoseconds: int) -> None:
+        await self.advance(nanoseconds)
+
+
 class HostTask:
     """A task in the host's network, whose published port is bound and does not listen yet."""
 
@@ -77,30 +85,30 @@ class HostTask:
         endpoint = Endpoint(spec=EndpointSpec(ports=[PortConfig(target_port=self.port)]))
         self.task = Task(id="t", service_labels={"shoal.ready.ports": str(self.port)}, endpoint=endpoint)
         sandboxes = {container_id("t"): Sandbox(id="t", netns=None)}
-        self.clock = ManualClock()
+        self.clock = HurriedClock()
         self.ports = TaskPorts(cast(NetPlane, SimpleNamespace(sandboxes=lambda: sandboxes)), dict, self.clock)
 
 
 @pytest.fixture
 def host() -> Iterator[HostTask]:
-    with ExitStack() as stack:
-        bound = stack.enter_context(socket.socket())
+    with socket.socket() as bound:
         bound.bind(("", 0))
         yield HostTask(bound)
 
 
 async def test_a_slow_starter_is_noticed(host: HostTask) -> None:
-    watch = asyncio.ensure_future(host.ports.more_listening(host.task, host.clock.now()))
-    await host.clock.advance(60 * SECOND)
-    assert await host.ports.listening(host.task) == ()
-    host.socket.listen()
-    while not watch.done():
-        await host.clock.advance(MILLISECOND)
-    assert watch.result() == (host.port,)
+    async def start_slowly() -> None:
+        await ManualClock.sleep(host.clock, 60 * SECOND)
+        host.socket.listen()
+
+    _, ports = await asyncio.gather(start_slowly(), host.ports.more_listening(host.task, host.clock.now()))
+    assert ports == (host.port,)
+    assert host.clock.monotonic() < 70 * SECOND
 
 
 async def test_a_port_that_never_listens_is_given_up(host: HostTask) -> None:
-    assert await host.ports.more_listening(host.task, host.clock.now() - WATCHED_FOR - 1) is None
+    assert await host.ports.more_listening(host.task, host.clock.now()) is None
+    assert WATCHED_FOR < host.clock.monotonic() < 2 * WATCHED_FOR
 
 
 async def test_another_programs_listener_in_the_hosts_network_does_not_count(host: HostTask) -> None:
@@ -108,3 +116,45 @@ async def test_another_programs_listener_in_the_hosts_network_does_not_count(hos
     assert await host.ports.listening(host.task) == (host.port,)
     await host.ports.before_start(host.task)
     assert await host.ports.listening(host.task) == ()
+
+
+def test_the_kernel_tells_an_open_request_from_an_answered_one() -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_connection(server.getsockname()) as client,
+    ):
+
+        def seen() -> Connection:
+            (only,) = (each for each in connections("127.0.0.1") if each.port == server.getsockname()[1])
+            return only
+
+        with server.accept()[0] as accepted:
+            client.sendall(b"ask")
+            accepted.recv(3, socket.MSG_PEEK | socket.MSG_WAITALL)
+            assert (seen().queued, seen().has_sent) == (3, False)
+            accepted.recv(3)
+            assert (seen().queued, seen().has_sent) == (0, False)
+            accepted.sendall(b"answer")
+            client.recv(1)
+            assert seen().has_sent
+
+
+@pytest.mark.parametrize(
+    ("others_serve", "asks", "waits"), [(True, True, True), (True, False, False), (False, True, False)]
+)
+async def test_a_stop_waits_a_bounded_time_for_an_answer_while_others_serve(
+    host: HostTask, others_serve: bool, asks: bool, waits: bool
+) -> None:
+    other = EndpointRecord("in", "other", "web.1", "", "n", "10.0.0.2/24", serving=others_serve)
+    sandboxes = {container_id("t"): Sandbox(id="t", netns=None, addresses={"in": "127.0.0.1/8"})}
+    plane = SimpleNamespace(sandboxes=lambda: sandboxes, known=lambda _: SimpleNamespace(endpoints=[other]))
+    networks: Any = {"in": SimpleNamespace(id="in", ingress=True)}
+    ports = TaskPorts(cast(NetPlane, plane), lambda: networks, clock := HurriedClock())
+    host.socket.listen()
+    with socket.socket() as client:
+        if asks:
+            client.connect(("127.0.0.1", host.port))
+            client.sendall(b"never read")
+        await ports.drain(replace(host.task, networks=(NetworkAttachment("in"),)), 60 * SECOND)
+    assert clock.monotonic() // DRAINS_WITHIN == (1 if waits else 0)
+    assert (clock.monotonic() > 0) is waits

@@ -80,6 +80,12 @@ async def test_a_name_means_a_task_that_stays() -> None:
             chosen(view, target, replace(ANN, stacks=("blog",)))
 
 
+async def test_a_task_that_does_not_get_ready_is_entered_if_none_runs() -> None:
+    stuck = replace(task(1), status=TaskStatus(state=TaskState.STARTING, reason="unhealthy"))
+    view = (await store_with(NODE, WEB, stuck, task(2))).view()
+    assert [chosen(view, each) for each in ("web", "web.1")] == ["t2", "t1"]
+
+
 async def test_a_node_of_an_older_release_is_named() -> None:
     old = replace(NODE, description=NodeDescription(hostname="one"))
     with pytest.raises(FailedPrecondition, match="node one, which runs an older Shoal"):

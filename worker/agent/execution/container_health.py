@@ -34,7 +34,7 @@ class ContainerHealth:
     ) -> bool | None:
         """Wait until a container is healthy, `listens` and is ready, and return True. Return None if it has
         exited, and False if it is unhealthy, unless it `stays`."""
-        healthy = await self._first_health(id, blocked, stays=stays)
+        healthy = await self._first_health(id, blocked, stays=stays, opens=check is None)
         if not healthy or (check is None and listens is None):
             return healthy
 
@@ -46,15 +46,19 @@ class ContainerHealth:
 
         sick = asyncio.Event().wait() if stays else self.unhealthy(id, blocked)
         verdict = (True, False, None)[await _first(ready(), sick, self._runtime.wait(id))]
-        return verdict and await self._first_health(id, blocked, stays=stays)
+        return verdict and await self._first_health(id, blocked, stays=stays, opens=True)
 
-    async def _first_health(self, id: str, blocked: ObstacleSink, *, stays: bool) -> bool | None:
+    async def _first_health(self, id: str, blocked: ObstacleSink, *, stays: bool, opens: bool) -> bool | None:
+        """`opens`: its host ports wait for no readiness check."""
         if not self._checked(id):
             return True
         async for state in self._health_changes(id):
             if not state.running:
                 return None
-            blocked(_obstacle(state.health))
+            obstacle = _obstacle(state.health)
+            if stays and opens:
+                await (self._network.close_ports(id) if obstacle else self._network.open_ports(id))
+            blocked(obstacle)
             if state.health.status in (HealthStatus.NONE, HealthStatus.HEALTHY):
                 return True
             if state.health.status is HealthStatus.UNHEALTHY and not stays:
