@@ -41,6 +41,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     missing_path: str = ""  # the bind source for lack of which it was rejected
     quote: str = ""  # what `error` leaves out, as it may hold secrets: cluster.values.task_output
     listening: tuple[int, ...] = ()  # those of its published TCP target ports that were seen to listen
+    deadline: int = 0  # by its node's clock, when a job's task is stopped as failed; 0: never
 
     @property
     def known_reason(self) -> str:

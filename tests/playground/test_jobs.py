@@ -115,6 +115,25 @@ def test_a_job_that_fails_is_tried_as_its_policy_says(cluster: Cluster) -> None:
     assert shown(cluster, "batch") == "replicated job 0/1 (1/2 completed)"
 
 
+def test_a_job_that_outlasts_its_timeout_has_failed(cluster: Cluster) -> None:
+    limited = ("--label", "shoal.job.timeout=2s", "--restart-condition", "none")
+    cluster.create(
+        "batch",
+        "--mode",
+        "replicated-job",
+        *limited,
+        "--",
+        "sh",
+        "-c",
+        "trap 'exit 0' TERM; sleep 999 & wait",
+    )
+    (task,) = eventually(
+        "it has failed",
+        lambda: [each for each in cluster.tasks("batch") if each["Status"]["State"] == "failed"],
+    )
+    assert task["Status"]["Err"] == "it ran longer than shoal.job.timeout=2s"
+
+
 def test_a_job_that_ends_before_its_first_health_check_is_complete(cluster: Cluster) -> None:
     cluster.create("batch", "--mode", "replicated-job", "--health-cmd", "false", "--", "sleep", "0.5")
     completed(cluster, "batch", 1)

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from cluster.errors import MissingBindSource, ShoalError
 from cluster.extensions.depends_on import NEVER_HEALTHY
+from cluster.extensions.job_timeout import TIMEOUT
 from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SECOND, Clock
@@ -106,6 +107,8 @@ class TaskDriver:
                         self._set(TaskState.ACCEPTED, "accepted")
                     case Action.PREPARE:
                         await self._prepare()
+                    case Action.START | Action.AWAIT_EXIT if self._overdue:
+                        await self._end_overdue()
                     case Action.START:
                         await self._start()
                     case Action.AWAIT_EXIT:
@@ -202,6 +205,8 @@ class TaskDriver:
             return
         if not runs and self.task.one_off is not None:
             self._check_only_writer()
+        if not self.status.deadline and (timeout := TIMEOUT.get(self.task.service_labels)):
+            self.status = replace(self.status, deadline=self._clock.now() + timeout)
         self._set(TaskState.STARTING, "starting")
         started = await self._executor.start(self.task)
         self._set(TaskState.STARTING, "starting", container=started.container)
@@ -299,7 +304,7 @@ class TaskDriver:
         sick = asyncio.ensure_future(self._executor.unhealthy(self._present, self._blocked))
         turned = asyncio.ensure_future(self._executor.turned(self.task, ready=self.status.ready))
         opened = asyncio.ensure_future(self._executor.listening(self._present, wait=True))
-        changed = asyncio.ensure_future(self._changed.wait())
+        changed = asyncio.ensure_future(self._change_or_deadline())
         watches = (waiting, sick, turned, opened, changed)
         try:
             await asyncio.wait(watches, return_when=asyncio.FIRST_COMPLETED)
@@ -329,6 +334,27 @@ class TaskDriver:
         if self.task.one_off is not None:
             why = Obstacle(TaskReason.NONE, "its client is gone")
         self._set_blocked(TaskState.FAILED, "stopped", why, ended.container)
+
+    @property
+    def _overdue(self) -> bool:
+        return 0 < self.status.deadline <= self._clock.now()
+
+    async def _change_or_deadline(self) -> None:
+        if not self.status.deadline:
+            await self._changed.wait()
+            return
+        left = self._clock.sleep(self.status.deadline - self._clock.now())
+        waits = asyncio.ensure_future(self._changed.wait()), asyncio.ensure_future(left)
+        try:
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            await _cancel(*waits)
+
+    async def _end_overdue(self) -> None:
+        """The task has failed whatever its exit code: it has not done its work."""
+        ended = await self._persistently("stopping", self._stop_container)
+        error = f"it ran longer than {TIMEOUT.label}={self.task.service_labels.get(TIMEOUT.label)}"
+        self._set(TaskState.FAILED, "stopped", error=error, container=ended.container)
 
     async def _stop(self) -> None:
         if self.status.state < TaskState.PREPARING:
@@ -366,7 +392,7 @@ class TaskDriver:
         working = asyncio.ensure_future(work)
         try:
             while True:
-                changed = asyncio.ensure_future(self._changed.wait())
+                changed = asyncio.ensure_future(self._change_or_deadline())
                 try:
                     await asyncio.wait((working, changed), return_when=asyncio.FIRST_COMPLETED)
                 finally:
@@ -374,7 +400,8 @@ class TaskDriver:
                 if working.done():
                     return working.result()
                 self._changed.clear()
-                if self._removed or self._halting or self.task.desired_state >= TaskState.SHUTDOWN:
+                stops = self._removed or self._halting or self.task.desired_state >= TaskState.SHUTDOWN
+                if stops or self._overdue:
                     self._changed.set()
                     return _STOPPED
         finally:

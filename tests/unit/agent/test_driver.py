@@ -11,10 +11,11 @@ from cluster.errors import MissingBindSource
 from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.objects import OneOff, Task, TaskStatus
 from cluster.objects.task import MACHINE_STOPS
-from cluster.seams import SystemClock
+from cluster.seams import SECOND, SystemClock
 from cluster.spec import ContainerSpec, Mount, TaskSpec
 from cluster.states import TaskReason, TaskState
 from netplane.errors import PortUnavailable, PortUnusable
+from tests.fakes.clock import ManualClock, settle
 from tests.fakes.executor import FakeExecutor
 from worker.agent import driver as driver_module
 from worker.agent.driver import TaskDriver
@@ -65,6 +66,25 @@ async def story() -> AsyncIterator[Story]:
     if told.running is not None:
         told.running.cancel()
         await asyncio.wait((told.running,))
+
+
+@pytest.mark.parametrize("state", [TaskState.STARTING, TaskState.RUNNING], ids=["never healthy", "running"])
+async def test_a_jobs_timeout_counts_from_its_start_across_a_restart(story: Story, state: TaskState) -> None:
+    clock, task = ManualClock(), replace(story.task, service_labels={"shoal.job.timeout": "1m"})
+    if state is TaskState.STARTING:
+        story.executor.verdicts["t"] = asyncio.get_running_loop().create_future()
+    for seconds in (30, 29):
+        if story.running is not None:
+            await cancel_and_wait(story.running)
+            story.executor.found["t"] = ContainerPresence.RUNNING
+        story.driver = TaskDriver(task, story.driver.status, story.executor, clock, story._report)
+        story.begin()
+        await settle()
+        await clock.advance(seconds * SECOND)
+        assert story.driver.status.state is state
+    await clock.advance(SECOND)
+    assert (await story.until(TaskState.FAILED)).error == "it ran longer than shoal.job.timeout=1m"
+    assert story.executor.calls[-1] == "stop t"
 
 
 async def test_from_assignment_to_removal(story: Story) -> None:

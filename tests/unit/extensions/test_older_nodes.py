@@ -18,6 +18,7 @@ SINCE_SECOND = ("shoal.container.", "shoal.ready.cmd", "shoal.ready.http", "shoa
 LATER = (
     "shoal.allow",
     "shoal.discovery.early",
+    "shoal.job.timeout",
     "shoal.secret-env",
     "shoal.ready.ports",
     "shoal.health.action",
