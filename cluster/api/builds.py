@@ -72,6 +72,8 @@ class Line(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", omit_defa
     images: dict[str, str] = {}
     """The pinned reference for each service."""
     error: str = ""
+    activities: dict[str, list[str]] | None = None
+    """The build is at these steps or waits, each with its last lines of output. This is progress, too."""
 
 
 def check_builder(caller: Caller, stack: str) -> None:

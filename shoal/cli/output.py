@@ -4,6 +4,7 @@ All text is printed here, and goes through `shoal.cli.text` on its way.
 """
 
 import json
+import os
 import re
 import sys
 from collections.abc import Sequence
@@ -68,6 +69,17 @@ def print_data(text: str) -> None:
 def to_terminal() -> bool:
     """Return whether the output goes to a terminal."""
     return sys.stdout.isatty()
+
+
+def can_redraw() -> bool:
+    """Return whether remarks go to a terminal that moves its cursor."""
+    return sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+
+
+def redraw(drawn: int, lines: Sequence[str]) -> None:
+    """Put lines in the place of the last `drawn` remarks. They are cut at the terminal's edge."""
+    erase, text = f"\x1b[{drawn}F\x1b[J" if drawn else "", "".join(f"{plain(line)}\n" for line in lines)
+    click.echo(f"{erase}\x1b[?7l{text}\x1b[?7h", nl=False, err=True, color=True)
 
 
 def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:

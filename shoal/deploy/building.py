@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from shoal.client.observing import nodes_by_id
 from shoal.compose.builds import Build
 from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.context import IGNORE, Listing, Upload, ignored_in
+from shoal.deploy.progress import BuildProgress, explained
 
 Tell = Callable[[str], None]
 _IMAGE, _SERVICE = "docker-image://", "service:"
@@ -44,12 +46,8 @@ def build_images(
     images: dict[str, str] = {}
     for services in in_order(builds):
         name = ", ".join(services)
-
-        def told(text: str, name: str = name) -> None:
-            tell(f"{name}: {text}")
-
         build = builds[services[0]]
-        exchange = _Exchange(engine, stack_name, build, told)
+        exchange = _Exchange(engine, stack_name, build, BuildProgress(name, tell))
         images |= exchange.run(_order(services, build, images), partial(listed, name))
     return {key: images[key] for key in builds}
 
@@ -119,8 +117,8 @@ def _dockerfile(build: Build) -> Path | None:
 class _Exchange:
     """An exchange sends one order until the node has all that it needs."""
 
-    def __init__(self, engine: Engine, stack: str, build: Build, tell: Tell) -> None:
-        self._engine, self._build, self._tell = engine, build, tell
+    def __init__(self, engine: Engine, stack: str, build: Build, progress: BuildProgress) -> None:
+        self._engine, self._build, self._progress = engine, build, progress
         self._path = f"/shoal/builds/{stack}"
 
     def run(self, order: Order, listed: Callable[[Listing], None]) -> dict[str, str]:
@@ -131,7 +129,8 @@ class _Exchange:
                 login = Credentials.usual().header(f"{last.needs_login}/library/image")
                 order = replace(order, logins={**order.logins, last.needs_login: login})
             elif last.needs_listings is not None and order.listings is None:
-                listings = {name: self._list(name, paths) for name, paths in last.needs_listings.items()}
+                with explained("reading the build's files", self._progress.tell):
+                    listings = {name: self._list(name, paths) for name, paths in last.needs_listings.items()}
                 for each in listings.values():
                     listed(each)
                 order = replace(order, listings={name: each.entries for name, each in listings.items()})
@@ -156,12 +155,21 @@ class _Exchange:
                 self._build.place, f"the build's secrets and list of files exceed {MAX_ORDER >> 20} MiB"
             )
         headers = {"Content-Type": "application/json"}
-        with self._engine.stream("POST", self._path, body=body, headers=headers) as response:
+        with (
+            self._engine.stream(
+                "POST", self._path, query={"live": "1"}, body=body, headers=headers
+            ) as response,
+            closing(self._progress),
+        ):
             for each in json_lines(response):
-                if not (line := msgspec.convert(each, Line)).progress:
+                if (line := msgspec.convert(each, Line)).progress:
+                    self._progress.tell(line.progress)
+                elif line.activities is not None:
+                    self._progress.show(line.activities)
+                else:
                     response.read()
+                    self._progress.show({})
                     return line
-                self._tell(line.progress)
         raise Unavailable(f"{self._engine.host} broke off the build: run the command again")
 
     def _list(self, name: str, paths: Sequence[str]) -> Listing:
@@ -173,7 +181,8 @@ class _Exchange:
         return Listing(folder, ignored_in(folder), paths)
 
     def _send(self, upload: Upload) -> None:
-        self._tell(f"sending {upload.count} file{'' if upload.count == 1 else 's'} ({upload.size:,} bytes)")
+        files = f"{upload.count} file{'' if upload.count == 1 else 's'}"
+        self._progress.tell(f"sending {files} ({upload.size:,} bytes)")
         headers = {"Content-Type": "application/octet-stream", "Content-Length": str(upload.length)}
         self._engine.request("POST", f"{self._path}/files", body=upload, headers=headers)
 

@@ -6,11 +6,13 @@ from cluster.api.spec_json import spec_json
 from cluster.errors import ErrorCode, NotFound
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.values.cluster_images import is_cluster_image
-from shoal.client.answers import SpecJson
+from shoal.cli.output import eprint
+from shoal.client.answers import SpecJson, TemplateJson
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.client.observing import list_tasks
 from shoal.client.pinning import is_denied, manifest_of, warn_unpinned, whole_name, with_manifest
+from shoal.deploy.progress import explained
 
 _ADVICE = "if the image is private, log in to its registry with `docker login`, and deploy again"
 
@@ -41,7 +43,8 @@ class Registries:
     def _manifest(self, image: str, auth: str) -> Json | EngineError:
         if (image, auth) not in self._manifests:
             try:
-                self._manifests[image, auth] = manifest_of(self._engine, image, auth)
+                with explained(f"asking the registry for the digest of {image}", eprint):
+                    self._manifests[image, auth] = manifest_of(self._engine, image, auth)
             except EngineError as error:
                 self._manifests[image, auth] = error
         return self._manifests[image, auth]
@@ -65,7 +68,8 @@ class Registries:
             headers = {"X-Registry-Auth": auth} if auth else {}
             try:
                 path = "/shoal/distribution/volumes"
-                return list(self._engine.request("GET", path, query={"image": image}, headers=headers))
+                with explained(f"asking the registry for the volumes of {image}", eprint):
+                    return list(self._engine.request("GET", path, query={"image": image}, headers=headers))
             except EngineError as error:
                 if not is_denied(error):
                     break
@@ -95,7 +99,8 @@ class Registries:
                 self._warned.add(image)
                 warn_unpinned(engine, image, answer, kept, "" if auth else _ADVICE)
             return False
-        pinned = spec_json(with_manifest(TaskSpec(container_spec=ContainerSpec(image=image)), answer))
+        bare = TaskSpec(container_spec=ContainerSpec(image=image))
+        pinned: TemplateJson = spec_json(with_manifest(bare, answer))
         template["ContainerSpec"]["Image"] = pinned["ContainerSpec"]["Image"]
         if platforms := (pinned.get("Placement") or {}).get("Platforms"):
             template["Placement"] = (template.get("Placement") or {}) | {"Platforms": platforms}

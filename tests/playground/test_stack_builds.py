@@ -94,11 +94,11 @@ def test_a_build_ends_with_its_client(cluster: Cluster, tmp_path: Path) -> None:
         return cluster.docker("ps", "-aq", "--filter", "label=shoal.build")
 
     def leave(line: str) -> None:
-        if "RUN" in line:
+        if line.endswith("s so far | 42"):  # a step that passes shows its output, too
             assert steps()
             raise InterruptedError
 
-    build = Build(tmp_path, dockerfile_inline="FROM busybox\nRUN sleep 600")
+    build = Build(tmp_path, dockerfile_inline="FROM busybox\nRUN expr 6 '*' 7; sleep 600")
     with pytest.raises(InterruptedError):
         build_images(engine_of(cluster), "left", {"web": build}, leave)
     eventually("the step's container is gone", lambda: not steps())

@@ -1,4 +1,4 @@
-"""Tells a build's progress in one line for each step, and keeps a failing step's last lines."""
+"""Tells a build's progress in one line for each step, and keeps the last lines of those that run or fail."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -9,7 +9,7 @@ from worker.build.syntax.dockerfile import Instruction
 from worker.build.syntax.stages import Stage
 from worker.images.progress import Progress
 
-_LAST_LINES, _LAST_BYTES, _WIDTH = 20, 8 << 10, 100
+_LAST_LINES, _LIVE_LINES, _LAST_BYTES, _WIDTH = 20, 6, 8 << 10, 100
 
 
 class ProgressLines:
@@ -19,6 +19,22 @@ class ProgressLines:
         self.tell = tell
         self.failure = ""
         """The first step that failed, with the cause and its last lines."""
+        self._stages: list[_Steps] = []
+        self._waits: list[str] = []
+
+    def activities(self) -> dict[str, list[str]]:
+        """Return the steps that run, with their last lines; between steps, what is waited for."""
+        steps = {each.title: each.last_lines(_LIVE_LINES) for each in self._stages if each.active}
+        return steps or {wait: [] for wait in self._waits[-1:]}
+
+    @contextmanager
+    def waiting(self, activity: str) -> Iterator[None]:
+        """Name what the build does meanwhile."""
+        self._waits.append(activity)
+        try:
+            yield
+        finally:
+            self._waits.remove(activity)
 
     @contextmanager
     def loading(self, image: str) -> Iterator[Progress]:
@@ -29,14 +45,16 @@ class ProgressLines:
                 self.tell(f"pulling {image}")
 
         try:
-            yield progress
+            with self.waiting(f"getting the image {image}"):
+                yield progress
         except (ShoalError, OSError) as error:
             self.failure = self.failure or f"the Dockerfile's image {image}: {error}"
             raise
 
     def of_stage(self, stage: Stage, instructions: Sequence[Instruction]) -> "_Steps":
         """Return the reporter for a stage that runs these instructions after its FROM."""
-        return _Steps(self, f"{stage.name} " if stage.name else "", len(instructions) + 1)
+        self._stages.append(_Steps(self, f"{stage.name} " if stage.name else "", len(instructions) + 1))
+        return self._stages[-1]
 
     def warn(self, text: str) -> None:
         """Tell a warning."""
@@ -50,12 +68,21 @@ class _Steps:
         self._lines, self._stage, self._total = lines, stage, total
         self._number = self._line = 0
         self._step, self._told, self._output = "", True, b""
+        self.active = False
+
+    @property
+    def title(self) -> str:
+        return f"[{self._stage}{self._number}/{self._total}] {self._step}"
+
+    def last_lines(self, count: int) -> list[str]:
+        return self._output.decode(errors="replace").splitlines()[-count:]
 
     def step(self, instruction: Instruction) -> None:
         text = " ".join(instruction.source.split())
         self._number, self._line = self._number + 1, instruction.line
         self._step = text if len(text) <= _WIDTH else f"{text[: _WIDTH - 1]}…"
         self._told, self._output = False, b""
+        self.active = self._number > 1  # FROM only waits for another stage
 
     def cached(self) -> None:
         self._tell(" (cached)")
@@ -67,10 +94,11 @@ class _Steps:
         self._output = (self._output + data)[-_LAST_BYTES:]
 
     def made(self, image: str) -> None:
+        self.active = False
         self._tell()
 
     def failed(self, why: str) -> None:
-        last = self._output.decode(errors="replace").splitlines()[-_LAST_LINES:]
+        last = self.last_lines(_LAST_LINES)
         text = "\n  ".join((f"Dockerfile line {self._line}, {self._step}: {why}", *last))
         self._lines.failure = self._lines.failure or text
 
@@ -80,4 +108,4 @@ class _Steps:
     def _tell(self, remark: str = "") -> None:
         if not self._told:
             self._told = True
-            self._lines.tell(f"[{self._stage}{self._number}/{self._total}] {self._step}{remark}")
+            self._lines.tell(self.title + remark)

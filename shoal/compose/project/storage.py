@@ -233,7 +233,8 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
     if path.is_file():
         if writable and not files[0].data:
             raise InvalidArgument(
-                "is empty, so a program is to write it, and would fail: bind a folder instead"
+                "is empty, so a program is to write it, and would fail: bind its folder instead and delete "
+                "the file, or add `:ro` if it is only read"
             )
         cause = "others may not read it" if files[0].private else "it may hold credentials"
         kind = f"secret, as {cause}" if secret else "config"
@@ -290,6 +291,11 @@ def _differences(
         )
     if mount.get("read_only"):
         return
+    if has_files:
+        yield (
+            "`chown -R`, `sed -i` and writes fail on the files of a bound folder: if the program changes "
+            "them, COPY them into its image, and mount a named volume there"
+        )
     if user not in ("0", "root") and (user or _is_open_to_users(path)) and not _access(work, path):
         owner = "root" if has_files else "root, or to the owner of that path in the image"
         who = f"user {user}" if user else "an image's user other than root"

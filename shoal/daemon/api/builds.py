@@ -1,12 +1,14 @@
 """Serves `/shoal/builds/{stack}`, by which `shoal deploy` has images built (`cluster.api.builds`)."""
 
 import asyncio
+from contextlib import suppress
 
 import msgspec
 from aiohttp import web
 
 from cluster.api.builds import MAX_ORDER, Line, Order
-from cluster.api.documented import documented
+from cluster.api.documented import Query, documented
+from cluster.api.request import flag
 from cluster.api.rules import DEPLOYER
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import InvalidArgument
@@ -14,14 +16,20 @@ from shoal.daemon.images.builds import StackBuilds
 from worker.api.caller import ASKS
 from worker.api.http import JSONStream, add_route
 from worker.api.shielded import while_client_waits
+from worker.build.progress_lines import ProgressLines
 
 _CHUNK = 256 << 10
+_LIVE_SECONDS = 0.25
 
 
 def routes(app: web.Application, builds: StackBuilds) -> None:
     """Register the routes of stacks' builds."""
 
-    @documented(body=Order, returns="application/x-ndjson")
+    @documented(
+        Query("live", "Also send lines with `Activities`, four times a second", bool),
+        body=Order,
+        returns="application/x-ndjson",
+    )
     @while_client_waits
     async def build(request: web.Request) -> web.StreamResponse:
         """Build an image for a stack's services on this manager, and publish it in the cluster.
@@ -32,12 +40,22 @@ def routes(app: web.Application, builds: StackBuilds) -> None:
         caller, stack = ASKS.get(), request.match_info["stack"]
         builds.check(caller, stack)
         order, stream = await _order(request), JSONStream(request)
-        lines: asyncio.Queue[str] = asyncio.Queue()
-        working = asyncio.create_task(builds.answer(caller, stack, order, lines.put_nowait))
-        working.add_done_callback(lambda _: lines.put_nowait(""))
+        texts: asyncio.Queue[str] = asyncio.Queue()
+        lines, live = ProgressLines(texts.put_nowait), flag(request, "live")
+        working = asyncio.create_task(builds.carry_out(caller, stack, order, lines))
+        working.add_done_callback(lambda _: texts.put_nowait(""))
         try:
-            while text := await lines.get():
-                await stream.send(msgspec.to_builtins(Line(progress=text)))
+            while True:
+                text = None
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_LIVE_SECONDS if live else None):
+                        text = await texts.get()
+                if text == "":
+                    break
+                if live:  # first, so that a step's end is shown before the next step
+                    await stream.send(msgspec.to_builtins(Line(activities=lines.activities())))
+                if text:
+                    await stream.send(msgspec.to_builtins(Line(progress=text)))
             await stream.send(msgspec.to_builtins(await working))
         finally:
             await cancel_and_wait(working)

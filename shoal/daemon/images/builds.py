@@ -8,6 +8,7 @@ from dataclasses import replace
 import msgspec
 
 from cluster.api.builds import MAIN, Entry, Line, Order, check_builder
+from cluster.cancellation import cancel_and_wait
 from cluster.errors import InvalidArgument, ShoalError, Unavailable
 from cluster.objects.cluster_image import BaseImage, BuildInputs
 from cluster.protocol.images import Search
@@ -88,9 +89,13 @@ class StackBuilds:
 
     async def answer(self, caller: Caller, stack: str, order: Order, tell: Tell) -> Line:
         """Take an order as far as it goes, and return the answer's last line."""
-        lines = ProgressLines(tell)
+        return await self.carry_out(caller, stack, order, ProgressLines(tell))
+
+    async def carry_out(self, caller: Caller, stack: str, order: Order, lines: ProgressLines) -> Line:
+        """Answer an order for a caller who watches `lines` meanwhile."""
         try:
-            return Line(images=await self._images(caller, stack, order, lines))
+            with lines.waiting("comparing with earlier builds"):
+                return Line(images=await self._images(caller, stack, order, lines))
         except _Needs as needs:
             return needs.line
         except (ShoalError, OSError) as error:
@@ -135,13 +140,21 @@ class StackBuilds:
         if missing := await in_thread(files.missing, stack, entries):
             raise _Needs(Line(needs_files=missing))
         owner = replace(owner, dated=_has_cache_mounts(plan))
-        async with self._builder.queue.turn(stack, cache_mounts=owner.dated):
-            image = await self._build(owner, order, order.listings, lines)
-        with self._builder.engine.images.held(image):
-            return built | {
-                service: await self._publisher.publish(caller, stack, service, image.id, lines.tell, inputs)
+        with lines.waiting("waiting for another build of the stack"):
+            async with self._builder.queue.turn(stack, cache_mounts=owner.dated):
+                with lines.waiting("preparing the build's files"):
+                    image = await self._build(owner, order, order.listings, lines)
+        with self._builder.engine.images.held(image), lines.waiting("copying the image to a second node"):
+            publications = {
+                service: asyncio.create_task(
+                    self._publisher.publish(caller, stack, service, image.id, lines.tell, inputs)
+                )
                 for service in left
             }
+            try:
+                return built | {service: await task for service, task in publications.items()}
+            finally:
+                await cancel_and_wait(*publications.values())
 
     async def _build(
         self, owner: Owner, order: Order, listings: Mapping[str, Sequence[Entry]], lines: ProgressLines
@@ -167,7 +180,8 @@ class StackBuilds:
             given = support.given(order.args)
             for warning in support.ATTRIBUTES.check(f"build-arg:{name}" for name in given):
                 lines.warn(warning)
-            image = await builder.build(options, lines)
+            with lines.waiting("putting the image together"):
+                image = await builder.build(options, lines)
             holding.enter_context(builder.engine.images.held(image))  # it has no name yet
         made = platform_of(builder.engine.images.document(image.id))
         if made.architecture and not satisfies(options.platform, made):
