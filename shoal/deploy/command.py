@@ -49,7 +49,7 @@ class _Command(click.Command):
 @many("-f --file files", "A Compose file")
 @one("-p --project-name name", "The stack's name (default: the file's, or its folder's)")
 @many("--profile profiles", "Also deploy this profile, * for all")
-@many("--env-file env_files", "Variables in place of .env")
+@many("--env-file env_files", "Variables for ${…} in the files, in place of .env; env_file is still read")
 @flag("-y --yes", "Don't ask for confirmation")
 @flag("--dry-run", "Build and show the plan, but change no service")
 @flag("--json as_json", "Print only the result on standard output, as JSON")
