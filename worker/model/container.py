@@ -274,6 +274,7 @@ class ContainerState(Struct, frozen=True):
     health: Health = Health()
     restarts: int = 0
     process: ProcessIdentity | None = None
+    lost: bool = False  # its last exit came with that of its monitor and the daemon, as in a power loss
 
     @property
     def running(self) -> bool:

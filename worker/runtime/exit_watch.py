@@ -29,8 +29,6 @@ log = logging.getLogger("shoal.runtime")
 
 UNKNOWN_EXIT_CODE = 255
 """A container that exited unseen (power loss, killed monitor) gets this code, as in dockerd."""
-UNWATCHED = "ended while no daemon was watching"
-"""A container has this error if it went together with its monitor and the daemon, as with its machine."""
 
 _MONITOR_GRACE = 2 * SECOND
 """How long after its process's end a container's monitor may take to write the exit code."""
@@ -99,7 +97,7 @@ class ExitWatcher:
         if code is not None:
             self.ended(entry, code, "")
 
-    def ended(self, entry: Entry, code: int | None, error: str) -> None:
+    def ended(self, entry: Entry, code: int | None, error: str, *, lost: bool = False) -> None:
         """Record a container's exit and start its cleanup; `code` is None if it is unknown."""
         id = entry.config.id
         self._let_go(id)
@@ -113,6 +111,7 @@ class ExitWatcher:
             oom_killed=self._launcher.out_of_memory(id),
             finished_at=self._clock.now(),
             error=error,
+            lost=lost,
             health=health if entry.config.healthcheck is None else entry.state.health,
         )
         if (work := self._before_exit(entry.config)) is None:

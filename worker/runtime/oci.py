@@ -33,14 +33,7 @@ from worker.runtime import checkpoint, launch, restore, rootfs
 from worker.runtime.commands.execs import Execs
 from worker.runtime.defaults import BUILTIN_RUNTIMES, ContainerDefaults
 from worker.runtime.directory import Layout
-from worker.runtime.exit_watch import (
-    UNKNOWN_EXIT_CODE,
-    UNWATCHED,
-    BeforeExit,
-    ExitWatcher,
-    read_exit_code,
-    watch_exits,
-)
+from worker.runtime.exit_watch import UNKNOWN_EXIT_CODE, BeforeExit, ExitWatcher, read_exit_code, watch_exits
 from worker.runtime.launch import ContainerStartFailed, Launched, Launcher
 from worker.runtime.logs import RuntimeLogs
 from worker.runtime.mounts import idmapped, mounting
@@ -164,7 +157,8 @@ class OCIRuntime(Execs):
             await self._recording.finish_update(config)
         elif state.running:
             code = read_exit_code(self._layout.of(config.id).exit_file)
-            self._ends.ended(entry, code, "" if code is not None else UNWATCHED)
+            lost = code is None
+            self._ends.ended(entry, code, "ended while no daemon was watching" if lost else "", lost=lost)
         elif self._layout.of(config.id).bundle.exists():
             self._ends.begin_clearing(config.id)
         if state.running:  # or did, when the daemon last looked

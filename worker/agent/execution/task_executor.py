@@ -64,7 +64,6 @@ from worker.model.id_map import HOST_NETWORK
 from worker.model.task_ids import container_id, task_id_of
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
-from worker.runtime.exit_watch import UNWATCHED
 from worker.runtime.runtime import Runtime
 from worker.volumes.bound_folder import prepare_folders
 from worker.volumes.mounts import anonymous_targets, resolve_mounts
@@ -252,7 +251,7 @@ class TaskExecutor:
         fenced = self.following.fenced(task) if state.exit_code == _KILLED else ""
         await self.network.remove_sandbox(identifier)
         reason = TaskReason.OUT_OF_MEMORY if state.oom_killed else TaskReason.NONE
-        if fenced or state.error == UNWATCHED or not state.started_at:  # a power loss may take its record
+        if fenced or state.lost or not state.started_at:  # a power loss may take its record
             reason = TaskReason.LOST
         return Ended(self._container_status(identifier), fenced or _error(state), reason)
 
