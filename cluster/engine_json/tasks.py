@@ -79,7 +79,8 @@ def task_status_json(status: TaskStatus) -> Json:
     }
     if status.error:
         result["Err"] = with_quote(status.error, status.quote)
-    if status.reason in (TaskReason.AWAITED, TaskReason.NEVER_HEALTHY):  # the others are as dockerd's tasks
+    waits = status.blocked and not status.state.terminal
+    if waits or status.reason in (TaskReason.AWAITED, TaskReason.NEVER_HEALTHY):  # others are as dockerd's
         result["Reason"] = str(status.reason)
     if (container := status.container) is not None:
         result["ContainerStatus"] = {

@@ -59,7 +59,8 @@ def _news(state: Convergence, told: list[str]) -> Iterator[str]:
     for slot in state.slots:
         if slot.error and slot.error not in told:
             told.append(slot.error)
-            yield f"a task {slot.error}" if slot.held else f"a task failed: {slot.error}"
+            how = "is not ready yet" if slot.unready else "failed"
+            yield f"a task {slot.error}" if slot.held else f"a task {how}: {slot.error}"
     if state.trial and state.trial not in told:
         told.append(state.trial)
         yield state.trial

@@ -41,6 +41,8 @@ class Slot:
     error: str
     held: bool = False
     """The error says which dependency the task waits for, and is no failure."""
+    unready: bool = False
+    """The error says which port or check the task waits for, and is no failure yet."""
 
     @property
     def steps(self) -> int:
@@ -160,7 +162,8 @@ def _slot(key: SlotKey, task: TaskJson, nodes: Mapping[str, NodeJson], trouble: 
     if node and node["Status"]["State"] == "down" and state != _COMPLETE:
         state, error, held = "pending", f"node {host} is down", False
     name = (host or key[1]) if key[1] else str(key[0])
-    return Slot(name, state, host, "" if state in ("running", _COMPLETE) else error, held)
+    unready = state == "starting" and reason_in(trouble) in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
+    return Slot(name, state, host, "" if state in ("running", _COMPLETE) else error, held, unready)
 
 
 def _wanted(service: ServiceJson, tasks: int, finished: int) -> int:

@@ -251,3 +251,10 @@ def test_a_step_that_waits_has_not_failed_and_one_that_completed_does_not_run() 
         "1 out of 2 tasks run or have completed (1 completed)",
         "a task waits for a to complete",
     ]
+
+
+def test_a_task_that_waits_for_its_port_has_not_failed() -> None:
+    slow = task(1, "starting", err="nothing listens on port 80")
+    slow["Status"]["Reason"] = "not-listening"
+    shown, _ = watch(measure(service(1), [slow], NODES), state(1))
+    assert "a task is not ready yet: nothing listens on port 80" in shown

@@ -138,7 +138,7 @@ def _obstacle(health: Health) -> Obstacle | None:
     if health.status is not HealthStatus.UNHEALTHY:
         return None
     quote = quoted("the check", health.log[-1].output.encode()) if health.log else ""
-    return Obstacle(TaskReason.UNHEALTHY, "its health check fails", quote)
+    return Obstacle(TaskReason.UNHEALTHY, "the container is unhealthy", quote)
 
 
 async def _first(*work: Any) -> int:
