@@ -17,6 +17,9 @@ class ErrorCode(StrEnum):
     TLS_ONLY = "tls-only"
     REGISTRY_DENIED = "registry-denied"
     WRONG_MODE = "wrong-mode"
+    DEPLOYMENT_RUNNING = "deployment-running"
+    DEPLOYMENT_REFUSED = "deployment-refused"
+    NOT_FINALIZED = "not-finalized"
     NO_ROOM_TO_START_FIRST = "no-room-to-start-first"
     MANIFEST_UNKNOWN = "manifest-unknown"
 

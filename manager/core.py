@@ -24,6 +24,7 @@ from manager.ca.rotator import Rotator
 from manager.controller.board import Board, Failure
 from manager.controller.loop import ControlLoop
 from manager.csi import Provisioner, VolumeController
+from manager.deployments.controller import Deployer
 from manager.dispatcher import Dispatcher
 from manager.dispatcher.channel import Sessions
 from manager.dispatcher.relay.passing import Relay
@@ -181,6 +182,7 @@ class Core(Reader):
             Orchestrator(store, clock, rng),
             PeriodicJobs(store, clock),
             StartOrder(store, clock),
+            Deployer(store, clock, rng),
             Autoscaler(store, clock, self.agents.usage, self._prometheus.ask, self.agents.visits),
             Activator(store, clock, self.agents.visits),
             CertificateController(store, clock, rng, self._acme),

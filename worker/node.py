@@ -11,6 +11,7 @@ from pathlib import Path
 from cluster.extensions.registry import NODE_FEATURES
 from cluster.log_drivers import DRIVERS
 from cluster.objects import LATER_KINDS, VOLUME_LEASES, ClusterImage, EngineDescription, NodeDescription
+from cluster.objects.deployment import Deployment
 from cluster.objects.ingress import INGRESS_SETTINGS
 from cluster.protocol.log_search import LOG_SEARCH
 from cluster.protocol.one_offs import ONE_OFFS
@@ -115,6 +116,7 @@ class Machine:
                             VOLUME_LEASES,
                             INGRESS_SETTINGS,
                             ClusterImage.kind,
+                            Deployment.kind,
                             TUNNELS,
                             ONE_OFFS,
                             LOG_SEARCH,

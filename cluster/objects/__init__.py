@@ -15,6 +15,8 @@ from cluster.objects.cluster import KeyEpochs as KeyEpochs
 from cluster.objects.cluster import RootCA as RootCA
 from cluster.objects.cluster import RootRotation as RootRotation
 from cluster.objects.cluster_image import ClusterImage as ClusterImage
+from cluster.objects.deployment import Deployment as Deployment
+from cluster.objects.deployment import DeploymentStep as DeploymentStep
 from cluster.objects.floating_address import FloatingAddress as FloatingAddress
 from cluster.objects.network import Network as Network
 from cluster.objects.network import Subnet as Subnet
@@ -78,6 +80,8 @@ AnyObject = (
     | Volume
     | ReplicatedVolume
     | ClusterImage
+    | Deployment
+    | DeploymentStep
 )
 LATER_KINDS = (AuditRecord.kind, Volume.kind, ReplicatedVolume.kind)
 """Managers of the first release stop at objects of these kinds. Each manager reports the kinds it knows."""

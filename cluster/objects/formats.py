@@ -6,6 +6,7 @@ Each release has its own.
 from enum import IntEnum
 
 from cluster.objects.audit import AuditRecord
+from cluster.objects.deployment import Deployment
 from cluster.objects.node import NodeDescription
 from cluster.objects.replicated_volume import VOLUME_LEASES
 
@@ -16,6 +17,7 @@ class Format(IntEnum):
     FIRST = 1
     SECOND = 2
     THIRD = 3
+    FOURTH = 4
 
     @property
     def release(self) -> str:
@@ -24,7 +26,12 @@ class Format(IntEnum):
 
 
 NEWEST_FORMAT = max(Format)
-_RELEASES = {Format.FIRST: "0.1.0 (d44a6e9)", Format.SECOND: "0.1.0 (4b1d2732)", Format.THIRD: "0.2.0"}
+_RELEASES = {
+    Format.FIRST: "0.1.0 (d44a6e9)",
+    Format.SECOND: "0.1.0 (4b1d2732)",
+    Format.THIRD: "0.2.0",
+    Format.FOURTH: "0.3.0",
+}
 
 AUDIT_LOG = "the audit log and revision history"
 CLUSTER_VOLUMES = "cluster volumes"
@@ -37,6 +44,7 @@ TASK_RIGHTS = "the rights exec, cp, forward and run"
 AFFINITY_GROUPS = "affinity groups"
 CHANNELS = "notifications"
 SYNC_REPLICATION = "synchronous replication"
+DEPLOYMENTS = "deployments and releases"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -49,6 +57,7 @@ FEATURES = {
     CHANNELS: Format.THIRD,
     AFFINITY_GROUPS: Format.THIRD,
     SYNC_REPLICATION: Format.THIRD,
+    DEPLOYMENTS: Format.FOURTH,
 }
 """These features store what releases of an earlier format can't read, or give it another meaning."""
 
@@ -59,6 +68,8 @@ def format_of(description: NodeDescription) -> Format | None:
     The first two releases both call themselves 0.1.0; what they announce in `knows` tells them apart.
     """
     engine = description.engine
+    if Deployment.kind in engine.knows:
+        return Format.FOURTH
     if VOLUME_LEASES in engine.knows:
         return Format.THIRD
     if AuditRecord.kind in engine.knows:

@@ -1,6 +1,5 @@
 """The manager's application adds to each route a version prefix, Docker's errors, and forwarding."""
 
-import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from pkgutil import resolve_name
@@ -38,7 +37,7 @@ def engine_app(access: Access, *extra: web.RouteDef) -> web.Application:
     """Return the application that serves `ROUTES`, and `extra` routes without a version prefix."""
     app = web.Application(middlewares=[errors], client_max_size=MAX_BODY)
     app[ACCESS] = access
-    app[QUOTA_TURN] = asyncio.Lock()
+    app[QUOTA_TURN] = access.store.claims
     app[ENCODED] = Encoded(access.store.turns)
     app[reads.VISIBLE] = Visible()
     app[overview.OVERVIEWS] = Overviews()

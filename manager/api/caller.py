@@ -40,11 +40,11 @@ def writes(request: web.Request) -> "Writes":
     """Return the store as a handler writes to it: checked and audited."""
     access = request.app[ACCESS]
     trace = parse(request.headers.get(TRACEPARENT, "")) if access.tracer.on else None
-    turn, fence = request.app[QUOTA_TURN], partial(_check_lease, request)
+    turn, fence = request.app[QUOTA_TURN], partial(check_lease, request)
     return Writes(access.store, access.rng, caller(request), access.tracer, trace, turn, fence)
 
 
-def _check_lease(request: web.Request) -> None:
+def check_lease(request: web.Request) -> None:
     """Raise Unavailable if the request names a lease that is not in force: its holder may yet renew it."""
     if named := request.headers.get(LEASE):
         access, (stack, _, id) = request.app[ACCESS], named.rpartition("/")

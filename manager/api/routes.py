@@ -43,6 +43,7 @@ class Route(NamedTuple):
     handler: str
 
 
+_DEPLOYMENTS = "/shoal/stacks/{stack}/deployments"
 ROUTES = (
     Route("GET", "/_ping", None, Where.ALWAYS_LOCAL, "app:ping"),
     Route("GET", "/events", None, Where.LOCAL, "monitoring.events:events"),
@@ -163,6 +164,11 @@ ROUTES = (
         Where.PREFER_LEADER,
         "workloads.deployments:list_addresses",
     ),
+    Route("POST", _DEPLOYMENTS, DEPLOYER, Where.LEADER, "workloads.releases:deploy"),
+    Route("GET", _DEPLOYMENTS, VIEWER, Where.LOCAL, "workloads.releases:list_releases"),
+    Route("GET", _DEPLOYMENTS + "/{number}", VIEWER, Where.LOCAL, "workloads.releases:inspect_release"),
+    Route("POST", _DEPLOYMENTS + "/{number}/cancel", DEPLOYER, Where.LEADER, "workloads.releases:cancel"),
+    Route("POST", "/shoal/stacks/{stack}/rollback", DEPLOYER, Where.LEADER, "workloads.releases:roll_back"),
     Route("GET", "/shoal/history", VIEWER, Where.LOCAL, "workloads.history:list_versions"),
     Route("GET", "/shoal/history/state", VIEWER, Where.LOCAL, "workloads.history:inspect_state"),
     Route("GET", "/shoal/history/changes", VIEWER, Where.LOCAL, "workloads.history:compare"),

@@ -83,15 +83,15 @@ _OPEN_OF_INGRESS = {
 }
 
 
-def record_changes(tx: Transaction, caller: Caller, rng: Random) -> None:
-    """Add a record of each of the transaction's changes that a user would notice.
+def record_changes(tx: Transaction, caller: Caller, rng: Random, since: int = 0) -> None:
+    """Add a record of each change that a user would notice, from the transaction's object `since` on.
 
     None while the cluster's format, or a manager of an earlier release, has no room for them.
     """
     if not _known(tx):
         return
     begin = tx.touched
-    for old, new in list(tx.written()):
+    for old, new in list(tx.written(since)):
         _record(tx, new_id(rng), caller, old, new)
     _let_old_go(tx, MAX_CHANGES - tx.touched)
     _let_large_go(tx, begin, MAX_CHANGES - tx.touched)

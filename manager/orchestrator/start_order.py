@@ -16,19 +16,14 @@ from cluster.extensions.depends_on import COMPLETED, HEALTHY, STARTED, depends_o
 from cluster.objects import Node, Service, Task
 from cluster.seams import Clock
 from cluster.spec import ServiceSpec
-from cluster.states import TaskReason, TaskState
+from cluster.states import TaskState
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
-from manager.failover.awaited import on_down_node
-from manager.orchestrator.global_ import is_global
-from manager.orchestrator.jobs.global_job import NO_NODE, is_global_job, matches_no_node
-from manager.orchestrator.jobs.job import completed, is_job, never_ran, of_iteration
-from manager.orchestrator.jobs.replicated_job import total_completions
+from manager.orchestrator.jobs.job import of_iteration
+from manager.orchestrator.readiness import readiness
 from manager.orchestrator.replicated import is_replicated, replicas
-from manager.orchestrator.restart import ENDED_BY_ITSELF
-from manager.orchestrator.snapshot import Slot, group, held, iteration
+from manager.orchestrator.snapshot import held, iteration
 from manager.store import Event, Store, Transaction, View
-from manager.task_versions import dirty
 
 _VERBS = {STARTED: "to start", HEALTHY: "to be healthy", COMPLETED: "to complete"}
 
@@ -184,46 +179,8 @@ class Standing(NamedTuple):
 
 def standing(view: View, service: Service, condition: str) -> Standing:
     """Return whether a service, with its present spec, meets a condition. One without tasks is nowhere."""
-    if never_ran(service):
-        return Standing(False)
-    if matches_no_node(view, service):
-        return Standing(False, NO_NODE)
-    tasks = [task for task in view.tasks_of_service(service.id) if of_iteration(service, task)]
-    slots = list(group(tasks).values())
-    if is_global(service):
-        # Those of nodes that may not run it any more have a past only.
-        slots = [slot for slot in slots if slot.runnable or slot.newest.status.state in ENDED_BY_ITSELF]
-        slots = [slot for slot in slots if not (slot.runnable and on_down_node(view, slot.newest))]
-    behind = [slot for slot in slots if not _there(view, service, slot, condition)]
-    ended = [slot.newest for slot in behind if not slot.runnable]
-    wanted = _wanted(service, len(slots))
-    failed = next((task.status.error or f"task {task.id} ended" for task in ended), "")
-    return Standing(0 < wanted <= len(slots) - len(behind), failed)
-
-
-def _there(view: View, service: Service, slot: Slot, condition: str) -> bool:
-    """Whether the task of one place got to the condition."""
-    if is_job(service) and completed(slot):
-        return True
-    task, status = slot.newest, slot.newest.status
-    if dirty(service, task, view.get(Node, task.node_id)):
-        return False
-    if condition == HEALTHY and status.known_reason == TaskReason.NEVER_HEALTHY:
-        return False
-    if condition == COMPLETED or status.state is TaskState.COMPLETE:
-        return status.state is TaskState.COMPLETE
-    if on_down_node(view, task):
-        return False
-    if status.state is TaskState.RUNNING:
-        return status.healthy or condition == STARTED
-    begun = status.state is TaskState.STARTING and status.container is not None and status.container.pid > 0
-    return begun and condition == STARTED
-
-
-def _wanted(service: Service, places: int) -> int:
-    if is_global(service) or is_global_job(service):
-        return places
-    return total_completions(service) if is_job(service) else replicas(service)
+    state = readiness(view, service, condition)
+    return Standing(state.met and state.wanted > 0, state.failed)
 
 
 def check_circle(view: View, spec: ServiceSpec) -> None:

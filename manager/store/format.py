@@ -6,7 +6,7 @@ The first release stored labels such as `shoal.container.privileged` and gave th
 that comes from it they keep having none, until an admin confirms them by finalizing the upgrade.
 """
 
-from cluster.errors import FailedPrecondition
+from cluster.errors import ErrorCode, FailedPrecondition
 from cluster.extensions.container import privilege_labels
 from cluster.objects import LATER_KINDS, Node, Service
 from cluster.objects.formats import FEATURES, NEWEST_FORMAT, PRIVILEGES, Format, format_of, release_of
@@ -39,7 +39,7 @@ def check_allows(view: View, feature: str) -> None:
         raise FailedPrecondition(
             f"{feature} can't be used before the upgrade from Shoal {release} is finalized: upgrade all "
             f"managers, then run `{FINALIZE}`, after which there is no way back"
-        )
+        ).coded(ErrorCode.NOT_FINALIZED)
 
 
 def waiting_features(view: View) -> list[str]:

@@ -68,6 +68,8 @@ class Store:
         self._batches = asyncio.Lock()
         """This lock keeps one batch entry in flight, so that a single write waits for that one only."""
         self._single_until = 0
+        self.claims = asyncio.Lock()
+        """Writes that count on a free name, port or quota take this lock."""
         self.turns = Turns()
         """Long computations on this store's loop take turns here."""
 

@@ -10,6 +10,8 @@ from cluster.objects import (
     Cluster,
     ClusterImage,
     Config,
+    Deployment,
+    DeploymentStep,
     Network,
     Node,
     ReplicatedVolume,
@@ -27,7 +29,7 @@ KINDS: dict[str, type[AnyObject]] = {
     cls.kind: cls
     for cls in (
         *(Cluster, Node, Network, Secret, Config, Service, Task),
-        *(AuditRecord, Volume, ReplicatedVolume, ClusterImage),
+        *(AuditRecord, Volume, ReplicatedVolume, ClusterImage, Deployment, DeploymentStep),
     )
 }
 
@@ -37,6 +39,8 @@ NODE = "node"
 REFERENCE = "reference"
 MANAGER = "manager"
 CONTENT = "content"
+OWNER = "owner"
+ACTIVE = "active"
 ONE_OFF = "one-off"
 """One-offs have this key in the index of services, so that no service counts them among its tasks."""
 
@@ -108,6 +112,14 @@ _KEYS: dict[str, dict[str, _Keys]] = {
     },
     AuditRecord.kind: {
         CONTENT: _Keys(lambda record: (CONTENT,) if record.content else (), attrgetter("content"))
+    },
+    Deployment.kind: {
+        OWNER: _Keys(lambda each: (each.stack,), attrgetter("stack")),
+        ACTIVE: _Keys(lambda each: (ACTIVE,) if each.status.active else (), attrgetter("status")),
+    },
+    DeploymentStep.kind: {
+        OWNER: _Keys(lambda step: (step.deployment_id,), attrgetter("deployment_id")),
+        REFERENCE: _Keys(attrgetter("holds"), attrgetter("holds")),
     },
     Task.kind: {
         SERVICE: _Keys(_task_service, attrgetter("service_id")),
@@ -203,7 +215,7 @@ def stack_of(obj: StoreObject) -> str:
     """Return the stack to which an object belongs, or "" for none."""
     if isinstance(obj, Task):
         return obj.service_labels.get(STACK, "")
-    if isinstance(obj, ClusterImage):
+    if isinstance(obj, ClusterImage | Deployment | DeploymentStep):
         return obj.stack
     if isinstance(obj, Service | Network | Secret | Config | Volume):
         return (obj.spec.labels or {}).get(STACK, "")

@@ -3,15 +3,17 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeVar, cast
 
-from cluster.objects import AuditRecord, Cluster, Node, Service, StoreObject, Task
+from cluster.objects import AuditRecord, Cluster, Deployment, DeploymentStep, Node, Service, StoreObject, Task
 from manager.store.persistent import PersistentMap
 from manager.store.tables import (
+    ACTIVE,
     CONTENT,
     KINDS,
     MANAGER,
     NAME,
     NODE,
     ONE_OFF,
+    OWNER,
     REFERENCE,
     SERVICE,
     Table,
@@ -104,6 +106,22 @@ class View:
     def tasks_using(self, reference: str) -> Sequence[Task]:
         """Return the tasks that use this network, secret, config or volume, ended ones too."""
         return self._indexed(Task, REFERENCE, reference)
+
+    def deployments_of(self, stack: str) -> Sequence[Deployment]:
+        """Return a stack's deployments."""
+        return self._indexed(Deployment, OWNER, stack)
+
+    def active_deployments(self) -> Sequence[Deployment]:
+        """Return the deployments that have not ended."""
+        return self._indexed(Deployment, ACTIVE, ACTIVE)
+
+    def steps_of(self, deployment_id: str) -> Sequence[DeploymentStep]:
+        """Return a deployment's steps, in their order."""
+        return sorted(self._indexed(DeploymentStep, OWNER, deployment_id), key=lambda step: step.position)
+
+    def is_held(self, id: str) -> bool:
+        """Return whether a deployment keeps this version of a secret or config for a way back."""
+        return len(self.table(DeploymentStep.kind).ids(REFERENCE, id)) > 0
 
     def cluster(self) -> Cluster | None:
         """Return the cluster's settings; None before `swarm init`."""

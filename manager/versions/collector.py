@@ -4,7 +4,7 @@ only."""
 from dataclasses import dataclass
 from typing import cast
 
-from cluster.objects import Config, Secret, Service, Task
+from cluster.objects import Config, DeploymentStep, Secret, Service, Task
 from cluster.rbac import STACK
 from cluster.seams import SECOND, Clock
 from manager.controller.base import Controller
@@ -41,7 +41,7 @@ class VersionCollector(Controller):
     went."""
 
     name = "versions"
-    watches = (Service, Task, Secret, Config)
+    watches = (Service, Task, Secret, Config, DeploymentStep)
 
     def __init__(self, store: Store, clock: Clock) -> None:
         super().__init__(store, clock)
@@ -67,6 +67,8 @@ class VersionCollector(Controller):
                 ids = {getattr(r, "secret_id", "") or getattr(r, "config_id", "") for r in references}
             case Secret() | Config() as payload:
                 ids = {payload.id}
+            case DeploymentStep() if isinstance(event.old, DeploymentStep):
+                ids = set(event.old.holds)
             case _:
                 return set()
         return {id for id in ids if _version(view, id) is not None}

@@ -11,7 +11,7 @@ from hashlib import sha256
 
 from msgspec.structs import replace
 
-from cluster.errors import Conflict, InvalidArgument
+from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.extensions.http import ACME, http_routes, is_acme_secret, named_secrets
 from cluster.objects import Config, Secret, Service, Volume
 from cluster.pki.http_certificates import certificate_of, covers, time_fault
@@ -113,7 +113,7 @@ def _succeed(
         raise InvalidArgument(f"{old.kind} {name} is an old version: update {newest}")
     labels = kept_labels(spec.labels, spec.labels if given.labels is None else given.labels)
     templating = given.templating or spec.templating
-    if given.data == spec.data and templating == spec.templating:
+    if has_content(old, given):
         if labels != (spec.labels or {}):
             tx.update(replace(old, spec=replace(spec, labels=labels)))
         return Outcome(old.id, before)
@@ -128,6 +128,44 @@ def _succeed(
         tx.delete(type(old), old.id)
     tx.create(new)
     return Outcome(new_id, before + 1, _move(moves, users, versions, new_id))
+
+
+def has_content(old: Secret | Config, given: SecretSpec | ConfigSpec) -> bool:
+    """Return whether a secret or config has the given content already."""
+    return given.data == old.spec.data and (given.templating or old.spec.templating) == old.spec.templating
+
+
+def succeed(
+    tx: Transaction, old: Secret | Config, given: SecretSpec | ConfigSpec, new_id: str, now: int
+) -> None:
+    """Do what `replaced` does, but leave all services with the version that they have."""
+    _succeed(tx, old, given, new_id, now, (), {})
+
+
+def reinstate(tx: Transaction, kind: type[Secret] | type[Config], id: str) -> None:
+    """Give an old version its name back, as the next version. Services stay. Raises NotFound or Conflict."""
+    version: Secret | Config | None = tx.get(kind, id)
+    if version is None:
+        raise NotFound(f"the earlier content of the {kind.kind} is gone")
+    labels = dict(version.spec.labels or {})
+    name = labels.pop(OF, version.spec.name)
+    newest: Secret | Config | None = tx.by_name(kind, name)
+    if newest is not None and newest.id != id:
+        _retire(tx, newest, _old_name(newest, number(newest)), number(newest))
+        labels[NUMBER] = str(number(newest) + 1)
+    tx.update(replace(version, spec=replace(version.spec, name=name, labels=labels)))
+
+
+def behind(
+    view: View, newest: Iterable[Secret | Config], keep: Collection[str]
+) -> list[tuple[Service, ServiceSpec]]:
+    """Return the services that use older versions of these, each with its spec for the newest ones."""
+    moves: _Moves = {}
+    for payload in newest:
+        older = {id: each for id, each in _versions(view, payload).items() if id != payload.id}
+        _move(moves, _users(view, older, payload, keep), older, payload.id)
+    services = ((view.get(Service, id), newer) for id, newer in moves.items())
+    return [(service, _pointed(service.spec, newer)) for service, newer in services if service is not None]
 
 
 def caught_up(tx: Transaction, newest: Secret | Config, now: int, keep: Collection[str] = ()) -> Outcome:
@@ -253,8 +291,8 @@ def volumes_with(view: View, payload: Secret | Config) -> list[Volume]:
 
 
 def referenced(view: View, payload: Secret | Config) -> bool:
-    """Return whether a task, a volume, or a service's present or previous spec refers to the payload."""
-    if view.services_using(payload.id) or volumes_with(view, payload):
+    """Return whether a task, volume, release, or a service's present or previous spec refers to it."""
+    if view.services_using(payload.id) or view.is_held(payload.id) or volumes_with(view, payload):
         return True
     if any(not task.status.state.terminal for task in view.tasks_using(payload.id)):
         return True

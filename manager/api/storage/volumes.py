@@ -6,20 +6,19 @@ from msgspec.structs import replace
 from cluster.api.filters import Filters
 from cluster.api.request import body, flag, object_version, parse_filters
 from cluster.engine_json import volume_json
-from cluster.errors import FailedPrecondition, InvalidArgument, Unavailable
+from cluster.errors import FailedPrecondition
 from cluster.ids import new_id
-from cluster.objects import Node, Secret, Volume
-from cluster.objects.formats import CLUSTER_VOLUMES
+from cluster.objects import Volume
 from cluster.spec import ClusterVolumeSpec, Spec, VolumeSpec
-from cluster.validation.volume import availability, checked
+from cluster.validation.volume import availability
 from manager.admission.lookup import find
+from manager.admission.volumes import add_volume
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import writes
 from manager.api.reads import state
 from manager.csi.decide import using
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 _FILTERS = frozenset({"dangling", "driver", "label", "name"})
 
@@ -60,36 +59,10 @@ async def inspect_volume(request: web.Request) -> web.Response:
 async def create_volume(request: web.Request) -> web.Response:
     """POST /volumes/create."""
     access = request.app[ACCESS]
-    spec = checked(await body(request, VolumeSpec))
-    new = Volume(id=new_id(access.rng), spec=spec)
-
-    def create(tx: Transaction) -> None:
-        _check_managers(tx)
-        _check_secrets(tx, spec)
-        tx.create(new)
-
-    await writes(request).update_retrying(create)
+    spec, id = await body(request, VolumeSpec), new_id(access.rng)
+    new = await writes(request).update_retrying(lambda tx: add_volume(tx, spec, id))
     stored = access.store.view().get(Volume, new.id)
     return answer(volume_json(stored or new), status=201)
-
-
-def _check_managers(tx: Transaction) -> None:
-    """A manager of an older version would stop at the first volume."""
-    check_allows(tx, CLUSTER_VOLUMES)
-    for node in tx.all(Node):
-        if node.stops_at(Volume.kind):
-            raise Unavailable(
-                f"manager {node.display_name} has a version of Shoal that knows no "
-                "cluster volumes: upgrade all managers first"
-            )
-
-
-def _check_secrets(tx: Transaction, spec: VolumeSpec) -> None:
-    wanted = [each.secret for each in spec.cluster.secrets or ()]
-    missing = [each for each in wanted if not (tx.get(Secret, each) or tx.by_name(Secret, each))]
-    if missing:
-        plural = "s" if len(missing) > 1 else ""
-        raise InvalidArgument(f"secret{plural} not found: {', '.join(missing)}")
 
 
 async def update_volume(request: web.Request) -> web.Response:

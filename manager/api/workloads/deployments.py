@@ -54,7 +54,8 @@ def _revision(view: View, stack: str) -> str:
     return hashlib.sha256(repr(sorted((each.id, each.spec_version) for each in own)).encode()).hexdigest()
 
 
-def _stack(request: web.Request, role: UserRole) -> str:
+def stack_in(request: web.Request, role: UserRole) -> str:
+    """Return the stack that the path names. Raises Forbidden unless the caller has the role there."""
     stack, who = request.match_info["stack"], caller(request)
     who.require(role)
     if len(stack) > _MAX_NAME:
@@ -73,7 +74,7 @@ async def take_lease(request: web.Request) -> web.Response:
     since (`Overtaken`). A new leader grants only renewals for its first seconds, and answers others with
     neither `Granted` nor `Held`.
     """
-    stack, access = _stack(request, UserRole.DEPLOYER), request.app[ACCESS]
+    stack, access = stack_in(request, UserRole.DEPLOYER), request.app[ACCESS]
     wanted, user = await body(request, _Wanted), caller(request).name
     await access.confirmed()  # a leader that is cut off grants nothing
     now = access.clock.monotonic()
@@ -93,7 +94,7 @@ async def take_lease(request: web.Request) -> web.Response:
 @documented(Query("id", "The id with which the lease was taken"), status=204)
 async def release_lease(request: web.Request) -> web.Response:
     """End the lease for deploying a stack."""
-    stack = _stack(request, UserRole.DEPLOYER)
+    stack = stack_in(request, UserRole.DEPLOYER)
     request.app[ACCESS].board.leases.release(stack, request.query.get("id", ""), caller(request).name)
     return web.Response(status=204)
 
@@ -101,5 +102,5 @@ async def release_lease(request: web.Request) -> web.Response:
 @documented(returns=Addresses)
 async def list_addresses(request: web.Request) -> web.Response:
     """List the host names and published ports of a stack, and say why requests don't reach them."""
-    stack = _stack(request, UserRole.VIEWER)
+    stack = stack_in(request, UserRole.VIEWER)
     return answer(addresses((await read(request)).view, stack, request.app[ACCESS].board))

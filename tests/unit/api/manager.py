@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from cluster.objects import LATER_KINDS, EngineDescription, Node, NodeDescription, NodeStatus, StoreObject
 from cluster.protocol.diagnosis import NodeReport, TraceQuery
 from cluster.protocol.messages import LogChunk, LogRequest
-from cluster.seams import SystemClock
+from cluster.seams import Clock, SystemClock
 from cluster.spec import ClusterSpec
 from cluster.states import NodeState
 from cluster.telemetry.tracing import Tracer
@@ -31,9 +31,9 @@ REFUSED = "rpc error: code = InvalidArgument desc = "
 class LoneManager:
     """Implements the API's `Access`."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Clock | None = None) -> None:
         self.node_id = "founder"
-        self.clock = SystemClock()
+        self.clock = clock or SystemClock()
         self.rng = random.Random(7)
         self.day = Day()
         self.store = Store(self.clock, self.rng)
@@ -154,8 +154,8 @@ def service_body(name: str = "web", **changes: Any) -> dict[str, Any]:
     return {"Name": name, "TaskTemplate": template, "Mode": {"Replicated": {}}, **changes}
 
 
-async def start() -> Api:
-    manager = LoneManager()
+async def start(clock: Clock | None = None) -> Api:
+    manager = LoneManager(clock)
     cluster = found_cluster(ClusterSpec(), clock=manager.clock, rng=manager.rng)
     await manager.store.update(
         lambda tx: founding_objects(tx, cluster, "founder", "10.0.0.1:2377", data_path_address="")

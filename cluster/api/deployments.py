@@ -1,0 +1,187 @@
+"""A client posts a stack as it is wanted, and follows the deployment by these messages."""
+
+from enum import StrEnum
+from typing import Annotated, Literal
+
+import msgspec
+
+from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
+
+SAFE, PLAIN = "safe", "plain"
+_Short = Annotated[str, msgspec.Meta(max_length=200)]
+_Seconds = Annotated[float, msgspec.Meta(ge=0, le=366 * 86400)]
+
+
+class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The messages have the Engine API's style of names."""
+
+
+class WantedService(_Message, frozen=True, forbid_unknown_fields=True):
+    """A wanted service names its networks, secrets and configs, and needs no ids.
+
+    `DependsOn` is written as the label `shoal.depends-on`, which it overrules. A `Migration` completes before
+    the services are updated; a job that another waits for is one anyway. If it is stored with the spec
+    `Written`, it keeps that. `StartsAgain`: a service whose tasks have all ended is restarted.
+    """
+
+    spec: ServiceSpec
+    depends_on: str | None = None
+    migration: bool = False
+    written: ServiceSpec | None = None
+    starts_again: bool = False
+    registry_auth: str = ""
+
+
+class Request(_Message, frozen=True, forbid_unknown_fields=True):
+    """`ID` makes a request safe to repeat. With a plan's `Revision` it is refused if the stack has changed
+    since. `Timeout` is the seconds for each wait. `Supersede` ends a running deployment that would not be
+    rolled back."""
+
+    id: _Short = msgspec.field(default="", name="ID")
+    revision: _Short = ""
+    timeout: _Seconds = 0
+    allow_empty_volumes: bool = False
+    supersede: bool = False
+
+
+class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
+    """A stack is wanted with these objects, by their full names.
+
+    `Prune` removes its other services, except those in `Spare`. Without `Defaults`, a new stack gets the safe
+    ones, and another keeps what it has. `AsDocker` resumes paused updates, restarts no failed service, and
+    waits for a crashing one, as `stack deploy` does.
+    """
+
+    services: list[WantedService] = []
+    networks: list[NetworkSpec] = []
+    volumes: list[VolumeSpec] = []
+    secrets: list[SecretSpec] = []
+    configs: list[ConfigSpec] = []
+    prune: bool = False
+    spare: list[str] = []
+    defaults: Literal["", "safe", "plain"] = ""
+    as_docker: bool = False
+    commit: _Short = ""
+    subject: _Short = ""
+
+
+class WantedRelease(Request, frozen=True, forbid_unknown_fields=True):
+    """A stack is wanted as this release had it; 0: the last good one."""
+
+    release: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+
+class Progress(StrEnum):
+    """A step has got so far."""
+
+    PENDING = "pending"
+    RUNNING = "running"
+    DONE = "done"
+    CANARY = "canary"
+    FAILED = "failed"
+    SKIPPED = "skipped"
+    """An optional migration has failed."""
+    UNDOING = "undoing"
+    UNDONE = "undone"
+
+
+class ChangeReport(_Message, frozen=True):
+    """A field, or its entry `Key`, is added, changed, emptied or removed."""
+
+    field: str
+    how: str
+    key: str = ""
+    old: str = ""
+    new: str = ""
+    by_hand: bool = False
+
+
+class StepReport(_Message, frozen=True):
+    """`Message` says what a step waits for. `Error` says why it has failed, also once it is undone."""
+
+    kind: str
+    name: str
+    action: str
+    progress: Progress = Progress.PENDING
+    id: str = msgspec.field(default="", name="ID")
+    message: str = ""
+    error: str = ""
+    task: str = ""
+    node: str = ""
+    task_error: str = ""
+    image: str = ""
+    migration: bool = False
+    follows: bool = False
+    changes: list[ChangeReport] = []
+
+
+class Serving(_Message, frozen=True):
+    """So many tasks of a service with a route or a published port take traffic now."""
+
+    service: str
+    running: int
+    wanted: int
+
+
+class Release(_Message, frozen=True):
+    """A release is one deployment of a stack. Lists leave out `Steps` and `Serving`.
+
+    Its `Status` is storing, running or rolling-back while it is `Active`. Then it is deployed, crashing,
+    canary, failed, rolled-back, cancelled or superseded. `Unchanged`: nothing was to do, and this is the
+    release that runs already.
+    """
+
+    stack: str
+    number: int
+    status: str
+    active: bool = False
+    unchanged: bool = False
+    message: str = ""
+    created_at: str = ""
+    ended_at: str = ""
+    user: str = ""
+    commit: str = ""
+    subject: str = ""
+    restores: int = 0
+    rolls_back: bool = False
+    warnings: list[str] = []
+    steps: list[StepReport] = []
+    serving: list[Serving] = []
+
+
+class Releases(_Message, frozen=True):
+    """A stack has these releases, the newest first. `RollbackTo` is the number of the last good one, or 0."""
+
+    exists: bool
+    safe: bool
+    releases: list[Release] = []
+    rollback_to: int = 0
+
+
+class Refusal(_Message, frozen=True):
+    """An object would be refused. `Cause` is the message without its advice."""
+
+    kind: str
+    name: str
+    message: str
+    code: str = ""
+    cause: str = ""
+
+
+class Preview(_Message, frozen=True):
+    """A deployment would take these steps, which `Lines` tell people.
+
+    It would be refused for any of `Refusals`, and for `EmptyVolumes` unless they are allowed. `Outcome` is as
+    from POST /shoal/plan. `Irreversible` says what a rollback can't undo.
+    """
+
+    revision: str
+    safe: bool
+    steps: list[StepReport] = []
+    lines: list[str] = []
+    refusals: list[Refusal] = []
+    empty_volumes: list[Refusal] = []
+    warnings: list[str] = []
+    restores: int = 0
+    irreversible: list[str] = []
+    outcome: dict[str, object] | None = None

@@ -1,0 +1,209 @@
+"""A deployment brings a stack to what is wanted, step by step. One that has ended is a release.
+
+Its steps are objects of their own, as a service's tasks are: a stack can be larger than one write.
+"""
+
+from enum import IntEnum, StrEnum
+from typing import ClassVar
+
+from cluster.objects.base import Record, StoreObject
+from cluster.objects.service import Service
+from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
+
+
+class DeploymentStatus(StrEnum):
+    """The first three are active. A stack has one active deployment at most."""
+
+    STORING = "storing"
+    """Its steps are still being written."""
+    RUNNING = "running"
+    ROLLING_BACK = "rolling-back"
+    DEPLOYED = "deployed"
+    CRASHING = "crashing"
+    """It was deployed, and a service began to crash soon after."""
+    CANARY = "canary"
+    FAILED = "failed"
+    ROLLED_BACK = "rolled-back"
+    CANCELLED = "cancelled"
+    SUPERSEDED = "superseded"
+
+    @property
+    def active(self) -> bool:
+        """Return whether the leader still works on such a deployment."""
+        return self in (self.STORING, self.RUNNING, self.ROLLING_BACK)
+
+
+class Deployment(StoreObject, frozen=True):
+    """A deployment has a number within its stack. `message` says why it has its status."""
+
+    kind: ClassVar[str] = "deployment"
+    stack: str = ""
+    number: int = 0
+    status: DeploymentStatus = DeploymentStatus.STORING
+    message: str = ""
+    ended_at: int = 0
+    user: str = ""
+    caller: str = ""
+    """Its writes have the rights of this caller, as `Caller.header` gives it."""
+    commit: str = ""
+    subject: str = ""
+    request: str = ""
+    """The client chose this id, so that a repeated request starts no second deployment."""
+    digest: str = ""
+    """While it is active, a request with this digest wants the same."""
+    safe: bool = False
+    """The stack has the safe defaults."""
+    first: bool = False
+    """The stack had no service, so there is nothing to go back to."""
+    restores: int = 0
+    """It is a rollback to the release of this number."""
+    as_docker: bool = False
+    timeout: int = 0
+    """Each wait may take so many ns; 0: the defaults."""
+    allow_empty_volumes: bool = False
+    cancelled_by: str = ""
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def rolls_back(self) -> bool:
+        """Return whether a failure takes the whole stack back."""
+        return self.safe and not self.first
+
+
+class StepKind(StrEnum):
+    """A step is about one object of such a kind."""
+
+    IMAGE = "image"
+    NETWORK = "network"
+    VOLUME = "volume"
+    SECRET = "secret"  # noqa: S105 (a kind of object)
+    CONFIG = "config"
+    SERVICE = "service"
+
+
+class StepAction(StrEnum):
+    """A step does this to its object."""
+
+    PULL = "pull"
+    CREATE = "create"
+    UPDATE = "update"
+    REPLACE = "replace"
+    """The object is made anew."""
+    REMOVE = "remove"
+    KEEP = "keep"
+
+
+class Stage(IntEnum):
+    """A stage begins when all earlier steps are applied, and those that are gates are done."""
+
+    PULL = 0
+    CLEAR = 10
+    """Services that are in the way of the first ones go."""
+    PREPARE = 20
+    MIGRATE = 30
+    """The migrations run, after the services that they need."""
+    PRUNE = 40
+    ROTATE = 50
+    """The other secrets and configs get their content."""
+    UPDATE = 60
+    CLEAN_UP = 70
+
+
+class StepState(StrEnum):
+    """A step's state is stored in the write that it speaks of, so no write is made twice.
+
+    Whether an applied or undone step is done is read from the cluster.
+    """
+
+    PENDING = "pending"
+    APPLIED = "applied"
+    FAILED = "failed"
+    UNDONE = "undone"
+    STUCK = "stuck"
+    """It can't be undone."""
+
+
+class Wait(Record, frozen=True):
+    """A step waits until the service of this full name meets a condition of `depends_on`."""
+
+    name: str
+    condition: str
+    required: bool = True
+
+
+class FieldChange(Record, frozen=True):
+    """A step changes this field, named as Compose files do. Confidential values are left out."""
+
+    field: str
+    how: str = "changed"
+    """added, changed, emptied or removed"""
+    key: str = ""
+    """The entry of a list or map, such as a variable's name."""
+    old: str = ""
+    new: str = ""
+    by_hand: bool = False
+    """The old value is not the last release's: somebody has set it since."""
+
+
+class DeploymentStep(StoreObject, frozen=True):
+    """A step has one object as it is wanted, in the field of its kind, and what is needed to undo it."""
+
+    kind: ClassVar[str] = "deployment_step"
+    deployment_id: str = ""
+    stack: str = ""
+    position: int = 0
+    object_kind: StepKind = StepKind.SERVICE
+    name: str = ""
+    action: StepAction = StepAction.KEEP
+    object_id: str = ""
+    """The object has this id once the step is applied."""
+    old_id: str = ""
+    """This object had the name before."""
+    stage: Stage = Stage.UPDATE
+    gate: bool = False
+    waits: tuple[Wait, ...] = ()
+    changes: tuple[FieldChange, ...] = ()
+
+    state: StepState = StepState.PENDING
+    since: int = 0
+    """It was applied or undone at this time (ns); 0: it has written nothing."""
+    since_version: int = 0
+    error: str = ""
+    task_id: str = ""
+    """This task's end has made it fail."""
+    node: str = ""
+    task_error: str = ""
+
+    network: NetworkSpec | None = None
+    volume: VolumeSpec | None = None
+    secret: SecretSpec | None = None
+    config: ConfigSpec | None = None
+    """Secrets and configs have their data here only until they are written."""
+    holds: tuple[str, ...] = ()
+    """These versions of secrets and configs are kept for a way back."""
+
+    service: ServiceSpec | None = None
+    """The spec is in its stored form, with ids."""
+    before: Service | None = None
+    network_names: dict[str, str] = {}
+    sent_objects: tuple[str, ...] | None = None
+    registry_auth: str = ""
+    keeps_scale: bool = False
+    migration: bool = False
+    optional: bool = False
+    """The deployment goes on if this migration fails."""
+    follows: bool = False
+    """The service is not in the files, and only gets the new secrets and configs that it uses."""
+    one_way: bool = False
+    """It is not undone: a job would run again."""
+    was_ready: bool = False
+    crashes: int = 0
+    """A slot had crashed so often in a row before."""
+    moving: tuple[str, ...] = ()
+    """These host names and ports go from or to the services of the ids `partners`."""
+    partners: tuple[str, ...] = ()
+
+    @property
+    def changed(self) -> bool:
+        """Return whether the step does more than keep its object."""
+        return self.action is not StepAction.KEEP

@@ -1,0 +1,180 @@
+"""Deployments are posted, followed, listed and cancelled at /shoal/stacks/{stack}/deployments."""
+
+import msgspec
+from aiohttp import web
+from msgspec.structs import replace
+
+from cluster.api.deployments import Preview, Release, Releases, WantedRelease, WantedStack
+from cluster.api.documented import Query, documented
+from cluster.api.request import body, strict_flag
+from cluster.errors import InvalidArgument, NotFound
+from cluster.objects import Config, Deployment, DeploymentStep, Secret
+from cluster.objects.deployment import StepAction, StepKind, StepState
+from cluster.objects.formats import DEPLOYMENTS
+from cluster.rbac import UserRole
+from cluster.values.quantities import whole
+from manager.api.access import ACCESS
+from manager.api.answer import answer
+from manager.api.caller import caller, check_lease
+from manager.api.reads import confirm, read
+from manager.api.workloads.deployments import stack_in
+from manager.api.workloads.plan import MAX_TASKS, simulated_outcome
+from manager.api.workloads.services import checked_credential
+from manager.deployments import submission
+from manager.deployments.plan_text import plan_lines
+from manager.deployments.releases import history, last_good, revision, services_of
+from manager.deployments.report import report, row, step_report
+from manager.deployments.rollback import Rollback, rollback
+from manager.deployments.safe_defaults import is_safe
+from manager.deployments.survey import final_standing
+from manager.planning import Simulation
+from manager.planning.proposal import Applied
+from manager.store import Transaction, View
+from manager.store.format import check_allows
+from manager.versions.payloads import number as version_number
+
+_DRY_RUN = Query("dry-run", "Only plan, and return a Preview", bool)
+_SIMULATE = Query("simulate", "Give a Preview its Outcome: where the tasks would run", bool)
+
+
+@documented(_DRY_RUN, _SIMULATE, body=WantedStack, returns=Release | Preview, status=201)
+async def deploy(request: web.Request) -> web.Response:
+    """Deploy a stack.
+
+    The response comes as soon as the deployment is stored, and the leader carries it out. A repeated request
+    gets the deployment that it has started.
+    """
+    stack, wanted = stack_in(request, UserRole.DEPLOYER), await body(request, WantedStack)
+    services = [
+        replace(each, registry_auth=checked_credential(each.registry_auth)) for each in wanted.services
+    ]
+    return await _deploy(request, (await confirm(request)).view, stack, replace(wanted, services=services))
+
+
+@documented(_DRY_RUN, _SIMULATE, body=WantedRelease, returns=Release | Preview, status=201)
+async def roll_back(request: web.Request) -> web.Response:
+    """Deploy an earlier release of a stack again, without its jobs."""
+    stack, asked = stack_in(request, UserRole.DEPLOYER), await body(request, WantedRelease)
+    view = (await confirm(request)).view
+    check_allows(view, DEPLOYMENTS)
+    if asked.id and (started := submission.known(view, stack, WantedStack(id=asked.id))):
+        return _reported(request, started)
+    back = rollback(view, stack, asked)
+    return await _deploy(request, view, stack, back.wanted, back)
+
+
+async def _deploy(
+    request: web.Request, view: View, stack: str, wanted: WantedStack, back: Rollback | None = None
+) -> web.Response:
+    access, dry_run = request.app[ACCESS], strict_flag(request, "dry-run")
+    if not dry_run:
+        if started := submission.known(view, stack, wanted):
+            return _reported(request, started)
+        submission.check_free(view, stack, wanted)
+    earlier = (back.release.restores or back.release.number, back.steps) if back else (0, ())
+    planned = await submission.plan(
+        access.store, access.clock, access.rng, view, stack, caller(request), wanted, *earlier
+    )
+    if dry_run:
+        return answer(await _preview(request, planned, back.irreversible if back else []))
+    submission.check(planned)
+    now = access.clock.now()
+    if running := submission.unchanged(planned, now):
+        steps = [step_report(step, final_standing(step)) for step in planned.steps]
+        return answer(replace(report(view, running, now), unchanged=True, steps=steps, warnings=[]))
+    check_lease(request)
+    return _reported(request, await submission.submit(access.store, planned, wanted, now), 201)
+
+
+async def _preview(request: web.Request, planned: submission.Planned, irreversible: list[str]) -> Preview:
+    deployment = planned.deployment
+    simulates = strict_flag(request, "simulate") and not planned.refusals
+    return Preview(
+        revision=revision(planned.before, deployment.stack),
+        safe=deployment.safe,
+        steps=[step_report(step, final_standing(step)) for step in planned.steps],
+        lines=plan_lines(planned.steps),
+        refusals=planned.refusals,
+        empty_volumes=planned.empty_volumes,
+        warnings=list(deployment.warnings),
+        restores=deployment.restores,
+        irreversible=irreversible,
+        outcome=await _outcome(request, planned) if simulates else None,
+    )
+
+
+async def _outcome(request: web.Request, planned: submission.Planned) -> dict[str, object]:
+    """Return where the controllers would take the state after the plan's writes. Raises InvalidArgument."""
+    access, applied = request.app[ACCESS], Applied(warnings=list(planned.deployment.warnings))
+    for step in planned.steps:
+        if step.object_kind is StepKind.SERVICE:
+            resumes = step.action is StepAction.KEEP and step.state is StepState.PENDING
+            applied.services[step.object_id] = StepAction.UPDATE if resumes else step.action
+        elif step.changed and step.object_kind is not StepKind.IMAGE:
+            applied.objects.append((step.object_kind, step.name, _object_action(planned.after, step)))
+    simulation = Simulation(planned.after, access.clock.now(), access.rng)
+    if (size := simulation.size(applied.services)) > MAX_TASKS:
+        raise InvalidArgument(f"the services would have {size} tasks, and a plan takes {MAX_TASKS} at most")
+    outcome = await simulated_outcome(access, planned.before, simulation, applied, caller(request).stacks)
+    result: dict[str, object] = msgspec.to_builtins(outcome)
+    return result
+
+
+def _object_action(after: View, step: DeploymentStep) -> str:
+    payload = after.get(Secret, step.object_id) or after.get(Config, step.object_id)
+    return (
+        f"version {version_number(payload)}" if payload and step.action is StepAction.UPDATE else step.action
+    )
+
+
+def _reported(request: web.Request, deployment: Deployment, status: int = 200) -> web.Response:
+    access = request.app[ACCESS]
+    return answer(report(access.store.view(), deployment, access.clock.now()), status)
+
+
+@documented(returns=Releases)
+async def list_releases(request: web.Request) -> web.Response:
+    """List the releases of a stack. It is refused in a cluster whose format has no deployments."""
+    stack, view = stack_in(request, UserRole.VIEWER), (await read(request)).view
+    check_allows(view, DEPLOYMENTS)
+    releases, services = history(view, stack), services_of(view, stack)
+    good = last_good(releases)
+    rows = list(map(row, releases))
+    return answer(
+        Releases(
+            exists=bool(services),
+            safe=is_safe(services),
+            releases=rows,
+            rollback_to=good.number if good else 0,
+        )
+    )
+
+
+@documented(returns=Release)
+async def inspect_release(request: web.Request) -> web.Response:
+    """Inspect a release, with the progress of its steps."""
+    access, stack, number = request.app[ACCESS], stack_in(request, UserRole.VIEWER), _number(request)
+    view = (await read(request)).view
+    release = next((each for each in view.deployments_of(stack) if each.number == number), None)
+    if release is None:
+        raise NotFound(f"stack {stack} has no release {number}")
+    size = len(view.steps_of(release.id))
+    return answer(await access.store.turns.compute(lambda: report(view, release, access.clock.now()), size))
+
+
+@documented(returns=Release)
+async def cancel(request: web.Request) -> web.Response:
+    """Cancel a deployment. That of a safe stack is rolled back. A job that runs is left to end."""
+    stack, number = stack_in(request, UserRole.DEPLOYER), _number(request)
+
+    def write(tx: Transaction) -> Deployment:
+        return submission.cancel(tx, stack, number, caller(request).name)
+
+    await confirm(request)
+    return _reported(request, await request.app[ACCESS].store.update_retrying(write))
+
+
+def _number(request: web.Request) -> int:
+    if (number := whole(request.match_info["number"])) is None:
+        raise InvalidArgument(f"{request.match_info['number']!r} is not the number of a release")
+    return number

@@ -1,0 +1,87 @@
+"""A release that has ended is watched for a while, and old ones are trimmed. Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import Progress
+from cluster.objects import Deployment, DeploymentStep, Service, Task
+from cluster.objects.deployment import DeploymentStatus, StepKind
+from cluster.seams import SECOND
+from cluster.states import TaskReason, TaskState
+from manager.controller.plan import Plan
+from manager.deployments.payloads import without_content
+from manager.deployments.releases import LISTED, RESTORABLE, held, services_of
+from manager.deployments.services import interference
+from manager.deployments.survey import forward
+from manager.deployments.writes import SetStatus, Trim
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.snapshot import group
+from manager.store import View
+from manager.versions.payloads import used_by
+
+WATCHED = 600 * SECOND
+"""A crash loop that begins so soon after a deployment is that release's."""
+FORGOTTEN = 24 * 3600 * SECOND
+"""The releases of a stack without services go so long after the last one."""
+
+
+def watch(view: View, release: Deployment, now: int) -> Plan:
+    """Decide whether a stack's newest release has begun to crash, or its canary has been judged."""
+    plan = Plan()
+    if release.status is DeploymentStatus.DEPLOYED and now < release.ended_at + WATCHED:
+        crashes = (each for step in view.steps_of(release.id) for each in _crash(view, release, step))
+        if text := next(crashes, ""):
+            plan.do(SetStatus(release, DeploymentStatus.CRASHING, text, now))
+    elif release.status is DeploymentStatus.CANARY:
+        survey = forward(view, release, now)
+        if failed := survey.having(Progress.FAILED):
+            plan.do(SetStatus(release, DeploymentStatus.FAILED, survey.standings[failed[0].id].text, now))
+        elif len(survey.having(Progress.DONE, Progress.SKIPPED)) == len(survey.steps):
+            plan.do(SetStatus(release, DeploymentStatus.DEPLOYED, "", now))
+    return plan
+
+
+def _crash(view: View, release: Deployment, step: DeploymentStep) -> Iterator[str]:
+    """Yield how a service of the release crashes: a slot has failed twice since, or once and for good."""
+    service = view.get(Service, step.object_id) if step.object_kind is StepKind.SERVICE else None
+    if service is None or is_job(service):
+        return
+    for slot in group(view.tasks_of_service(service.id)).values():
+        failed = [task for task in slot.tasks if _has_crashed(task) and task.version > release.version]
+        if (len(failed) > 1 or (failed and slot.newest.has_no_successor)) and not interference(view, step):
+            how = "keeps crashing" if len(failed) > 1 else "has crashed, and is not restarted"
+            yield f"service {step.name} {how}: {failed[-1].status.error}"
+
+
+def _has_crashed(task: Task) -> bool:
+    lost = task.status.known_reason in (TaskReason.LOST, TaskReason.MACHINE_STOPS)
+    return task.status.state is TaskState.FAILED and not lost
+
+
+def trim(view: View, releases: Sequence[Deployment], now: int) -> Plan:
+    """Drop what a stack's releases, the newest first, need no more."""
+    plan, last, kept = Plan(), releases[0], held(releases)
+    gone = False
+    if not last.status.active and not services_of(view, last.stack):
+        kept, gone = set(), last.ended_at + FORGOTTEN <= now
+        if not gone:
+            plan.wake(last.ended_at + FORGOTTEN, FORGOTTEN)
+    for index, release in enumerate(releases):
+        if release.status.active:
+            continue
+        is_kept = release.id in kept
+        for step in view.steps_of(release.id):
+            if gone or (index >= RESTORABLE and not is_kept):
+                plan.do(Trim(step))
+            elif (small := replace(without_content(step), holds=_used(step) if is_kept else ())) != step:
+                plan.do(Trim(step, small))
+        if gone or (index >= LISTED and not is_kept):
+            plan.do(Trim(release))
+    return plan
+
+
+def _used(step: DeploymentStep) -> tuple[str, ...]:
+    """Return what a step holds for its own release, and not for the one before."""
+    own = used_by(step.service) if step.service and step.holds else {step.object_id}
+    return tuple(id for id in step.holds if id in own)

@@ -1,0 +1,30 @@
+"""Steps of every kind are planned and written in a context, and report their standing in one form."""
+
+from typing import NamedTuple
+
+from cluster.api.deployments import Progress
+from cluster.objects import Deployment, Task
+from cluster.seams import Random
+
+
+class Context(NamedTuple):
+    """A step belongs to this deployment. `now` is the wall clock in ns."""
+
+    deployment: Deployment
+    now: int
+    rng: Random
+
+
+class Standing(NamedTuple):
+    """A step has got so far. `text` says what it waits for, or why it has failed."""
+
+    progress: Progress
+    text: str = ""
+    task: Task | None = None
+    until: int = 0
+    """Time alone changes the standing then."""
+    crashes: int = 0
+    """A slot has crashed so often in a row during the deployment."""
+
+
+DONE = Standing(Progress.DONE)

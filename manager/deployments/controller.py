@@ -1,0 +1,63 @@
+"""The deployer carries out the deployments of all stacks. It keeps nothing that the store lacks."""
+
+from cluster.objects import Deployment, DeploymentStep, Node, Service, Task
+from cluster.seams import Clock, Random
+from manager.controller.base import Controller
+from manager.controller.plan import Plan
+from manager.deployments.afterwards import trim, watch
+from manager.deployments.context import Context
+from manager.deployments.decide import Term, decide
+from manager.deployments.releases import history, newest
+from manager.store import Event, Store, View
+from manager.store.tables import stack_of
+
+
+class Deployer(Controller):
+    """This controller decides about one stack at a time."""
+
+    name = "deployments"
+    watches = (Deployment, DeploymentStep, Service, Task, Node)
+
+    def __init__(self, store: Store, clock: Clock, rng: Random) -> None:
+        super().__init__(store, clock)
+        self._rng = rng
+        self._term = Term(clock.now(), store.view().index)
+
+    def subjects(self, view: View) -> set[str]:
+        """Return the stacks that have deployments."""
+        return {each.stack for each in view.all(Deployment)}
+
+    def touched(self, view: View, event: Event) -> set[str]:
+        """Return the stacks that are being deployed, and that of a changed service or an ended task."""
+        obj = event.object
+        if isinstance(obj, Deployment | DeploymentStep):
+            return {obj.stack}
+        if not view.count(Deployment):
+            return set()
+        stacks = {each.stack for each in view.active_deployments()}
+        if isinstance(obj, Service) or (isinstance(obj, Task) and obj.status.state.terminal):
+            stacks.update(each.stack for each in view.deployments_of(stack_of(obj))[:1])
+        return stacks
+
+    def size(self, view: View, subject: str) -> int:
+        """Return how many steps the stack's last deployment has."""
+        last = newest(view, subject)
+        return len(view.steps_of(last.id)) if last else 0
+
+    async def reconcile(self) -> int | None:
+        """Decide and write in turn with the API, which counts on the same names and quotas."""
+        if not self.store.view().active_deployments():
+            return await super().reconcile()
+        async with self.store.claims:
+            return await super().reconcile()
+
+    def decide(self, view: View, subject: str) -> Plan:
+        """Take the stack's active deployment further, or look after its releases."""
+        releases, now = history(view, subject), self.now(subject)
+        if not releases:
+            return Plan()
+        if releases[0].status.active:
+            return decide(view, Context(releases[0], now, self._rng), self._term)
+        plan = watch(view, releases[0], now)
+        plan.merge(trim(view, releases, now))
+        return plan

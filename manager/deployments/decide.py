@@ -1,0 +1,216 @@
+"""This decides which steps of an active deployment to write, which have failed, and how it ends. Pure."""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from cluster.api.deployments import Progress
+from cluster.objects import DeploymentStep, Service
+from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
+from cluster.seams import SECOND
+from cluster.states import TaskReason, TaskState, UpdateState
+from manager.controller.plan import Plan
+from manager.deployments.context import Context, Standing
+from manager.deployments.services import interference
+from manager.deployments.survey import Survey, backward, forward
+from manager.deployments.writes import Fail, SetStatus, Write
+from manager.orchestrator.readiness import LONGEST_PROBATION
+from manager.store import View
+
+TIMEOUT = 600 * SECOND
+"""Each wait may take so long, unless the deployment has a timeout of its own."""
+START_TIMEOUT = 60 * SECOND
+"""Likewise for a started task of a service that worked before, until it listens and is healthy."""
+CRASHES = 5
+"""A slot that has crashed so often in one deployment is not waited for any longer."""
+STORING_TIMEOUT = 120 * SECOND
+_MAX_TOLD = 10
+_UNREADY = (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
+
+
+class Term(NamedTuple):
+    """This manager has led since this time (ns), and since this version of the state."""
+
+    since: int
+    version: int
+
+
+def decide(view: View, context: Context, term: Term) -> Plan:
+    """Decide about an active deployment."""
+    deployment, plan = context.deployment, Plan()
+    if deployment.status is DeploymentStatus.STORING:
+        due = deployment.created_at + STORING_TIMEOUT
+        if deployment.created_version <= term.version or due <= context.now:
+            _end(plan, context, DeploymentStatus.FAILED, "it was not stored whole, and has changed nothing")
+        plan.wake(due, STORING_TIMEOUT)
+    elif deployment.status is DeploymentStatus.ROLLING_BACK:
+        _go_back(plan, view, context, term)
+    elif deployment.cancelled_by:
+        status = DeploymentStatus.ROLLING_BACK if deployment.rolls_back else DeploymentStatus.CANCELLED
+        _end(plan, context, status, f"{deployment.cancelled_by} has cancelled it")
+    else:
+        _go_on(plan, view, context, term)
+    return plan
+
+
+def _go_on(plan: Plan, view: View, context: Context, term: Term) -> None:
+    deployment = context.deployment
+    survey = forward(view, deployment, context.now)
+    waiting = survey.having(Progress.RUNNING)
+    pending = [step for step in survey.having(Progress.PENDING) if step.id not in survey.blocked]
+    _judge(plan, context, term, survey, waiting or ([] if survey.due else pending))
+    if plan.steps:
+        return
+    failed = survey.having(Progress.FAILED)
+    reasons = _told(step.error for step in failed)
+    if deployment.rolls_back and any(_turns_back(view, step) for step in failed):
+        _end(plan, context, DeploymentStatus.ROLLING_BACK, reasons)
+    elif any(_stops_all(view, step) for step in failed):
+        _end(plan, context, DeploymentStatus.FAILED, reasons)
+    elif survey.due:
+        for step in survey.due:
+            plan.do(Write(context, step))
+    elif waiting or pending or (not deployment.rolls_back and _is_returning(view, failed)):
+        return
+    elif failed:
+        half_done = any(step.id in survey.blocked and step.stage < Stage.CLEAN_UP for step in survey.steps)
+        if deployment.rolls_back and half_done and not any(map(_file_forbids_rollback, failed)):
+            status = DeploymentStatus.ROLLING_BACK
+        elif all(_has_returned(view, step) for step in failed):
+            status = DeploymentStatus.ROLLED_BACK
+        else:
+            status = DeploymentStatus.FAILED
+        _end(plan, context, status, "\n".join([reasons, *_left(survey, status)]))
+    elif canaries := survey.having(Progress.CANARY):
+        texts = [f"service {step.name}: {survey.standings[step.id].text}" for step in canaries]
+        after = ["After the promotion, the same command deploys the rest"] if survey.blocked else []
+        _end(plan, context, DeploymentStatus.CANARY, _told([*texts, *after]))
+    elif survey.blocked:
+        step = next(step for step in survey.steps if step.id in survey.blocked)
+        plan.do(
+            Fail(
+                step,
+                Standing(Progress.FAILED, f"service {step.name} {survey.standings[step.id].text} in vain"),
+            )
+        )
+    else:
+        _end(plan, context, DeploymentStatus.DEPLOYED, "")
+
+
+def _judge(plan: Plan, context: Context, term: Term, survey: Survey, waiting: list[DeploymentStep]) -> None:
+    """Record the failures that are new. Of the `waiting` steps, those fail that crash or take too long."""
+    deployment, now = context.deployment, context.now
+    for step in survey.having(Progress.FAILED):
+        if step.state not in (StepState.FAILED, StepState.STUCK):
+            plan.do(Fail(step, survey.standings[step.id]))
+    timeout = deployment.timeout or TIMEOUT
+    deadline = timeout + max(term.since, deployment.updated_at, *(step.since for step in survey.steps))
+    # A service that crashes may only lack another, which is still on its way.
+    coming = any(_is_coming(survey.standings[step.id]) for step in waiting)
+    for step in waiting:
+        standing, subject = survey.standings[step.id], f"{step.object_kind} {step.name}"
+        limit, due = timeout, deadline
+        task = standing.task
+        replaces = deployment.rolls_back and step.was_ready and step.changed
+        if replaces and not deployment.timeout and task and task.status.reason in _UNREADY:
+            limit, due = START_TIMEOUT, max(term.since, task.updated_at) + START_TIMEOUT
+        if standing.crashes >= CRASHES and not coming and not deployment.as_docker:
+            text = f"{subject} does not start: a task has failed {CRASHES} times"
+        elif due <= now:
+            text = f"{subject} is not ready after {limit / SECOND:.0f} s (--timeout): {standing.text}"
+        else:
+            plan.wake(due, limit)
+            if standing.until:
+                plan.wake(standing.until, LONGEST_PROBATION)
+            continue
+        plan.do(Fail(step, standing._replace(text=text)))
+
+
+def _is_coming(standing: Standing) -> bool:
+    task = standing.task
+    return (
+        not standing.crashes
+        and task is not None
+        and TaskState.ASSIGNED <= task.status.state < TaskState.RUNNING
+    )
+
+
+def _file_forbids_rollback(step: DeploymentStep) -> bool:
+    config = step.service.update_config if step.service and not step.follows else None
+    return config is not None and config.failure_action != "rollback"
+
+
+def _turns_back(view: View, step: DeploymentStep) -> bool:
+    """A service that was broken before, and is left as it is, is no reason to take the others back."""
+    if _is_overtaken(view, step):
+        return True
+    return (step.changed or step.was_ready) and not _file_forbids_rollback(step)
+
+
+def _stops_all(view: View, step: DeploymentStep) -> bool:
+    """Return whether a step was refused or overtaken. After other failures, the rest goes on."""
+    return (step.changed and not step.since) or _is_overtaken(view, step)
+
+
+def _is_overtaken(view: View, step: DeploymentStep) -> bool:
+    return step.object_kind is StepKind.SERVICE and bool(interference(view, step))
+
+
+def _update_state(view: View, step: DeploymentStep) -> UpdateState | None:
+    service = view.get(Service, step.object_id) if step.action is StepAction.UPDATE else None
+    return service.update_status.state if service and service.update_status else None
+
+
+def _is_returning(view: View, failed: Iterable[DeploymentStep]) -> bool:
+    return any(_update_state(view, step) is UpdateState.ROLLBACK_STARTED for step in failed)
+
+
+def _has_returned(view: View, step: DeploymentStep) -> bool:
+    return _update_state(view, step) is UpdateState.ROLLBACK_COMPLETED
+
+
+def _left(survey: Survey, status: DeploymentStatus) -> list[str]:
+    """Say what a failure leaves on which version, if nothing is taken back."""
+    services = [step for step in survey.steps if step.object_kind is StepKind.SERVICE and step.changed]
+    ahead = [s.name for s in services if s.service and survey.standings[s.id].progress is Progress.DONE]
+    behind = [step.name for step in services if step.id in survey.blocked]
+    lists = {"These have the new version": ahead, "These are left as they were": behind}
+    if status is DeploymentStatus.ROLLING_BACK:
+        return []
+    return [f"{text}: {_told(names, ', ')}" for text, names in lists.items() if names]
+
+
+def _go_back(plan: Plan, view: View, context: Context, term: Term) -> None:
+    deployment = context.deployment
+    survey = backward(view, deployment, context.now)
+    undoing = survey.having(Progress.UNDOING)
+    _judge(plan, context, term, survey, [step for step in undoing if step.state is StepState.UNDONE])
+    for step in () if plan.steps else survey.due:
+        plan.do(Write(context, step, back=True))
+    if plan.steps or undoing:
+        return
+    stuck = [f"The way back has failed, too: {s.error}" for s in survey.steps if s.state is StepState.STUCK]
+    jobs = [
+        step.name for step in survey.steps if step.one_way and step.service and step.since and step.changed
+    ]
+    ran = [f"Not undone: the work of {_told(jobs, ', ')}, as no job is run backwards"] if jobs else []
+    if stuck:
+        status = DeploymentStatus.FAILED
+    elif deployment.cancelled_by:
+        status = DeploymentStatus.CANCELLED
+    elif any(
+        step.state is StepState.UNDONE and step.object_kind is StepKind.SERVICE for step in survey.steps
+    ):
+        status = DeploymentStatus.ROLLED_BACK
+    else:
+        status = DeploymentStatus.FAILED  # no service had been changed
+    _end(plan, context, status, "\n".join([deployment.message, *stuck[:_MAX_TOLD], *ran]))
+
+
+def _end(plan: Plan, context: Context, status: DeploymentStatus, message: str) -> None:
+    plan.do(SetStatus(context.deployment, status, message, context.now))
+
+
+def _told(texts: Iterable[str], between: str = "\n") -> str:
+    every = list(dict.fromkeys(texts))
+    more = [f"and {len(every) - _MAX_TOLD} more"] if len(every) > _MAX_TOLD else []
+    return between.join([*every[:_MAX_TOLD], *more])

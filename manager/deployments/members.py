@@ -1,0 +1,101 @@
+"""The wanted services are put in order, and each learns what the others mean for it. Pure."""
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from graphlib import CycleError, TopologicalSorter
+
+from cluster.api.deployments import WantedService
+from cluster.errors import InvalidArgument
+from cluster.extensions.cron import LABEL as SCHEDULE
+from cluster.extensions.depends_on import COMPLETED, Dependency, depends_on, read, whole_name
+from cluster.objects.deployment import Wait
+from cluster.spec import ServiceSpec
+
+
+@dataclass(frozen=True)
+class Member:
+    """A member is a wanted service. `dependents` are the others' dependencies on it."""
+
+    wanted: WantedService
+    dependencies: Sequence[Dependency]
+    dependents: Sequence[Dependency]
+    waits: tuple[Wait, ...]
+
+    @property
+    def name(self) -> str:
+        """Return the service's full name."""
+        return self.wanted.spec.name
+
+    @property
+    def migration(self) -> bool:
+        """Return whether it completes before the other services are updated."""
+        return self.wanted.migration or (runs_once(self.wanted.spec) and bool(self._awaiting))
+
+    @property
+    def optional(self) -> bool:
+        """Return whether all that wait for its completion can do without."""
+        return bool(self._awaiting) and not any(each.required for each in self._awaiting)
+
+    @property
+    def _awaiting(self) -> list[Dependency]:
+        return [each for each in self.dependents if each.condition == COMPLETED]
+
+
+def runs_once(spec: ServiceSpec) -> bool:
+    """Return whether a service is a job that runs whenever it is written."""
+    job = spec.mode.replicated_job is not None or spec.mode.global_job is not None
+    return job and SCHEDULE not in (spec.labels or {})
+
+
+def members(services: Sequence[WantedService]) -> list[Member]:
+    """Return the services in start order. Raises InvalidArgument."""
+    by_name: dict[str, WantedService] = {}
+    for each in services:
+        if by_name.setdefault(each.spec.name, each) is not each:
+            raise InvalidArgument(f"service {each.spec.name} is wanted twice")
+    own: dict[str, dict[str, Dependency]] = {}
+    dependents: dict[str, list[Dependency]] = {name: [] for name in by_name}
+    for name, each in by_name.items():
+        given = depends_on(each.spec.labels) if each.depends_on is None else read(each.depends_on)
+        own[name] = {other: one for one in given if (other := whole_name(each.spec, one.name)) in by_name}
+        for other, dependency in own[name].items():
+            dependents[other].append(dependency)
+    try:
+        order = list(TopologicalSorter({**dict.fromkeys(by_name, ()), **own}).static_order())
+    except CycleError as error:
+        raise InvalidArgument(f"services wait for each other: {' → '.join(error.args[1])}") from error
+    return [
+        Member(by_name[name], list(own[name].values()), dependents[name], _waits(own[name])) for name in order
+    ]
+
+
+def _waits(dependencies: dict[str, Dependency]) -> tuple[Wait, ...]:
+    return tuple(
+        Wait(name=name, condition=each.condition, required=each.required)
+        for name, each in dependencies.items()
+    )
+
+
+def first_members(ordered: Sequence[Member], new: Collection[str]) -> set[str]:
+    """Return the names of those that are written before the migrations have completed.
+
+    These are the migrations with what they need, and the `new` services that wait for none: a migration may
+    need one without saying so.
+    """
+    needed = {each.name for each in ordered if each.migration}
+    if not needed:
+        return set()
+    free: set[str] = set()
+    migrations = set(needed)
+    for each in reversed(ordered):
+        if each.name in needed:
+            needed.update(_names(each.waits))
+    for each in ordered:
+        wanted = each.name not in migrations and (each.name in new or each.name in needed)
+        if wanted and free.issuperset(_names(each.waits)):
+            free.add(each.name)
+    return needed | free
+
+
+def _names(waits: Iterable[Wait]) -> list[str]:
+    return [each.name for each in waits]

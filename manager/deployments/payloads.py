@@ -1,0 +1,106 @@
+"""The step of a secret or config gives its name the wanted content. Services get that in their own steps."""
+
+from msgspec.structs import replace
+
+from cluster.errors import Conflict, NotFound
+from cluster.ids import new_id
+from cluster.objects import Config, DeploymentStep, Secret
+from cluster.objects.deployment import Stage, StepAction, StepKind, StepState
+from cluster.spec import ConfigSpec, SecretSpec
+from manager.admission.payloads import add_payload, check_payload
+from manager.deployments.context import DONE, Context, Standing
+from manager.store import Transaction, View
+from manager.versions.payloads import has_content, kept_labels, reinstate, succeed
+
+
+def class_of(kind: StepKind) -> type[Secret] | type[Config]:
+    """Return the class of the objects of this kind."""
+    return Secret if kind is StepKind.SECRET else Config
+
+
+def draft(tx: Transaction, context: Context, spec: SecretSpec | ConfigSpec, stage: Stage) -> DeploymentStep:
+    """Return the step for a wanted secret or config. Raises ShoalError."""
+    check_payload(spec)
+    kind = StepKind.SECRET if isinstance(spec, SecretSpec) else StepKind.CONFIG
+    old: Secret | Config | None = tx.by_name(class_of(kind), spec.name)
+    step = _step(context, kind, spec.name, old, old.id if old and has_content(old, spec) else "", stage)
+    if old and step.action is StepAction.KEEP:
+        labels = old.spec.labels or {}
+        if spec.labels is None or kept_labels(labels, spec.labels) == labels:
+            return step
+        step = replace(step, action=StepAction.UPDATE)
+    return replace(step, secret=spec) if isinstance(spec, SecretSpec) else replace(step, config=spec)
+
+
+def draft_earlier(tx: Transaction, context: Context, earlier: DeploymentStep, stage: Stage) -> DeploymentStep:
+    """Return the step that brings back the content of an earlier release's step. Raises NotFound."""
+    cls = class_of(earlier.object_kind)
+    if tx.get(cls, earlier.object_id) is None:
+        raise NotFound(
+            f"{cls.kind} {earlier.name} has had other content since, or was removed, and that release's is "
+            "gone: deploy its files again"
+        )
+    old: Secret | Config | None = tx.by_name(cls, earlier.name)
+    return _step(context, earlier.object_kind, earlier.name, old, earlier.object_id, stage)
+
+
+def _step(
+    context: Context, kind: StepKind, name: str, old: Secret | Config | None, id: str, stage: Stage
+) -> DeploymentStep:
+    old_id, id = old.id if old else "", id or new_id(context.rng)
+    action = StepAction.KEEP if id == old_id else StepAction.UPDATE if old else StepAction.CREATE
+    return DeploymentStep(
+        id=new_id(context.rng),
+        object_kind=kind,
+        name=name,
+        action=action,
+        object_id=id,
+        old_id=old_id,
+        stage=stage,
+        holds=tuple(sorted({id, old_id} - {""})),
+    )
+
+
+def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
+    """Give the name its content."""
+    cls, spec = class_of(step.object_kind), step.secret or step.config
+    old: Secret | Config | None = tx.by_name(cls, step.name)
+    if (old.id if old else "") != step.old_id:
+        raise Conflict(f"somebody else has changed {cls.kind} {step.name} during this deployment")
+    if spec is None:
+        reinstate(tx, cls, step.object_id)
+    elif old is None:
+        add_payload(tx, replace(spec, labels=kept_labels(None, spec.labels)), step.object_id)
+    else:
+        succeed(tx, old, spec, step.object_id, context.now)
+    return []
+
+
+def standing(view: View, step: DeploymentStep, now: int) -> Standing:
+    """A secret or config is there once it is written."""
+    return DONE
+
+
+def needs_undo(view: View, step: DeploymentStep) -> bool:
+    """Return whether the name has this step's content, and had another; or had none, and nothing uses it."""
+    newest: Secret | Config | None = view.by_name(class_of(step.object_kind), step.name)
+    if (
+        step.state is not StepState.APPLIED
+        or newest is None
+        or not step.old_id != newest.id == step.object_id
+    ):
+        return False
+    return bool(step.old_id) or not view.services_using(newest.id)
+
+
+def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
+    """Give the name the content that it had."""
+    if step.old_id:
+        reinstate(tx, class_of(step.object_kind), step.old_id)
+    else:
+        tx.delete(class_of(step.object_kind), step.object_id)
+
+
+def without_content(step: DeploymentStep) -> DeploymentStep:
+    """Return a step without the data of its secret or config."""
+    return replace(step, secret=None, config=None)

@@ -1,0 +1,255 @@
+"""The planner turns a wanted stack into steps, and tries each on a copy of the state as the caller."""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import Refusal, WantedStack
+from cluster.errors import InvalidArgument, ShoalError
+from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
+from cluster.objects import Config, DeploymentStep, Secret, Service
+from cluster.objects.deployment import Stage, StepAction, StepKind, StepState
+from cluster.rbac import STACK, Caller
+from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
+from cluster.validation.handover import claims
+from cluster.validation.specs import mode_word
+from manager.deployments import networks, payloads, service_drafts, volumes
+from manager.deployments.changes import changes
+from manager.deployments.context import Context
+from manager.deployments.members import Member, first_members, members, runs_once
+from manager.deployments.releases import released_steps, services_of
+from manager.deployments.steps import kind_of
+from manager.orchestrator.start_first import NoRoom
+from manager.rbac import check_changes
+from manager.rbac.scoped import scoped
+from manager.store import Transaction, View
+from manager.versions.payloads import behind
+
+_Spec = TypeVar("_Spec", ServiceSpec, NetworkSpec, VolumeSpec, SecretSpec, ConfigSpec)
+Draft = Callable[[Transaction], DeploymentStep]
+
+
+class Planner:
+    """A planner has the `steps`, `refusals` and `warnings` once `run` is exhausted, and `view` is the state
+    after all steps. `earlier` are a release's steps, whose secrets and configs are wanted back."""
+
+    def __init__(
+        self,
+        view: View,
+        context: Context,
+        caller: Caller,
+        wanted: WantedStack,
+        earlier: Sequence[DeploymentStep] = (),
+    ) -> None:
+        self.view = view
+        self.steps: list[DeploymentStep] = []
+        self.refusals: list[Refusal] = []
+        self.warnings: list[str] = []
+        self._context, self._caller, self._wanted, self._earlier = context, caller, wanted, earlier
+        self._stack = context.deployment.stack
+        self._present = {each.spec.name: each for each in services_of(view, self._stack)}
+        self._released = released_steps(view, self._stack)
+        self._members = members([replace(each, spec=self._own(each.spec)) for each in wanted.services])
+        self._givers = {
+            claim: old
+            for each in self._members
+            if (old := self._present.get(each.name))
+            for claim in claims(old.spec) - claims(each.wanted.spec)
+        }
+
+    def run(self) -> Iterator[None]:
+        """Plan the steps, and yield before each. Raises InvalidArgument."""
+        wanted, context = self._wanted, self._context
+        taking = {
+            each.name for each in self._members if not claims(each.wanted.spec).isdisjoint(self._givers)
+        }
+        new = {each.name for each in self._members} - self._present.keys() - taking
+        names = first_members(self._members, new)
+        first = [each for each in self._members if each.name in names]
+        rest = [each for each in self._members if each.name not in names]
+        kept = {*wanted.spare, *(each.name for each in self._members)}
+        left_out = [each for name, each in self._present.items() if wanted.prune and name not in kept]
+
+        yield from self._remove(left_out, first, Stage.CLEAR)
+        for network in wanted.networks:
+            yield from self._add(
+                "network", network.name, partial(networks.draft, context=context, spec=self._own(network))
+            )
+        early = {name for each in first for name in _payload_names(each.wanted.spec)}
+        yield from self._payloads(
+            Stage.PREPARE, lambda kind, name, exists: not exists or (kind, name) in early
+        )
+        for volume in wanted.volumes:
+            yield from self._add(
+                "volume", volume.name, partial(volumes.draft, context=context, spec=self._own(volume))
+            )
+        if self.refusals:  # the services would only repeat them
+            return
+        yield from self._services(first, Stage.MIGRATE)
+        yield from self._remove(left_out, rest if context.deployment.safe else None, Stage.PRUNE, rest)
+        yield from self._payloads(Stage.ROTATE, lambda *_: True)
+        yield from self._services(rest, Stage.UPDATE)
+        yield from self._followers({each.id for each in left_out})
+        yield from self._remove(left_out, None, Stage.CLEAN_UP)
+        self._link_partners()
+
+    def _own(self, spec: _Spec) -> _Spec:
+        """Return the spec with the stack's label. Raises InvalidArgument."""
+        labels = spec.labels or {}
+        if not spec.name or labels.get(STACK, self._stack) != self._stack:
+            raise InvalidArgument(
+                f"{spec.name or 'an object without a name'} can't be of stack {self._stack}"
+            )
+        return spec if STACK in labels else replace(spec, labels={**labels, STACK: self._stack})
+
+    def _add(self, kind: str, name: str, draft: Draft, **fields: object) -> Iterator[None]:
+        """Draft a step and apply it, or note why it is refused."""
+        yield
+        tx, deployment = Transaction(self.view), self._context.deployment
+        seen = scoped(tx, self._caller)
+        try:
+            step = replace(draft(seen), deployment_id=deployment.id, stack=self._stack, **fields)
+            if step.action is StepAction.KEEP and step.object_kind is not StepKind.SERVICE:
+                step = replace(step, state=StepState.APPLIED)
+            released = self._released.get((step.object_kind, step.name))
+            step = replace(step, position=len(self.steps), changes=changes(self.view, step, released))
+            if step.state is StepState.PENDING:
+                self.warnings += kind_of(step).apply(seen, self._context, step)
+                check_changes(tx, self._caller)
+        except ShoalError as error:
+            cause = error.cause if isinstance(error, NoRoom) else ""
+            self.refusals.append(
+                Refusal(kind=kind, name=name, message=str(error), code=error.error_code, cause=cause)
+            )
+            return
+        self.steps.append(step)
+        if tx.touched:
+            self.view, _ = tx.commit(self.view.index + 1, self._context.now)
+
+    def _payloads(self, stage: Stage, is_due: Callable[[StepKind, str, bool], bool]) -> Iterator[None]:
+        """Plan the secrets and configs that have no step yet, and are due."""
+        context = self._context
+        drafts: dict[tuple[StepKind, str], Draft] = {}
+        for secret in self._wanted.secrets:
+            drafts.setdefault(
+                (StepKind.SECRET, secret.name),
+                partial(payloads.draft, context=context, spec=self._own(secret), stage=stage),
+            )
+        for config in self._wanted.configs:
+            drafts.setdefault(
+                (StepKind.CONFIG, config.name),
+                partial(payloads.draft, context=context, spec=self._own(config), stage=stage),
+            )
+        for step in self._earlier:
+            if step.object_kind in (StepKind.SECRET, StepKind.CONFIG):
+                drafts[step.object_kind, step.name] = partial(
+                    payloads.draft_earlier, context=context, earlier=step, stage=stage
+                )
+        planned = {(step.object_kind, step.name) for step in self.steps}
+        for (kind, name), draft in drafts.items():
+            exists = self.view.by_name(payloads.class_of(kind), name) is not None
+            if (kind, name) not in planned and is_due(kind, name, exists):
+                yield from self._add(kind, name, draft)
+
+    def _services(self, group: Sequence[Member], stage: Stage) -> Iterator[None]:
+        context = self._context
+        for member in group:
+            old, fields = self._stored(member.name), {"stage": stage, **self._handover(member)}
+            if old is not None and self._changes_mode(member, old):
+                removal = partial(service_drafts.draft_removal, context=context, old=old, replaced=True)
+                yield from self._add(
+                    "service", member.name, removal, stage=stage, gate=True, waits=member.waits
+                )
+                old, fields = None, {**fields, "one_way": True}
+            draft = partial(service_drafts.draft, context=context, member=member, old=old)
+            yield from self._add("service", member.name, draft, **fields)
+
+    def _stored(self, name: str) -> Service | None:
+        """Return a service as it was before the deployment, if it is still there."""
+        old = self._present.get(name)
+        return old if old is not None and self.view.get(Service, old.id) is not None else None
+
+    def _changes_mode(self, member: Member, old: Service) -> bool:
+        """Return whether a service must be made anew, as it becomes a migration or was one."""
+        if mode_word(member.wanted.spec) == mode_word(old.spec):
+            return False
+        if member.migration:
+            try:
+                return not service_drafts.keeps_form(
+                    scoped(Transaction(self.view), self._caller), member, old
+                )
+            except ShoalError:
+                return True
+        return any(
+            whole_name(other.spec, each.name) == member.name and each.condition == COMPLETED
+            for other in self._present.values()
+            for each in depends_on(other.spec.labels)
+        )
+
+    def _handover(self, member: Member) -> dict[str, tuple[str, ...]]:
+        """Return the fields of a step whose service takes host names or ports over, or may give some up."""
+        old = self._present.get(member.name)
+        taken = claims(member.wanted.spec) & self._givers.keys()
+        given = claims(old.spec) - claims(member.wanted.spec) if old else set()
+        partners = {self._givers[claim].id for claim in taken}
+        return {"moving": tuple(sorted(taken | given)), "partners": tuple(sorted(partners))}
+
+    def _link_partners(self) -> None:
+        """Tell the givers of host names and ports who takes them, for the way back."""
+        takers: dict[str, set[str]] = {}
+        for step in self.steps:
+            for id in step.partners:
+                takers.setdefault(id, set()).add(step.object_id)
+        self.steps = [
+            replace(step, partners=tuple(sorted({*step.partners, *takers[step.object_id]})))
+            if step.object_id in takers
+            else step
+            for step in self.steps
+        ]
+
+    def _remove(
+        self,
+        left_out: Sequence[Service],
+        blocked: Sequence[Member] | None,
+        stage: Stage,
+        coming: Sequence[Member] = (),
+    ) -> Iterator[None]:
+        """Plan the removal of services: all, or those in the way of the `blocked`, as a renamed one is.
+
+        One that shares data with those, or with the `coming`, has stopped before the next stage begins.
+        """
+        group = blocked or coming
+        data = {each for one in group if not one.migration for each in _sources(one.wanted.spec)}
+        claimed = {each for one in group for each in claims(one.wanted.spec)}
+        for old in left_out:
+            shares = not data.isdisjoint(_sources(old.spec))
+            in_the_way = blocked is None or shares or not claimed.isdisjoint(claims(old.spec))
+            if in_the_way and self._stored(old.spec.name) is not None:
+                draft = partial(service_drafts.draft_removal, context=self._context, old=old, replaced=False)
+                yield from self._add("service", old.spec.name, draft, stage=stage, gate=shares)
+
+    def _followers(self, leaving: set[str]) -> Iterator[None]:
+        """Plan the services outside the files that use an older version of their secrets and configs."""
+        view = scoped(Transaction(self.view), self._caller)
+        newest: list[Secret | Config | None] = [
+            view.get(payloads.class_of(step.object_kind), step.object_id)
+            for step in self.steps
+            if step.object_kind in (StepKind.SECRET, StepKind.CONFIG)
+        ]
+        own = {each.name for each in self._members}
+        for old, spec in behind(view, list(filter(None, newest)), own):
+            draft = partial(service_drafts.draft_follower, context=self._context, old=old, spec=spec)
+            if old.id not in leaving and not (self._context.deployment.restores and runs_once(spec)):
+                yield from self._add("service", old.spec.name, draft)
+
+
+def _payload_names(spec: ServiceSpec) -> set[tuple[StepKind, str]]:
+    container = spec.task_template.container_spec or ContainerSpec()
+    secrets = {(StepKind.SECRET, each.secret_name) for each in container.secrets or ()}
+    return secrets | {(StepKind.CONFIG, each.config_name) for each in container.configs or ()}
+
+
+def _sources(spec: ServiceSpec) -> set[str]:
+    return {mount.source for mount in spec.task_template.mounts if mount.source and not mount.read_only}

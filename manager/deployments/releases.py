@@ -1,0 +1,87 @@
+"""A stack's deployments are its releases: which was the last good one, and which are kept. Pure."""
+
+import hashlib
+from collections.abc import Sequence
+
+from cluster.extensions.autoscaling import PREFIX as AUTOSCALING
+from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
+from manager.store import View
+from manager.store.tables import stack_of
+
+LISTED = 50
+"""A stack keeps so many releases in its list."""
+RESTORABLE = 10
+"""So many of them keep their steps, and so does the last good one."""
+
+
+def services_of(view: View, stack: str) -> list[Service]:
+    """Return a stack's services."""
+    return [each for each in view.all(Service) if stack_of(each) == stack]
+
+
+def revision(view: View, stack: str) -> str:
+    """Return a text that changes when a service of the stack is created, changed or removed.
+
+    The autoscaler's work, which leaves the previous spec alone, does not count.
+    """
+    own = sorted(
+        (each.id, each.previous_spec_version if _is_autoscaled(each) else each.spec_version)
+        for each in services_of(view, stack)
+    )
+    return hashlib.sha256(repr(own).encode()).hexdigest()
+
+
+def _is_autoscaled(service: Service) -> bool:
+    return any(label.startswith(AUTOSCALING) for label in service.spec.labels or ())
+
+
+def newest(view: View, stack: str) -> Deployment | None:
+    """Return a stack's last deployment. No other can be active."""
+    return max(view.deployments_of(stack), key=lambda each: each.number, default=None)
+
+
+def history(view: View, stack: str) -> list[Deployment]:
+    """Return a stack's deployments, the newest first."""
+    return sorted(view.deployments_of(stack), key=lambda each: -each.number)
+
+
+def last_good(releases: Sequence[Deployment]) -> Deployment | None:
+    """Return the release to which a rollback goes, from a stack's history.
+
+    That is the newest good one, or the one before if nothing has come after it. A rollback stands in the
+    place of the release that it brought back, so the next one goes further.
+    """
+    ended = [each for each in releases if not each.status.active]
+    below = ended[0].number + 1 if ended else 0
+    for each in ended:
+        if each.number <= below and each.status is DeploymentStatus.DEPLOYED:
+            if each is not ended[0] and each.number < below:
+                return each
+            below = each.restores or each.number
+        if each.first:  # those before it are of a stack that was removed
+            break
+    return None
+
+
+def held(releases: Sequence[Deployment]) -> set[str]:
+    """Return the ids of the releases whose secrets and configs are kept: the active one, the newest good one,
+    and the one to which a rollback from there goes."""
+    good = [each for each in releases if each.status is DeploymentStatus.DEPLOYED]
+    since = [each for each in releases if good and each.number <= good[0].number]
+    kept = (*(each for each in releases if each.status.active), *good[:1], last_good(since))
+    return {each.id for each in kept if each is not None}
+
+
+def released_steps(view: View, stack: str) -> dict[tuple[StepKind, str], DeploymentStep]:
+    """Return for each object, by kind and name, the last step that has left it as that step wanted it."""
+    steps: dict[tuple[StepKind, str], DeploymentStep] = {}
+    for release in history(view, stack):
+        back = release.status in (DeploymentStatus.ROLLED_BACK, DeploymentStatus.ROLLING_BACK)
+        for step in reversed(view.steps_of(release.id)):
+            stays = step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since > 0)
+            if stays and (step.one_way or not back):
+                steps.setdefault((step.object_kind, step.name), step)
+        if release.status is DeploymentStatus.DEPLOYED and not release.restores:
+            break
+    return steps

@@ -1,0 +1,90 @@
+"""A deployment is reported as the API shows it, from any manager's view. Pure."""
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import ChangeReport, Progress, Release, Serving, StepReport
+from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects.deployment import DeploymentStatus
+from cluster.values.timestamps import rfc3339
+from manager.deployments.context import Standing
+from manager.deployments.releases import newest, services_of
+from manager.deployments.safe_defaults import takes_traffic
+from manager.deployments.survey import backward, final_standing, forward
+from manager.failover.awaited import on_down_node
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.readiness import readiness
+from manager.store import View
+
+
+def row(deployment: Deployment) -> Release:
+    """Return a release as lists show it."""
+    return Release(
+        stack=deployment.stack,
+        number=deployment.number,
+        status=deployment.status,
+        active=deployment.status.active,
+        message=deployment.message,
+        created_at=rfc3339(deployment.created_at),
+        ended_at=rfc3339(deployment.ended_at) if deployment.ended_at else "",
+        user=deployment.user,
+        commit=deployment.commit,
+        subject=deployment.subject,
+        restores=deployment.restores,
+        rolls_back=deployment.rolls_back,
+    )
+
+
+def report(view: View, deployment: Deployment, now: int) -> Release:
+    """Return a release with its steps, and with what serves now."""
+    steps, status, standings = view.steps_of(deployment.id), deployment.status, {}
+    is_newest = newest(view, deployment.stack) == deployment
+    if status is DeploymentStatus.ROLLING_BACK:
+        standings = backward(view, deployment, now).standings
+    elif status is DeploymentStatus.RUNNING or (is_newest and status is DeploymentStatus.CANARY):
+        standings = forward(view, deployment, now).standings
+    elif is_newest:  # an optional migration's failure is not stored
+        surveyed = forward(view, deployment, now).standings if any(step.optional for step in steps) else {}
+        standings = {id: each for id, each in surveyed.items() if each.progress is Progress.SKIPPED}
+    public = [
+        each for each in services_of(view, deployment.stack) if takes_traffic(each.spec) and not is_job(each)
+    ]
+    return replace(
+        row(deployment),
+        warnings=list(deployment.warnings),
+        steps=[step_report(step, standings.get(step.id) or final_standing(step)) for step in steps],
+        serving=[_serving(view, each, now) for each in public],
+    )
+
+
+def step_report(step: DeploymentStep, standing: Standing) -> StepReport:
+    """Return a step as clients see it: without specs, which hold the values of variables."""
+    failed = standing.progress is Progress.FAILED
+    return StepReport(
+        kind=step.object_kind,
+        name=step.name,
+        action=step.action,
+        progress=standing.progress,
+        id=step.object_id,
+        message="" if failed else standing.text,
+        error=step.error or (standing.text if failed else ""),
+        task=step.task_id,
+        node=step.node,
+        task_error=step.task_error,
+        image=step.service.task_template.image if step.service else "",
+        migration=step.migration,
+        follows=step.follows,
+        changes=[
+            ChangeReport(field=c.field, how=c.how, key=c.key, old=c.old, new=c.new, by_hand=c.by_hand)
+            for c in step.changes
+        ],
+    )
+
+
+def _serving(view: View, service: Service, now: int) -> Serving:
+    tasks = view.tasks_of_service(service.id)
+    slots = {
+        task.slot_key for task in tasks if task.running and task.status.fit and not on_down_node(view, task)
+    }
+    return Serving(
+        service=service.spec.name, running=len(slots), wanted=readiness(view, service, now=now).wanted
+    )

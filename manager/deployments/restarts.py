@@ -1,0 +1,101 @@
+"""A deployment restarts a service that has ended, or whose dependency with `restart: true` has changed. Pure.
+
+A dependency gets a higher revision in the write that changes it. A dependent notes the revisions of its
+dependencies in the write that restarts it. So a deployment that stops between the two forgets no restart.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
+
+from cluster.extensions.depends_on import COMPLETED, Dependency, whole_name
+from cluster.objects import JobStatus, Service
+from cluster.spec import ServiceSpec
+from cluster.values.quantities import whole
+from cluster.values.stack_label import REVISION, SEEN
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.readiness import readiness
+from manager.orchestrator.replicated import is_replicated, replicas
+from manager.orchestrator.snapshot import update_paused
+from manager.store import View
+
+
+def continued(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
+    """Return the spec with the stored one's count of restarts, and with its revisions."""
+
+    def is_revision(label: str) -> bool:
+        return label == REVISION or label.startswith(SEEN)
+
+    labels = {key: value for key, value in (spec.labels or {}).items() if not is_revision(key)}
+    if stored is None:
+        return replace(spec, labels=labels)
+    labels |= {key: value for key, value in (stored.labels or {}).items() if is_revision(key)}
+    template = replace(spec.task_template, force_update=stored.task_template.force_update)
+    return replace(spec, labels=labels, task_template=template)
+
+
+def forced(spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec that replaces the tasks of this one."""
+    template = spec.task_template
+    return replace(spec, task_template=replace(template, force_update=template.force_update + 1))
+
+
+def revised(spec: ServiceSpec, old: Service) -> ServiceSpec:
+    """Return the spec with a revision above all that the service has had, also before a rollback."""
+    return labelled(spec, {REVISION: str(max(_number(old.spec, REVISION) + 1, old.version))})
+
+
+def labelled(spec: ServiceSpec, labels: Mapping[str, str]) -> ServiceSpec:
+    """Return the spec with these labels, too."""
+    return replace(spec, labels={**(spec.labels or {}), **labels})
+
+
+def unseen(view: View, spec: ServiceSpec, dependencies: Iterable[Dependency]) -> dict[str, str]:
+    """Return a label for each dependency that has changed since the service was restarted for it."""
+    revisions = {
+        SEEN + name: _number(other.spec, REVISION) for name, _, other in _asking(view, spec, dependencies)
+    }
+    return {label: str(number) for label, number in revisions.items() if number > _number(spec, label)}
+
+
+def follows_run(view: View, service: Service, dependencies: Iterable[Dependency]) -> bool:
+    """Return whether a migration has completed a run that began after all of the service's tasks."""
+    newest = max((task.created_at for task in view.tasks_of_service(service.id)), default=None)
+    return newest is not None and any(
+        condition == COMPLETED
+        and newest < (other.job_status or JobStatus()).last_execution
+        and readiness(view, other, COMPLETED).met
+        for _, condition, other in _asking(view, service.spec, dependencies)
+    )
+
+
+def has_ended(view: View, service: Service) -> bool:
+    """Return whether a long-running service has tasks, and none that runs or is to run."""
+    if is_job(service) or (is_replicated(service) and not replicas(service)):
+        return False
+    tasks = view.tasks_of_service(service.id)
+    return bool(tasks) and all(task.status.state.terminal or task.desired_state.stops for task in tasks)
+
+
+def lacks_tasks(view: View, service: Service, now: int) -> bool:
+    """Return whether a long-running service has a task that has failed for good.
+
+    An unfinished update does not count: to force it would replace good tasks with the version that fails.
+    """
+    if is_job(service) or service.updating or update_paused(service):
+        return False
+    return bool(readiness(view, service, now=now).failed)
+
+
+def _asking(
+    view: View, spec: ServiceSpec, dependencies: Iterable[Dependency]
+) -> list[tuple[str, str, Service]]:
+    return [
+        (each.name, each.condition, other)
+        for each in dependencies
+        if each.restart and (other := view.by_name(Service, whole_name(spec, each.name)))
+    ]
+
+
+def _number(spec: ServiceSpec, label: str) -> int:
+    return whole((spec.labels or {}).get(label) or "0") or 0

@@ -1,0 +1,113 @@
+"""A rollback is a deployment that wants the stack as an earlier release had it. Pure.
+
+It runs no job: a migration's old version would not undo the new one's work.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec.structs import asdict, replace
+
+from cluster.api.deployments import WantedRelease, WantedService, WantedStack
+from cluster.errors import FailedPrecondition, NotFound
+from cluster.extensions.depends_on import Dependency
+from cluster.objects import Deployment, DeploymentStep
+from cluster.objects.deployment import DeploymentStatus, StepAction, StepKind
+from cluster.spec import ContainerSpec, ReplicatedMode, ServiceMode, ServiceSpec
+from manager.deployments.releases import history, last_good, services_of
+from manager.store import View
+
+_WHOLE = (DeploymentStatus.DEPLOYED, DeploymentStatus.CRASHING, DeploymentStatus.CANARY)
+
+
+class Rollback(NamedTuple):
+    """A rollback wants a release, with these steps, back. `irreversible` says what stays as it is."""
+
+    release: Deployment
+    steps: Sequence[DeploymentStep]
+    wanted: WantedStack
+    irreversible: list[str]
+
+
+def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
+    """Return what a rollback wants. Raises NotFound or FailedPrecondition."""
+    releases = history(view, stack)
+    release = _chosen(releases, stack, asked.release)
+    steps = view.steps_of(release.id)
+    if not steps:
+        raise FailedPrecondition(f"release {release.number} is too old to go back to: deploy its files again")
+    later = [
+        (each, step) for each in releases if each.number > release.number for step in view.steps_of(each.id)
+    ]
+    added = {step.name for _, step in later if _is_own(step) and step.action is StepAction.CREATE}
+    services = [step for step in steps if _is_own(step)]
+    request = {key: value for key, value in asdict(asked).items() if key != "release"}
+    wanted = WantedStack(
+        services=[_wanted(step, stack) for step in services],
+        networks=[step.network for step in steps if step.network and step.action is not StepAction.REMOVE],
+        prune=True,
+        spare=[each.spec.name for each in services_of(view, stack) if each.spec.name not in added],
+        defaults="safe" if release.safe else "plain",
+        commit=release.commit,
+        subject=release.subject,
+        **request,
+    )
+    ran = {
+        step.name: each.number
+        for each, step in reversed(later)
+        if step.one_way and step.service and step.since and step.changed
+    }
+    irreversible = [
+        f"job {name} has run in release {number}: what it did to the data stays, and it does not run again"
+        for name, number in sorted(ran.items())
+    ]
+    return Rollback(release, steps, wanted, irreversible)
+
+
+def _chosen(releases: Sequence[Deployment], stack: str, number: int) -> Deployment:
+    if not number:
+        if (good := last_good(releases)) is None:
+            raise FailedPrecondition(
+                f"stack {stack} has no earlier good release. `shoal history --stack {stack}` lists "
+                "the versions of its services"
+            )
+        return good
+    release = next((each for each in releases if each.number == number), None)
+    if release is None:
+        raise NotFound(f"stack {stack} has no release {number}")
+    if release.status not in _WHOLE:
+        raise FailedPrecondition(f"release {number} never ran as a whole: its status is {release.status}")
+    return release
+
+
+def _is_own(step: DeploymentStep) -> bool:
+    """Return whether a step is of a service that the files have, and that is no job."""
+    return (
+        step.object_kind is StepKind.SERVICE and bool(step.service) and not step.one_way and not step.follows
+    )
+
+
+def _wanted(step: DeploymentStep, stack: str) -> WantedService:
+    assert step.service is not None
+    spec = _by_names(step.service, step.network_names)
+    if step.keeps_scale:
+        spec = replace(spec, mode=ServiceMode(replicated=ReplicatedMode()))
+    waits = (
+        Dependency(w.name.removeprefix(f"{stack}_"), w.condition, required=w.required) for w in step.waits
+    )
+    return WantedService(spec=spec, depends_on=",".join(map(str, waits)))
+
+
+def _by_names(spec: ServiceSpec, networks: dict[str, str]) -> ServiceSpec:
+    """Return a stored spec with names in place of ids, as its objects may have been made anew."""
+    template = spec.task_template
+    container = template.container_spec or ContainerSpec()
+    container = replace(
+        container,
+        secrets=container.secrets and [replace(each, secret_id="") for each in container.secrets],
+        configs=container.configs and [replace(each, config_id="") for each in container.configs],
+    )
+    attached = template.networks and [
+        replace(each, target=networks.get(each.target, each.target)) for each in template.networks
+    ]
+    return replace(spec, task_template=replace(template, container_spec=container, networks=attached))

@@ -1,0 +1,115 @@
+"""A safe stack's services get these settings wherever their specs leave them open. Pure."""
+
+from collections.abc import Callable, Iterable
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import SAFE
+from cluster.extensions import discovery, health, restart
+from cluster.extensions.container import privilege_labels
+from cluster.extensions.http import http_routes
+from cluster.extensions.readiness import PORTS, ready_ports
+from cluster.extensions.registry import OPTIONS
+from cluster.networks.drivers import HOST
+from cluster.objects import Node, Service
+from cluster.spec import ServiceSpec, UpdateConfig
+from cluster.states import NodeState
+from cluster.values.stack_label import DEFAULTS
+from manager.store import View
+from manager.task_versions import same_version
+
+_AT_ONCE = 3
+"""So many new tasks start beside the old ones."""
+_OF_TASKS = (PORTS, health.LABEL)
+"""A change of these labels replaces tasks."""
+
+
+def is_safe(services: Iterable[Service]) -> bool:
+    """Return whether the stack of these services has the safe defaults."""
+    return any((each.spec.labels or {}).get(DEFAULTS) == SAFE for each in services)
+
+
+def with_safe_defaults(
+    view: View,
+    spec: ServiceSpec,
+    old: Service | None,
+    stored: Callable[[ServiceSpec], ServiceSpec],
+    *,
+    called: bool,
+) -> ServiceSpec:
+    """Return the spec with the defaults. `stored` gives a spec's stored form.
+
+    Args:
+        called: other services depend on it, so it takes traffic even without a port.
+    """
+    labels = {DEFAULTS: SAFE, discovery.LABEL: "true"}
+    if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
+        return _labelled(spec, _supported(view, labels))
+    spec = _with_updates(_labelled(spec, _supported(view, {**labels, restart.LABEL: "always"})), called)
+    if old is not None and is_safe([old]):  # what was learnt since is no reason to replace tasks
+        had = old.spec.labels or {}
+        same = _labelled(spec, {label: had[label] for label in _OF_TASKS if label in had})
+        if same_version(old.spec, stored(same)):
+            return same
+    ports = ",".join(map(str, sorted(_ports(view, spec, old))))
+    return _labelled(spec, _supported(view, {health.LABEL: "unready", **({PORTS: ports} if ports else {})}))
+
+
+def takes_traffic(spec: ServiceSpec) -> bool:
+    """Return whether a service has a route or a published port."""
+    return bool(spec.ports or http_routes(spec))
+
+
+def _labelled(spec: ServiceSpec, labels: dict[str, str]) -> ServiceSpec:
+    return replace(spec, labels={**labels, **(spec.labels or {})})
+
+
+def _supported(view: View, labels: dict[str, str]) -> dict[str, str]:
+    """Leave out what would keep the tasks from a worker of an earlier release."""
+    engines = [node.description.engine for node in view.all(Node) if node.status.state is NodeState.READY]
+    features = {label: OPTIONS[label].node_feature for label in labels if label in OPTIONS}
+    lacking = {
+        label for label, each in features.items() if each and any(each not in e.knows for e in engines)
+    }
+    return {label: value for label, value in labels.items() if label not in lacking}
+
+
+def _ports(view: View, spec: ServiceSpec, old: Service | None) -> set[int]:
+    """Return the routed ports, and the published ones on which the version before has answered."""
+    routed = {route.port for route in http_routes(spec) if route.port and route.redirect is None}
+    if old is None:
+        return routed
+    answered = {
+        port for task in view.tasks_of_service(old.id) if task.running for port in task.status.listening
+    }
+    published = {port.target_port for port in spec.ports if port.protocol in ("", "tcp")}
+    return routed | (published & {*answered, *ready_ports(old.spec.labels)})
+
+
+def _with_updates(spec: ServiceSpec, called: bool) -> ServiceSpec:
+    first = (called or takes_traffic(spec)) and _can_run_twice(spec)
+    resources = spec.task_template.resources
+    at_once = _AT_ONCE if first and not (resources and resources.reservations) else 1
+    update = spec.update_config or UpdateConfig(parallelism=at_once)
+    order = update.order or ("start-first" if first else "stop-first")
+    back = spec.rollback_config or UpdateConfig(parallelism=update.parallelism)
+    return replace(
+        spec,
+        update_config=replace(update, order=order, failure_action=update.failure_action or "rollback"),
+        rollback_config=replace(back, order=back.order or order),
+    )
+
+
+def _can_run_twice(spec: ServiceSpec) -> bool:
+    """Return whether a replica has no data, and needs nothing that its node has only once."""
+    template = spec.task_template
+    return not (
+        any(
+            (mount.type != "tmpfs" and not mount.read_only) or mount.type == "cluster"
+            for mount in template.mounts
+        )
+        or any(port.publish_mode == "host" for port in spec.ports)
+        or any(network.target == HOST for network in template.networks or ())
+        or (template.placement is not None and template.placement.max_replicas)
+        or privilege_labels(spec.labels)
+    )

@@ -1,0 +1,187 @@
+"""A wanted service is compared with the stored one, which gives its step. Nothing is written here."""
+
+from functools import partial
+
+from msgspec.structs import replace
+
+from cluster.errors import Conflict
+from cluster.extensions.depends_on import COMPLETED
+from cluster.ids import new_id
+from cluster.objects import DeploymentStep, Network, Service
+from cluster.objects.deployment import Stage, StepAction, StepState
+from cluster.spec import ServiceSpec
+from cluster.spec.sent_objects import sent_objects
+from cluster.spec.stored_form import with_defaults
+from cluster.states import UpdateState
+from cluster.validation.specs import check_service, check_service_update, mode_word
+from manager.admission.mutators import mutated
+from manager.admission.revisions import with_credential
+from manager.deployments import restarts
+from manager.deployments.context import Context
+from manager.deployments.members import Member, runs_once
+from manager.deployments.safe_defaults import with_safe_defaults
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.jobs.job_outcome import silent_hosts
+from manager.orchestrator.readiness import CRASH, readiness
+from manager.orchestrator.snapshot import update_paused
+from manager.rbac.scoped import unscoped, with_references
+from manager.store import Transaction, View
+from manager.versions.payloads import used_by
+
+
+def draft(tx: Transaction, context: Context, member: Member, old: Service | None) -> DeploymentStep:
+    """Return the step that makes a wanted service of `old`. Raises ShoalError."""
+    wanted, deployment = member.wanted, context.deployment
+    spec = restarts.continued(_form(tx, member, old), old.spec if old else None)
+    keeps_scale = deployment.safe and mode_word(spec) == "replicated" and _names_no_scale(spec)
+    if keeps_scale and old is not None and old.spec.mode.replicated is not None:
+        spec = replace(spec, mode=old.spec.mode)
+    if deployment.safe and not deployment.restores:  # a release has its defaults already
+        called = any(each.condition != COMPLETED for each in member.dependents)
+        spec = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called)
+    spec = _stored(tx, old, _restarted(tx, context, member, spec, old))
+    if old is not None and _is_same(spec, old.spec):
+        spec = old.spec
+    elif old is not None and any(each.restart for each in member.dependents):
+        spec = restarts.revised(spec, old)
+    targets = (each.target for each in spec.task_template.networks or ())
+    step = replace(
+        _step(tx, context, spec, old),
+        waits=member.waits,
+        gate=member.migration,
+        migration=member.migration,
+        optional=member.migration and member.optional,
+        one_way=member.migration or runs_once(spec),
+        network_names={id: each.spec.name for id in targets if (each := unscoped(tx).get(Network, id))},
+        sent_objects=sent_objects(wanted.spec.task_template),
+        registry_auth=wanted.registry_auth,
+        keeps_scale=keeps_scale,
+    )
+    if old is not None and member.migration and step.action is StepAction.UPDATE:
+        _check_lost_run(tx, old)
+    if old is not None and step.action is StepAction.KEEP and not _needs_write(context, step, old):
+        return replace(step, state=StepState.APPLIED)
+    return step
+
+
+def draft_follower(tx: Transaction, context: Context, old: Service, spec: ServiceSpec) -> DeploymentStep:
+    """Return the step of a service outside the files, which gets new secrets and configs with `spec`."""
+    return replace(_step(tx, context, spec, old), follows=True, one_way=runs_once(spec))
+
+
+def draft_removal(tx: Transaction, context: Context, old: Service, *, replaced: bool) -> DeploymentStep:
+    """Return the step that removes a service, perhaps to have it `replaced` in another mode."""
+    if replaced:
+        _check_lost_run(tx, old)
+    step = _step(tx, context, old.spec, old)
+    return replace(
+        step,
+        action=StepAction.REMOVE,
+        service=None,
+        before=_before(old),
+        one_way=replaced or runs_once(old.spec),
+    )
+
+
+def _step(view: View, context: Context, spec: ServiceSpec, old: Service | None) -> DeploymentStep:
+    step = DeploymentStep(
+        id=new_id(context.rng),
+        name=spec.name,
+        action=StepAction.CREATE,
+        object_id=old.id if old else new_id(context.rng),
+        stage=Stage.UPDATE,
+        service=spec,
+        holds=tuple(sorted(used_by(spec) | (used_by(old.spec) if old else set()))),
+    )
+    if old is None:
+        return step
+    state, same = readiness(view, old, now=context.now + 2 * CRASH), spec is old.spec
+    return replace(
+        step,
+        action=StepAction.KEEP if same else StepAction.UPDATE,
+        before=None if same else _before(old),
+        was_ready=state.met,
+        crashes=state.crashes if same else 0,
+    )
+
+
+def _before(old: Service) -> Service:
+    """Return what the way back needs of a service."""
+    return replace(old, previous_spec=None, endpoint=None, rollout=None, update_status=None)
+
+
+def _stored(tx: Transaction, old: Service | None, spec: ServiceSpec) -> ServiceSpec:
+    if old is None:
+        check_service(spec)
+        return mutated(tx, spec, None)
+    check_service_update(old, spec)
+    return mutated(with_references(tx, old), spec, old.spec)
+
+
+def _is_same(one: ServiceSpec, other: ServiceSpec) -> bool:
+    return one == other or with_defaults(one) == with_defaults(other)
+
+
+def _names_no_scale(spec: ServiceSpec) -> bool:
+    return spec.mode.replicated is None or spec.mode.replicated.replicas is None
+
+
+def keeps_form(tx: Transaction, member: Member, old: Service) -> bool:
+    """Return whether a migration is stored as its file has it, and not as a job: any other spec would run it
+    again. An earlier release or docker has deployed it so."""
+    written = member.wanted.written
+    if written is None or written == member.wanted.spec or mode_word(written) != mode_word(old.spec):
+        return False
+    policy = written.task_template.restart_policy
+    ends = is_job(old) or (policy is not None and policy.condition in ("none", "on-failure"))
+    state = readiness(tx, replace(old, update_status=None), COMPLETED)  # its completion may have paused it
+    if not ends or state.failed or state.crashes:
+        return False
+    return _is_same(_stored(tx, old, restarts.continued(written, old.spec)), old.spec)
+
+
+def _form(tx: Transaction, member: Member, old: Service | None) -> ServiceSpec:
+    written = member.wanted.written
+    return written if written and old and keeps_form(tx, member, old) else member.wanted.spec
+
+
+def _restarted(
+    view: View, context: Context, member: Member, spec: ServiceSpec, old: Service | None
+) -> ServiceSpec:
+    """Return the spec, forced if the service is to run again although nothing of it may have changed."""
+    unseen = restarts.unseen(view, spec, member.dependencies)
+    spec = restarts.labelled(spec, unseen)
+    if old is None:
+        return spec
+    if member.migration:
+        state = readiness(view, old, COMPLETED)
+        again = (
+            is_job(old) and bool(state.failed) and (state.task is None or state.task.status.state.terminal)
+        )
+    else:
+        again = member.wanted.starts_again and restarts.has_ended(view, old)
+        again |= not context.deployment.as_docker and restarts.lacks_tasks(view, old, context.now)
+    again = again or bool(unseen) or restarts.follows_run(view, old, member.dependencies)
+    return restarts.forced(spec) if again else spec
+
+
+def _needs_write(context: Context, step: DeploymentStep, old: Service) -> bool:
+    """Return whether a service that keeps its spec gets a login or a permission, or loses an update's end."""
+    deployment, status = context.deployment, old.update_status
+    if with_credential(old, old, step.registry_auth).registry_auth != old.registry_auth:
+        return True  # a paused update may have lacked just that
+    if update_paused(old):
+        return deployment.as_docker and not step.migration
+    returned = status is not None and status.state not in (UpdateState.UPDATING, UpdateState.COMPLETED)
+    return returned or deployment.allow_empty_volumes > old.allows_empty_volumes
+
+
+def _check_lost_run(view: View, old: Service) -> None:
+    """Raise Conflict if a migration would run beside its last run."""
+    if is_job(old) and (hosts := silent_hosts(view, old)):
+        name = old.spec.name
+        raise Conflict(
+            f"step {name} lost its node {', '.join(hosts)}, but may still run there, and the deployment "
+            "would start another run. When you are sure that it has stopped, remove the step with "
+            f"`shoal service rm {name}`, and then repeat this command"
+        )

@@ -1,0 +1,223 @@
+"""A service's step writes it, waits until it is ready, and can put back what was there."""
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import Progress
+from cluster.errors import Conflict
+from cluster.extensions.autoscaling import with_scaled_replicas
+from cluster.extensions.depends_on import COMPLETED
+from cluster.objects import DeploymentStep, Node, Service, Task, UpdateStatus
+from cluster.objects.deployment import StepAction, StepState
+from cluster.spec import ServiceSpec
+from cluster.spec.differences import differences
+from cluster.spec.stored_form import with_defaults
+from cluster.states import NodeState, TaskState, UpdateState
+from cluster.validation.handover import claims, port_claim, without_claims
+from manager.admission.references import resolve
+from manager.admission.revisions import login_warnings, picked_up, with_credential
+from manager.admission.services import Origin, admit
+from manager.deployments.context import DONE, Context, Standing
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.readiness import READY, Readiness, readiness
+from manager.orchestrator.restart import ENDED_BY_ITSELF
+from manager.orchestrator.rollout import returned
+from manager.orchestrator.snapshot import update_paused
+from manager.rbac.scoped import unscoped
+from manager.store import Transaction, View
+
+_BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
+
+
+def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
+    """Create, update or remove the service."""
+    if changed := interference(unscoped(tx), step):
+        raise Conflict(changed)
+    if step.service is None:
+        if tx.get(Service, step.object_id) is not None:
+            tx.delete(Service, step.object_id)
+        return []
+    deployment, old = context.deployment, tx.get(Service, step.object_id)
+    _take_claims(tx, step, step.service)
+    spec = with_scaled_replicas(step.service, old.spec) if old else step.service
+    service, warnings, _ = admit(
+        tx,
+        spec,
+        old,
+        context.now,
+        origin=Origin.ROTATION if step.follows else Origin.USER,
+        new_id=step.object_id,
+        allow_empty_volumes=deployment.allow_empty_volumes,
+    )
+    if not step.follows:
+        service = with_credential(service, old or service, step.registry_auth)
+        service = replace(service, sent_objects=step.sent_objects)
+    if old is not None:
+        tx.update(service)
+    else:  # a rollback runs no migration, so its services wait for none
+        tx.create(replace(service, may_start=0) if deployment.restores else service)
+    subject = f"service {step.name}"
+    told = (*warnings, *login_warnings(service, old))
+    return [each if each.startswith(subject) else f"{subject}: {each}" for each in told]
+
+
+def _take_claims(tx: Transaction, step: DeploymentStep, spec: ServiceSpec) -> None:
+    """Free the host names and ports that this spec gets from other services of the deployment."""
+    for id in step.partners:
+        other = tx.get(Service, id)
+        if other is None or not (taken := claims(spec).intersection(step.moving)):
+            continue
+        endpoint = other.endpoint
+        if endpoint is not None:
+            endpoint = replace(endpoint, ports=tuple(p for p in endpoint.ports if port_claim(p) not in taken))
+        if (freed := replace(other, spec=without_claims(other.spec, taken), endpoint=endpoint)) != other:
+            tx.update(freed)
+
+
+def interference(view: View, step: DeploymentStep) -> str:
+    """Return how somebody else has changed the step's service during the deployment, or ""."""
+    service = view.get(Service, step.object_id)
+    written = step.state is not StepState.PENDING and step.since > 0
+    if step.service is None or (step.action is StepAction.CREATE and not written):
+        return ""
+    if service is None:
+        return f"somebody else has removed service {step.name} during this deployment"
+    before = step.before.spec if step.before is not None else step.service
+    paths = _differences(step, step.service if written else before, service.spec)
+    if not paths or (written and _is_back(service) and not _differences(step, before, service.spec)):
+        return ""
+    return f"somebody else has changed service {step.name} during this deployment: {', '.join(paths)}"
+
+
+def _differences(step: DeploymentStep, expected: ServiceSpec, spec: ServiceSpec) -> list[str]:
+    """Return the fields that differ, but for the autoscaler's work and the claims that move."""
+    if spec == expected:
+        return []
+    old, new = _compared(with_scaled_replicas(expected, spec), step), _compared(spec, step)
+    return [each.path for each in differences(old, new)]
+
+
+def _compared(spec: ServiceSpec, step: DeploymentStep) -> ServiceSpec:
+    return with_defaults(without_claims(spec, set(step.moving)) if step.moving else spec)
+
+
+def _is_back(service: Service) -> bool:
+    return service.update_status is not None and service.update_status.state in _BACK
+
+
+def standing(view: View, step: DeploymentStep, now: int) -> Standing:
+    """Return how far the service is."""
+    if step.state is StepState.UNDONE:
+        return _undone(view, step, now)
+    if changed := interference(view, step):
+        return Standing(Progress.FAILED, changed)
+    service = view.get(Service, step.object_id)
+    if step.state is StepState.PENDING:
+        return DONE
+    if service is None:
+        return _stopped(view, step) if step.gate else DONE
+    status = service.update_status
+    if step.action is StepAction.UPDATE and status is not None and _is_back(service):
+        text = f"service {step.name} is back at its previous version: {status.cause or status.message}"
+        return Standing(Progress.FAILED, text, _last_failure(view, step))
+    state = readiness(view, service, COMPLETED if step.migration else READY, now)
+    if state.failed:
+        task = (None if update_paused(service) else state.task) or _last_failure(view, step)
+        progress = Progress.SKIPPED if step.optional else Progress.FAILED
+        return Standing(progress, f"service {step.name}: {_failure(view, step, service, state)}", task)
+    progress = Progress.DONE if state.met else Progress.CANARY if state.canary else Progress.RUNNING
+    return Standing(progress, state.text, state.task, state.until, state.crashes - step.crashes)
+
+
+def _failure(view: View, step: DeploymentStep, service: Service, state: Readiness) -> str:
+    force = f"`shoal service update --force {step.name}`"
+    if update_paused(service):
+        if step.since:
+            return state.failed
+        return (
+            f"its last update has failed, and this deployment does not change it. Correct it, or try {force}"
+        )
+    if (task := state.task) is None:
+        return state.failed
+    if task.node_id and not task.status.state.terminal:
+        node = view.get(Node, task.node_id)
+        return (
+            f"its task lost its node {node.display_name if node else task.node_id} and is not replaced, but "
+            f"may still run there. When you are sure that it has stopped, run it again with {force}"
+        )
+    return f"{state.failed}, and its restart policy allows no further attempt"
+
+
+def _last_failure(view: View, step: DeploymentStep) -> Task | None:
+    tasks = (
+        task for task in view.tasks_of_service(step.object_id) if task.created_version > step.since_version
+    )
+    ended = (task for task in tasks if task.status.state in ENDED_BY_ITSELF)
+    return max(ended, key=lambda task: task.created_version, default=None)
+
+
+def _stopped(view: View, step: DeploymentStep) -> Standing:
+    """Return whether the tasks of a removed service have stopped, except on nodes that are down."""
+    left = sum(
+        task.status.state >= TaskState.ASSIGNED
+        and not task.status.state.terminal
+        and (node := view.get(Node, task.node_id)) is not None
+        and node.status.state is not NodeState.DOWN
+        for task in view.tasks_of_service(step.object_id)
+    )
+    return Standing(Progress.RUNNING, f"{left} of its tasks have yet to stop") if left else DONE
+
+
+def needs_undo(view: View, step: DeploymentStep) -> bool:
+    """Return whether the service is not as it was. One that somebody else has changed since is left alone."""
+    if step.one_way or step.action is StepAction.KEEP or interference(view, step):
+        return False
+    service = view.get(Service, step.object_id)
+    if step.action is StepAction.UPDATE and service is not None and step.before is not None:
+        return step.since > 0 or with_scaled_replicas(step.before.spec, service.spec) != service.spec
+    return step.since > 0
+
+
+def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
+    """Put the service back as it was. As with an automatic rollback, no rule refuses that."""
+    before, service = step.before, tx.get(Service, step.object_id)
+    if before is None:
+        tx.delete(Service, step.object_id)
+        return
+    resolve(tx, before.spec)
+    _take_claims(tx, step, before.spec)
+    if service is None:  # the step's id becomes the new service's
+        made = admit(tx, before.spec, None, context.now, new_id=step.id).service
+        logins = {"registry_auth": before.registry_auth, "former_logins": before.former_logins}
+        tx.create(replace(made, may_start=before.may_start, sent_objects=before.sent_objects, **logins))
+    elif with_scaled_replicas(before.spec, service.spec) != service.spec:
+        status = UpdateStatus(
+            state=UpdateState.ROLLBACK_STARTED,
+            started_version=tx.index,
+            started_at=context.now,
+            message=f"update rolled back with release {context.deployment.number}",
+            automatic=True,
+        )
+        service = replace(
+            picked_up(tx, service),
+            previous_spec=before.spec,
+            previous_spec_version=before.spec_version,
+            previous_sent_objects=before.sent_objects,
+            registry_auth=before.registry_auth or service.registry_auth,
+        )
+        back = returned(service, status)
+        tx.update(replace(back, update_status=None) if is_job(back) else back)
+
+
+def _undone(view: View, step: DeploymentStep, now: int) -> Standing:
+    if step.before is None:
+        return _stopped(view, step)
+    service = view.get(Service, step.id if step.action is StepAction.REMOVE else step.object_id)
+    if service is None or not step.was_ready:
+        return DONE
+    # The version that ran before needs no watching.
+    watched = service.update_status is not None and not update_paused(service)
+    state = readiness(view, replace(service, update_status=None) if watched else service, READY, now)
+    if state.failed:
+        return Standing(Progress.FAILED, f"service {step.name}: {state.failed}", state.task)
+    running = Standing(Progress.RUNNING, state.text, state.task, crashes=state.crashes)
+    return DONE if state.met or (state.until and not state.crashes) else running._replace(until=state.until)

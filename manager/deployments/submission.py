@@ -1,0 +1,188 @@
+"""A wanted stack is planned, checked and stored here. From then on it is the controller's."""
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.api.deployments import PLAIN, SAFE, Progress, Refusal, WantedStack
+from cluster.cancellation import whole
+from cluster.errors import Conflict, ErrorCode, InvalidArgument, NotFound, Unavailable
+from cluster.ids import new_id
+from cluster.objects import Deployment, DeploymentStep
+from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
+from cluster.objects.formats import DEPLOYMENTS
+from cluster.rbac import Caller
+from cluster.seams import SECOND, Clock, Random
+from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
+from manager.deployments.context import Context
+from manager.deployments.planner import Planner
+from manager.deployments.releases import newest, revision, services_of
+from manager.deployments.safe_defaults import is_safe
+from manager.deployments.steps import kind_of
+from manager.planning.volumes import emptied
+from manager.store import Store, Transaction, View
+from manager.store.format import check_allows
+
+MAX_OBJECTS = 10_000
+_MAX_TOLD = 100
+
+
+@dataclass(frozen=True)
+class Planned:
+    """A deployment is planned on the state `before`, and not stored yet. `after` has all its writes."""
+
+    deployment: Deployment
+    steps: Sequence[DeploymentStep]
+    before: View
+    after: View
+    refusals: list[Refusal]
+    empty_volumes: list[Refusal]
+
+
+async def plan(
+    store: Store,
+    clock: Clock,
+    rng: Random,
+    view: View,
+    stack: str,
+    caller: Caller,
+    wanted: WantedStack,
+    restores: int = 0,
+    earlier: Sequence[DeploymentStep] = (),
+) -> Planned:
+    """Plan a deployment, while the manager goes on with other work. Raises ShoalError."""
+    check_allows(view, DEPLOYMENTS)
+    count = len([*wanted.services, *wanted.networks, *wanted.volumes, *wanted.secrets, *wanted.configs])
+    if count > MAX_OBJECTS:
+        raise InvalidArgument(f"the stack has {count} objects; the limit is {MAX_OBJECTS}")
+    present, last = services_of(view, stack), newest(view, stack)
+    deployment = Deployment(
+        id=new_id(rng),
+        stack=stack,
+        number=last.number + 1 if last else 1,
+        user=caller.name,
+        caller=caller.header(),
+        commit=wanted.commit,
+        subject=wanted.subject,
+        request=wanted.id,
+        digest=_digest(wanted),
+        safe=wanted.defaults == SAFE or (wanted.defaults != PLAIN and (not present or is_safe(present))),
+        first=not present,
+        restores=restores,
+        as_docker=wanted.as_docker,
+        timeout=int(wanted.timeout * SECOND),
+        allow_empty_volumes=wanted.allow_empty_volumes,
+    )
+    planner = Planner(view, Context(deployment, clock.now(), rng), caller, wanted, earlier)
+    async for _ in store.turns.paced(planner.run(), clock):
+        pass
+    written = [
+        step.object_id for step in planner.steps if step.object_kind is StepKind.SERVICE and step.changed
+    ]
+    empty = () if planner.refusals else emptied(view, planner.view, written)
+    return Planned(
+        replace(deployment, warnings=tuple(planner.warnings[:_MAX_TOLD])),
+        planner.steps,
+        view,
+        planner.view,
+        planner.refusals,
+        [Refusal(kind=each.kind, name=each.name, message=each.message) for each in empty],
+    )
+
+
+def _digest(wanted: WantedStack) -> str:
+    same = replace(wanted, id="", revision="", timeout=0, supersede=False)
+    return hashlib.sha256(msgspec.json.encode(same, order="deterministic")).hexdigest()
+
+
+def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:
+    """Return the deployment that this request has started before, or a running one that wants the same."""
+    for each in view.deployments_of(stack):
+        running = each.status is DeploymentStatus.RUNNING and not each.cancelled_by
+        if (wanted.id and each.request == wanted.id) or (running and each.digest == _digest(wanted)):
+            return each
+    return None
+
+
+def check_free(view: View, stack: str, wanted: WantedStack) -> None:
+    """Raise Conflict if another deployment is in the way, or the stack is not what the plan was made for."""
+    last = newest(view, stack)
+    gives_way = last is not None and last.status is DeploymentStatus.RUNNING and not last.rolls_back
+    if last is not None and last.status.active and not (wanted.supersede and gives_way):
+        by = f" by {last.user}" if last.user else ""
+        raise Conflict(
+            f"stack {stack} is being deployed{by}, as release {last.number}. Wait for that, or end it with "
+            f"`shoal cancel --stack {stack}`"
+        ).coded(ErrorCode.DEPLOYMENT_RUNNING)
+    if wanted.revision not in ("", revision(view, stack)):
+        raise Conflict(
+            f"stack {stack} has changed since this plan was made. Nothing was changed: run the command again "
+            "for a new plan"
+        )
+
+
+def check(planned: Planned) -> None:
+    """Raise ShoalError if a plan must not be carried out."""
+    if planned.refusals:
+        lines = (
+            each.message if each.name in each.message else f"{each.kind} {each.name}: {each.message}"
+            for each in planned.refusals[:_MAX_TOLD]
+        )
+        raise InvalidArgument("\n".join(lines)).coded(ErrorCode.DEPLOYMENT_REFUSED)
+    if planned.empty_volumes and not planned.deployment.allow_empty_volumes:
+        raise Conflict("\n".join([*(each.message for each in planned.empty_volumes), HOW_TO_CONFIRM]))
+
+
+def unchanged(planned: Planned, now: int) -> Deployment | None:
+    """Return the stack's newest release if it is good, all of it is ready, and the plan writes nothing."""
+    last, view = newest(planned.before, planned.deployment.stack), planned.before
+    idle = all(
+        step.state is StepState.APPLIED and kind_of(step).standing(view, step, now).progress is Progress.DONE
+        for step in planned.steps
+    )
+    return last if idle and last is not None and last.status is DeploymentStatus.DEPLOYED else None
+
+
+async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) -> Deployment:
+    """Store a planned deployment, also if the client goes away meanwhile. Raises Conflict or Unavailable."""
+    deployment = planned.deployment
+    writes = [
+        partial(_begin, deployment, wanted, now),
+        *(partial(Transaction.create, obj=step) for step in planned.steps),
+        partial(_start, deployment),
+    ]
+    await whole(store.batch(writes))
+    return store.view().get(Deployment, deployment.id) or deployment
+
+
+def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transaction) -> None:
+    check_free(tx, deployment.stack, wanted)
+    last = newest(tx, deployment.stack)
+    number = last.number + 1 if last else 1
+    if last is not None and last.status.active:
+        message = f"release {number} has taken its place"
+        tx.update(replace(last, status=DeploymentStatus.SUPERSEDED, message=message, ended_at=now, digest=""))
+    tx.create(replace(deployment, number=number))
+
+
+def _start(deployment: Deployment, tx: Transaction) -> None:
+    stored = tx.get(Deployment, deployment.id)
+    if stored is None or stored.status is not DeploymentStatus.STORING:
+        raise Unavailable("the deployment was not stored whole, and has changed nothing: try again")
+    tx.update(replace(stored, status=DeploymentStatus.RUNNING))
+
+
+def cancel(tx: Transaction, stack: str, number: int, by: str) -> Deployment:
+    """Ask the controller to end a deployment. Raises NotFound, or Conflict if it has ended."""
+    deployment = next((each for each in tx.deployments_of(stack) if each.number == number), None)
+    if deployment is None:
+        raise NotFound(f"stack {stack} has no release {number}")
+    if not deployment.status.active:
+        raise Conflict(f"release {number} of stack {stack} has ended already: it is {deployment.status}")
+    if not deployment.cancelled_by and deployment.status is not DeploymentStatus.ROLLING_BACK:
+        tx.update(deployment := replace(deployment, cancelled_by=by or "somebody"))
+    return deployment

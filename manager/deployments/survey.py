@@ -1,0 +1,150 @@
+"""A survey says how far each step of a deployment is, and which steps are due. Pure."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from cluster.api.deployments import Progress
+from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects.deployment import Stage, StepAction, StepKind, StepState, Wait
+from manager.deployments.context import Standing
+from manager.deployments.steps import kind_of
+from manager.orchestrator.readiness import readiness
+from manager.store import View
+
+_OVER = (Progress.DONE, Progress.SKIPPED)
+_HALTED = (Progress.FAILED, Progress.CANARY)
+_VERBS = {"service_started": "start", "service_healthy": "be healthy"}
+
+
+@dataclass
+class Survey:
+    """`standings` are by the steps' ids. A `blocked` step is pending behind one that has halted."""
+
+    steps: Sequence[DeploymentStep]
+    standings: dict[str, Standing] = field(default_factory=dict)
+    due: list[DeploymentStep] = field(default_factory=list)
+    blocked: set[str] = field(default_factory=set)
+
+    def having(self, *progress: Progress) -> list[DeploymentStep]:
+        """Return the steps that have got so far."""
+        return [step for step in self.steps if self.standings[step.id].progress in progress]
+
+
+def stored_standing(step: DeploymentStep) -> Standing | None:
+    """Return the standing of a step that has failed for good."""
+    failed = step.state in (StepState.FAILED, StepState.STUCK)
+    return Standing(Progress.FAILED, step.error) if failed else None
+
+
+def forward(view: View, deployment: Deployment, now: int) -> Survey:
+    """Survey a deployment on its way to what is wanted."""
+    survey = Survey(view.steps_of(deployment.id))
+    for step in survey.steps:
+        standing = stored_standing(step) or kind_of(step).standing(view, step, now)
+        waiting = step.state is StepState.PENDING and standing.progress is not Progress.FAILED
+        survey.standings[step.id] = Standing(Progress.PENDING) if waiting else standing
+    stage, holders = _open_stage(survey)
+    halted = any(survey.standings[each.id].progress in _HALTED for each in holders)
+    latest: dict[str, DeploymentStep] = {}
+    for step in survey.steps:
+        if survey.standings[step.id].progress is Progress.PENDING:
+            if step.stage > stage:
+                why, dead = f"waits for {holders[0].object_kind} {holders[0].name}", halted
+                dead |= any(each.id in survey.blocked for each in holders)
+            else:
+                why, dead = _awaited(view, survey, step, latest)
+            survey.standings[step.id] = Standing(Progress.PENDING, why)
+            if dead:
+                survey.blocked.add(step.id)
+            elif not why:
+                survey.due.append(step)
+        if step.object_kind is StepKind.SERVICE:
+            latest[step.name] = step
+    return survey
+
+
+def _open_stage(survey: Survey) -> tuple[Stage, list[DeploymentStep]]:
+    """Return the last stage whose steps may be applied, and the steps that hold the next one back.
+
+    A stage that has begun stays open. Nothing is cleaned up before all is done.
+    """
+    begun = max((step.stage for step in survey.steps if step.since), default=Stage.PULL)
+    holders: dict[Stage, list[DeploymentStep]] = {}
+    for step in survey.steps:
+        progress = survey.standings[step.id].progress
+        unwritten = progress is Progress.PENDING or (
+            step.state is StepState.FAILED and not step.since and step.changed
+        )
+        if progress in _OVER or step.stage is Stage.CLEAN_UP:
+            continue
+        if step.gate or unwritten:
+            holders.setdefault(max(step.stage, begun), []).append(step)
+        elif begun < Stage.CLEAN_UP:
+            holders.setdefault(Stage.UPDATE, []).append(step)
+    stage = min(holders, default=Stage.CLEAN_UP)
+    return stage, holders.get(stage, [])
+
+
+def _awaited(
+    view: View, survey: Survey, step: DeploymentStep, latest: dict[str, DeploymentStep]
+) -> tuple[str, bool]:
+    """Return what a step of an open stage waits for, and whether it does so in vain."""
+    removal = latest.get(step.name) if step.object_kind is StepKind.SERVICE else None
+    if removal is not None and (progress := survey.standings[removal.id].progress) is not Progress.DONE:
+        return "waits for its old tasks to stop", progress in _HALTED or removal.id in survey.blocked
+    unmet = [each for wait in step.waits if (each := _unmet(view, survey, wait, latest.get(wait.name)))]
+    return max(unmet, key=lambda each: each[1], default=("", False))
+
+
+def _unmet(view: View, survey: Survey, wait: Wait, other: DeploymentStep | None) -> tuple[str, bool] | None:
+    if other is None:
+        return None
+    progress, service = survey.standings[other.id].progress, view.get(Service, other.object_id)
+    text = f"waits for {wait.name} to {_VERBS.get(wait.condition, 'complete')}"
+    if progress is Progress.PENDING:
+        return text, other.id in survey.blocked
+    if progress is Progress.CANARY:
+        return text, True
+    if progress not in (Progress.FAILED, Progress.SKIPPED) and service is not None:
+        state = readiness(view, service, wait.condition)
+        if not state.failed:
+            return None if state.met else (text, False)
+    return (text, True) if wait.required else None
+
+
+def backward(view: View, deployment: Deployment, now: int) -> Survey:
+    """Survey a deployment that is rolled back.
+
+    All goes back at once, except that a removed service returns when the new ones have stopped, and that new
+    networks, secrets and configs go last.
+    """
+    survey = Survey(view.steps_of(deployment.id))
+    todo = []
+    for step in survey.steps:
+        if step.state is StepState.UNDONE:
+            standing = kind_of(step).standing(view, step, now)
+            progress = {Progress.DONE: Progress.UNDONE, Progress.RUNNING: Progress.UNDOING}
+            standing = standing._replace(progress=progress.get(standing.progress, standing.progress))
+        elif step.state is not StepState.STUCK and kind_of(step).needs_undo(view, step):
+            standing = Standing(Progress.UNDOING)
+            todo.append(step)
+        else:
+            standing = final_standing(step)
+        survey.standings[step.id] = standing
+    busy = survey.having(Progress.UNDOING)
+    stopping = any(step.object_kind is StepKind.SERVICE and step.action is StepAction.CREATE for step in busy)
+    changing = any(step.object_kind is StepKind.SERVICE for step in busy)
+    for step in reversed(todo):
+        if step.object_kind is StepKind.SERVICE:
+            waits = stopping and step.action is StepAction.REMOVE
+        else:
+            waits = changing and step.action is StepAction.CREATE
+        if not waits:
+            survey.due.append(step)
+    return survey
+
+
+def final_standing(step: DeploymentStep) -> Standing:
+    """Return the standing that a step's stored state gives."""
+    progress = {StepState.PENDING: Progress.PENDING, StepState.UNDONE: Progress.UNDONE}
+    return stored_standing(step) or Standing(progress.get(step.state, Progress.DONE))

@@ -1,0 +1,136 @@
+"""The controller's changes. A step's write and its new state are one transaction."""
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from cluster.errors import InvalidArgument, ShoalError
+from cluster.objects import Deployment, DeploymentStep, Node, StoreObject
+from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
+from cluster.rbac import caller_in
+from cluster.values.task_output import with_quote
+from manager.controller.plan import Change
+from manager.deployments.context import Context, Standing
+from manager.deployments.payloads import without_content
+from manager.deployments.steps import kind_of
+from manager.rbac import check_changes, record_changes
+from manager.rbac.scoped import scoped
+from manager.store import Transaction
+from manager.store.entry import MAX_BYTES
+
+_MAX_TEXT = 2000
+
+
+def _is_stale(tx: Transaction, *objects: StoreObject) -> bool:
+    return any(
+        (now := tx.get(type(each), each.id)) is None or now.version != each.version for each in objects
+    )
+
+
+@dataclass(frozen=True)
+class Write(Change):
+    """This change applies a step, or takes it `back`, on behalf of the deployment's caller."""
+
+    context: Context
+    step: DeploymentStep
+    back: bool = False
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """An object is written once in a transaction, so that each write is checked and audited."""
+        ids = {self.step.object_id, *self.step.partners}
+        written = any((each := new or old) is not None and each.id in ids for old, new in tx.written())
+        return written or _is_stale(tx, self.context.deployment, self.step)
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the step, or why it is refused."""
+        context, step, caller = self.context, self.step, caller_in(self.context.deployment.caller)
+        begin, size = tx.touched, tx.size
+        state = StepState.UNDONE if self.back else StepState.APPLIED
+        try:
+            if self.back:
+                kind_of(step).undo(tx, context, step)
+            else:
+                kind_of(step).apply(scoped(tx, caller), context, step)
+                check_changes(tx, caller, begin)
+            if step.object_kind is not StepKind.IMAGE:
+                record_changes(tx, caller, context.rng, begin)
+            tx.update(replace(without_content(step), state=state, since=context.now, since_version=tx.index))
+            if tx.size - size > MAX_BYTES:
+                raise InvalidArgument("its specification is too large for one write")
+        except ShoalError as error:
+            tx.undo()
+            text = str(error) if step.name in str(error) else f"{step.object_kind} {step.name}: {error}"
+            state = StepState.STUCK if self.back else StepState.FAILED
+            tx.update(replace(without_content(step), state=state, error=text[:_MAX_TEXT]))
+
+    def __str__(self) -> str:
+        return f"{'undo ' * self.back}{self.step.action} {self.step.object_kind} {self.step.name}"
+
+
+@dataclass(frozen=True)
+class Fail(Change):
+    """This change records why a step has failed, or can't be undone."""
+
+    step: DeploymentStep
+    standing: Standing
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """Return whether the step was written since."""
+        return _is_stale(tx, self.step)
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change. The task's error is copied, as the task may not be kept."""
+        state = StepState.STUCK if self.step.state is StepState.UNDONE else StepState.FAILED
+        step = replace(without_content(self.step), state=state, error=self.standing.text[:_MAX_TEXT])
+        if (task := self.standing.task) is not None:
+            node = tx.get(Node, task.node_id)
+            error = with_quote(task.status.error, task.status.quote)[:_MAX_TEXT]
+            step = replace(step, task_id=task.id, node=node.display_name if node else "", task_error=error)
+        tx.update(step)
+
+    def __str__(self) -> str:
+        return self.standing.text
+
+
+@dataclass(frozen=True)
+class SetStatus(Change):
+    """This change gives a deployment its next status."""
+
+    deployment: Deployment
+    status: DeploymentStatus
+    message: str
+    now: int
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """Return whether it was cancelled or superseded since."""
+        return _is_stale(tx, self.deployment)
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        new = replace(self.deployment, status=self.status, message=self.message[: 4 * _MAX_TEXT])
+        tx.update(new if self.status.active else replace(new, ended_at=new.ended_at or self.now, digest=""))
+
+    def __str__(self) -> str:
+        return f"release {self.deployment.number}: {self.status}"
+
+
+@dataclass(frozen=True)
+class Trim(Change):
+    """This change replaces an ended deployment's object by a smaller one, or deletes it."""
+
+    old: Deployment | DeploymentStep
+    new: DeploymentStep | None = None
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """Return whether the object was written since."""
+        return _is_stale(tx, self.old)
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        if self.new is None:
+            tx.delete(type(self.old), self.old.id)
+        else:
+            tx.update(self.new)
+
+    def __str__(self) -> str:
+        return f"trim {self.old.kind} {self.old.id}"

@@ -1,0 +1,180 @@
+"""Is this service ready? `readiness` answers for the start order and for deployments. Pure."""
+
+from typing import NamedTuple
+
+from cluster.extensions.canary import ALL, release
+from cluster.extensions.cron import LABEL as SCHEDULE
+from cluster.extensions.depends_on import COMPLETED, HEALTHY, STARTED
+from cluster.extensions.parsers import share
+from cluster.objects import Node, Service, Task
+from cluster.seams import SECOND
+from cluster.states import TaskReason, TaskState, UpdateState
+from manager.failover.awaited import on_down_node
+from manager.orchestrator.global_ import is_global, refusal
+from manager.orchestrator.jobs.global_job import NO_NODE, is_global_job, matches_no_node
+from manager.orchestrator.jobs.job import completed, is_job, never_ran, of_iteration
+from manager.orchestrator.jobs.replicated_job import total_completions
+from manager.orchestrator.replicated import replicas
+from manager.orchestrator.restart import ENDED_BY_ITSELF
+from manager.orchestrator.snapshot import Slot, group, update_paused
+from manager.store import View
+from manager.task_versions import dirty
+
+READY = "ready"
+"""Beyond the conditions of `depends_on`: each task takes traffic or has done its work, no update is under
+way, and no task is so new that it may be part of a crash loop."""
+PROBATION = 5 * SECOND
+"""A new task must run so long, unless an update has watched it."""
+CRASH = 60 * SECOND
+"""The successor of a task that has failed so soon must outlive it."""
+LONGEST_PROBATION = CRASH + PROBATION
+_VERBS = {STARTED: "started", HEALTHY: "healthy", COMPLETED: "completed", READY: "ready"}
+
+
+class Readiness(NamedTuple):
+    """A service meets a condition, or waits for the reason `text`, or has `failed` and needs a person."""
+
+    met: bool
+    text: str = ""
+    failed: str = ""
+    wanted: int = 0
+    task: Task | None = None
+    """This task holds it up."""
+    crashes: int = 0
+    """A slot that is not there yet has crashed so often in a row."""
+    canary: bool = False
+    """Its canary runs, and waits for a person."""
+    until: int = 0
+    """It is met at this time (ns), if nothing happens."""
+
+
+def readiness(view: View, service: Service, condition: str = READY, now: int = 0) -> Readiness:
+    """Return whether a service, with its present spec, meets a condition. Only READY needs the time."""
+    if condition == READY and (SCHEDULE in (service.spec.labels or ()) or matches_no_node(view, service)):
+        return Readiness(True)  # it runs when its time or its node comes
+    if never_ran(service):
+        return Readiness(False, "it waits for its first run")
+    if matches_no_node(view, service):
+        return Readiness(False, NO_NODE, NO_NODE)
+    slots = _slots(view, service)
+    behind = [slot for slot in slots if not _is_there(view, service, slot, condition)]
+    wanted, count = _wanted(view, service, len(slots)), len(slots) - len(behind)
+    verb = "completed" if is_job(service) and condition == READY else _VERBS[condition]
+    noun = ("new " if service.updating else "") + ("task" if wanted == 1 else "tasks")
+    text = f"{min(count, wanted)} of {wanted} {noun} {verb}"
+    state = Readiness(count >= wanted, text, wanted=wanted)
+    if not state.met:
+        state = _behind(view, service, state, behind)
+    if condition == READY or not state.met:
+        state = _with_update(service, state, count)
+    return _proven(service, state, slots, now) if state.met and condition == READY else state
+
+
+def _slots(view: View, service: Service) -> list[Slot]:
+    tasks = (task for task in view.tasks_of_service(service.id) if of_iteration(service, task))
+    slots = list(group(tasks).values())
+    if is_global(service):
+        # Those of nodes that may not run it any more have a past only.
+        slots = [slot for slot in slots if slot.runnable or slot.newest.status.state in ENDED_BY_ITSELF]
+        slots = [slot for slot in slots if not (slot.runnable and on_down_node(view, slot.newest))]
+    return slots
+
+
+def _wanted(view: View, service: Service, places: int) -> int:
+    if is_global(service):
+        return places or int(any(not refusal(service, node) for node in view.all(Node)))
+    if is_global_job(service):
+        return places or 1
+    return total_completions(service) if is_job(service) else replicas(service)
+
+
+def _is_there(view: View, service: Service, slot: Slot, condition: str) -> bool:
+    """Return whether the task of one slot has got to the condition."""
+    if is_job(service) and completed(slot):
+        return True
+    task = _speaker(view, service, slot)
+    if task is None or (is_job(service) and condition == READY):
+        return False
+    status = task.status
+    if condition == HEALTHY and status.known_reason == TaskReason.NEVER_HEALTHY:
+        return False
+    if condition == COMPLETED or status.state is TaskState.COMPLETE:
+        return status.state is TaskState.COMPLETE and (condition != READY or not slot.runnable)
+    if on_down_node(view, task):
+        return False
+    if status.state is TaskState.RUNNING:
+        return task.running and status.fit if condition == READY else status.healthy or condition == STARTED
+    begun = status.state is TaskState.STARTING and status.container is not None and status.container.pid > 0
+    return begun and condition == STARTED
+
+
+def _speaker(view: View, service: Service, slot: Slot) -> Task | None:
+    """Return the slot's task of the present spec. After a rollback that may be older than one that failed."""
+    for task in reversed(slot.runnable or slot.tasks[-1:]):
+        if not dirty(service, task, view.get(Node, task.node_id)):
+            return task
+    return None
+
+
+def _behind(view: View, service: Service, state: Readiness, behind: list[Slot]) -> Readiness:
+    """Return the state with the reason why these slots are not there."""
+    coming = [(slot, task) for slot in behind if (task := _speaker(view, service, slot))]
+    for slot, task in coming:
+        if not slot.runnable:
+            return state._replace(failed=task.status.error or f"task {task.id} ended", task=task)
+    if not coming:
+        return state
+    slot, task = max(coming, key=lambda each: (each[1].restarts.streak, bool(each[1].status.error)))
+    crashed = (each for each in reversed(slot.tasks) if each.status.state in ENDED_BY_ITSELF)
+    cause = next(crashed, task) if task.restarts.streak and not task.status.error else task
+    node = view.get(Node, task.node_id)
+    if node is not None and on_down_node(view, task):
+        why = f"no answer from {node.display_name}"
+    else:
+        why = cause.status.error or task.status.state.word + (f" on {node.display_name}" if node else "")
+    return state._replace(text=f"{state.text} ({why})", task=cause, crashes=task.restarts.streak)
+
+
+def _with_update(service: Service, state: Readiness, count: int) -> Readiness:
+    """Return the state of a service whose update is under way or paused; `count` slots have it."""
+    status = service.update_status
+    if status is not None and update_paused(service):
+        return state._replace(met=False, failed=status.message or "its update is paused")
+    if status is None or not service.updating:
+        return state
+    rollout, manual = service.rollout, not release(service.spec.labels).after
+    on_trial = status.state is UpdateState.UPDATING and rollout and rollout.good and rollout.share != ALL
+    if rollout and on_trial and manual and share(rollout.share).of(state.wanted) <= count < state.wanted:
+        name = service.spec.name
+        text = (
+            f"its canary runs in {count} of {state.wanted} tasks, and waits for "
+            f"`shoal release promote {name}` or `shoal release abort {name}`"
+        )
+        return state._replace(text=text, canary=True)
+    text = f"{state.text}, and watched for crashes" if state.met else state.text
+    return state._replace(met=False, text=text, failed="")  # an update has its own way with failures
+
+
+def _proven(service: Service, state: Readiness, slots: list[Slot], now: int) -> Readiness:
+    ends = [(end, slot) for slot in slots if not is_job(service) and (end := _probation(service, slot)) > now]
+    if not ends:
+        return state
+    until, slot = max(ends, key=lambda each: each[0])
+    text = f"{state.text}, and watched for crashes"
+    return state._replace(met=False, text=text, until=until, crashes=slot.newest.restarts.streak)
+
+
+def _probation(service: Service, slot: Slot) -> int:
+    """Return the time until which the slot's running task proves nothing."""
+    task = slot.newest
+    if not task.running:
+        return 0
+    if (
+        task.restarts.count
+        and len(slot.tasks) > 1
+        and (last := slot.tasks[-2]).status.state is TaskState.FAILED
+    ):
+        life = max(0, task.created_at - (last.running_at or task.created_at))
+        if life < CRASH:
+            return task.running_at + life + PROBATION
+    return task.running_at + PROBATION if service.update_status is None else 0

@@ -1,0 +1,197 @@
+"""The API with the leader's real controllers in virtual time. Nodes run each task as its image's name says.
+
+`crash`: fails at once. `late`: fails after 20 s. `deaf`: never listens. `slow`: listens after 25 s.
+`missing`: can't be pulled. `long`: a job that takes 30 s. Any other runs, or completes if it is a job.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Any
+
+from msgspec.structs import replace
+
+from cluster.cancellation import cancel_and_wait
+from cluster.extensions.readiness import ready_ports
+from cluster.extensions.registry import NODE_FEATURES
+from cluster.objects import (
+    LATER_KINDS,
+    ContainerStatus,
+    Deployment,
+    EngineDescription,
+    Node,
+    NodeDescription,
+    NodeStatus,
+    Service,
+    Task,
+    TaskStatus,
+)
+from cluster.seams import MILLISECOND, SECOND
+from cluster.states import NodeState, TaskReason, TaskState
+from manager.allocator import Allocator
+from manager.deployments.controller import Deployer
+from manager.orchestrator.orchestrator import Orchestrator
+from manager.orchestrator.reaper import Reaper
+from manager.orchestrator.start_order import StartOrder
+from manager.scheduler import Scheduler
+from manager.store import Transaction, View
+from manager.versions import VersionCollector
+from tests.fakes.clock import ManualClock, settle
+from tests.unit.api.manager import Api, knowing, start
+
+Json = dict[str, Any]
+PATH = "/shoal/stacks/shop/deployments"
+_TICK = 250 * MILLISECOND
+
+
+def service(name: str, image: str = "v1", *, port: int = 0, replicas: int | None = None, **more: Any) -> Json:
+    """Return a wanted service of the stack shop. Keys of `Container` and `Spec` go into those."""
+    spec = {
+        "Name": f"shop_{name}",
+        "TaskTemplate": {"ContainerSpec": {"Image": image, **more.pop("Container", {})}},
+        "Mode": {"Replicated": {"Replicas": replicas}},
+        **({"EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": port}]}} if port else {}),
+        **more.pop("Spec", {}),
+    }
+    spec["TaskTemplate"] |= more.pop("Template", {})
+    return {"Spec": spec, **more}
+
+
+def migration(image: str = "v1", **more: Any) -> Json:
+    once = {"RestartPolicy": {"Condition": "none"}}
+    return service("migrate", image, Spec={"Mode": {"ReplicatedJob": {}}}, Template=once, **more)
+
+
+class Live:
+    """`starts` counts the tasks that were started, by service and image."""
+
+    def __init__(self, api: Api, clock: ManualClock) -> None:
+        self.api, self.clock, self.store = api, clock, api.manager.store
+        self.starts: Counter[tuple[str, str]] = Counter()
+        self.each_tick: Callable[[], object] = lambda: None
+        self._began: dict[str, int] = {}
+        self._running: list[asyncio.Task[None]] = []
+
+    @property
+    def view(self) -> View:
+        return self.store.view()
+
+    async def elect(self) -> None:
+        """End the leader's controllers, and start those of the next term."""
+        await self.depose()
+        store, clock, rng = self.store, self.clock, self.api.manager.rng
+        controllers = [
+            *(Allocator(store, clock, rng), Orchestrator(store, clock, rng), StartOrder(store, clock)),
+            *(Scheduler(store, clock), Reaper(store, clock), VersionCollector(store, clock)),
+            Deployer(store, clock, rng),
+        ]
+        self._running = [asyncio.create_task(each.run()) for each in controllers]
+
+    async def depose(self) -> None:
+        await cancel_and_wait(*self._running)
+        self._running = []
+
+    async def run(self, seconds: float) -> None:
+        for _ in range(max(1, int(seconds * SECOND / _TICK))):
+            await self.clock.advance(_TICK)
+            await self.store.batch([lambda tx, id=task.id: self._act(tx, id) for task in self.view.all(Task)])
+            await settle()
+            for task in self._running:
+                if task.done():
+                    task.result()
+            self.each_tick()
+
+    @asynccontextmanager
+    async def ticking(self) -> AsyncIterator[None]:
+        """Let time pass while a client works in another thread."""
+
+        async def tick() -> None:
+            while True:
+                await self.run(0)
+                await asyncio.sleep(0.002)
+
+        ticks = asyncio.create_task(tick())
+        try:
+            yield
+        finally:
+            await cancel_and_wait(ticks)
+
+    async def post(self, *services: Json, **wanted: Any) -> Json:
+        return dict(await self.api.ok("POST", PATH, {"Services": services, **wanted}))
+
+    async def ended(self, release: Json, seconds: int = 700) -> Json:
+        for _ in range(seconds):
+            if not self.view.active_deployments():
+                return dict(await self.api.ok("GET", f"{PATH}/{release['Number']}"))
+            await self.run(1)
+        raise AssertionError(await self.api.ok("GET", f"{PATH}/{release['Number']}"))
+
+    async def deploy(self, *services: Json, **wanted: Any) -> Json:
+        return await self.ended(await self.post(*services, **wanted))
+
+    async def roll_back(self, **wanted: Any) -> Json:
+        return await self.ended(await self.api.ok("POST", "/shoal/stacks/shop/rollback", wanted))
+
+    def service(self, name: str) -> Service:
+        stored = self.view.by_name(Service, f"shop_{name}")
+        assert stored is not None
+        return stored
+
+    def images(self) -> dict[str, set[str]]:
+        """Return the images that run, by the services' own names."""
+        images: dict[str, set[str]] = {}
+        for task in self.view.all(Task):
+            if task.running and task.service_id:
+                images.setdefault(task.service_name.removeprefix("shop_"), set()).add(task.spec.image)
+        return images
+
+    def _act(self, tx: Transaction, id: str) -> None:
+        task = tx.get(Task, id)
+        if task is None or not TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING:
+            return
+        status, now = self._status(task), self.clock.now()
+        if status != task.status:
+            running_at = task.running_at or (now if status.state is TaskState.RUNNING else 0)
+            tx.update(replace(task, status=status, running_at=running_at))
+
+    def _status(self, task: Task) -> TaskStatus:
+        image = task.spec.image
+        if task.desired_state.stops:
+            return TaskStatus(state=TaskState.SHUTDOWN)
+        if "missing" in image:
+            return TaskStatus(state=TaskState.REJECTED, error="no such image", reason=TaskReason.NO_IMAGE)
+        if task.desired_state < TaskState.RUNNING:
+            return TaskStatus(state=TaskState.READY)
+        if task.id not in self._began:
+            self._began[task.id] = self.clock.now()
+            self.starts[task.service_name.removeprefix("shop_"), image] += 1
+        age = (self.clock.now() - self._began[task.id]) / SECOND
+        container = ContainerStatus(container_id=task.id, pid=7)
+        if "crash" in image or ("late" in image and age > 20):
+            return TaskStatus(state=TaskState.FAILED, error="task: non-zero exit (1)", container=container)
+        if task.job_iteration is not None and age > (30 if "long" in image else 0):
+            return TaskStatus(state=TaskState.COMPLETE, container=container)
+        listens = "deaf" not in image and ("slow" not in image or age > 25)
+        if not listens and ready_ports(task.service_labels):
+            reason, error = TaskReason.NOT_LISTENING, "nothing listens on port 80"
+            return TaskStatus(state=TaskState.STARTING, error=error, reason=reason, container=container)
+        return TaskStatus(state=TaskState.RUNNING, container=container, listening=(80,) * listens)
+
+
+@asynccontextmanager
+async def live_cluster() -> AsyncIterator[Live]:
+    clock = ManualClock()
+    api = await start(clock)
+    engine = EngineDescription(version="0.3.0", knows=(*LATER_KINDS, Deployment.kind, *NODE_FEATURES))
+    for name in ("host1", "host2"):
+        description = NodeDescription(hostname=name, engine=engine)
+        await api.put(Node(id=name, description=description, status=NodeStatus(state=NodeState.READY)))
+    await knowing(api)
+    live = Live(api, clock)
+    await live.elect()
+    try:
+        yield live
+    finally:
+        await live.depose()
+        await api.client.close()
