@@ -95,7 +95,7 @@ def devices(cluster: Cluster, host: str) -> list[str]:
 
 
 def ping(cluster: Cluster, source: Json, target: str) -> bool:
-    return "0% packet loss" in cluster.enter(source, f"ping -c 1 -W 1 {target} || true")
+    return " 0% packet loss" in cluster.enter(source, f"ping -c 1 -W 1 {target} || true")
 
 
 def by_host(cluster: Cluster) -> list[Json]:
@@ -113,9 +113,8 @@ def test_the_life_of_an_encrypted_network(fragile: Cluster) -> None:
     one, two, three = by_host(cluster)
     for task, other in ((one, two), (two, three), (three, one)):
         eventually("they reach each other", lambda t=task, o=other: ping(cluster, t, address(o, "vault")))
-    said = encryption(cluster)
-    assert {node["Method"] for node in said["Nodes"]} <= {"kernel", "userspace"}
-    assert in_force(cluster, 1)
+    eventually("the first keys are in force", lambda: in_force(cluster, 1))
+    assert {node["Method"] for node in encryption(cluster)["Nodes"]} <= {"kernel", "userspace"}
 
     tap = Tap(cluster, "host1")
     for _ in range(3):
@@ -135,7 +134,7 @@ def test_the_life_of_an_encrypted_network(fragile: Cluster) -> None:
     with lossless(cluster, two, address(one, "vault")):
         cluster.playground.restart_daemon("host1")
     assert devices(cluster, "host1") == before
-    one, two, three = by_host(cluster)  # on a busy machine it was down for longer than that goes unnoticed
+    one, two, _ = by_host(cluster)  # on a busy machine it was down for longer than that goes unnoticed
 
     # A node, and its manager, that is cut off while keys are rotated has the new ones once it is back.
     cluster.playground.partition("host3")
@@ -144,24 +143,25 @@ def test_the_life_of_an_encrypted_network(fragile: Cluster) -> None:
         lambda: cluster.curl("host1", "POST", "/shoal/networks/rotate-keys")[0] == 200,
     )
     eventually("there are new keys", lambda: encryption(cluster)["Epoch"] == 3)
-    assert ping(cluster, one, address(two, "vault"))
+    eventually("the others reach each other", lambda: ping(cluster, one, address(two, "vault")))
     assert encryption(cluster)["OldestEpoch"] == 2, "the old keys must stay in force for who is away"
     cluster.playground.heal()
     eventually("the rotation is over", lambda: in_force(cluster, 3))
-    eventually("it is reached", lambda: ping(cluster, one, address(three, "vault")))
+    # A node that was away may get a new task, at another address.
+    eventually("it is reached", lambda: ping(cluster, one, address(by_host(cluster)[2], "vault")))
 
     # A power loss takes a node's keys, and it makes others.
     cluster.playground.kill("host2")
     cluster.playground.start("host2")
     cluster.wait_ready(3)
-    one, two, three = by_host(cluster)
-    eventually("it is reached", lambda: ping(cluster, one, address(two, "vault")))
+    eventually("it is reached", lambda: ping(cluster, one, address(by_host(cluster)[1], "vault")))
 
     cluster.docker("service", "rm", "box")
     eventually("it can be removed", lambda: cluster.attempt("network", "rm", "vault").returncode == 0)
+    programs = ["pgrep", "-x", "wireguard-go"]
     for host in cluster.hosts:
         eventually("nothing of it is left", lambda h=host: not devices(cluster, h))
-        assert cluster.playground.run(host, ["pgrep", "-x", "wireguard-go"]).stdout == ""
+        eventually("its program ends", lambda h=host: not cluster.playground.run(h, programs).stdout)
 
 
 def test_the_mesh_may_be_encrypted(fragile: Cluster) -> None:

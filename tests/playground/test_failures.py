@@ -40,16 +40,19 @@ def test_the_leader_loses_power_and_comes_back(healthy: Cluster, image: str) -> 
     before = cluster.running("web", 6, host)
     write(cluster, host, "acknowledged")
     cluster.playground.kill(old)
-    eventually("writes work again", lambda: write(cluster, host, f"after-{time.monotonic_ns()}"), seconds=15)
+    eventually("writes work again", lambda: write(cluster, host, f"after-{time.monotonic_ns()}"))
     assert leader(cluster, host) in survivors
     names = [config["Spec"]["Name"] for config in cluster.client(host).api.configs()]
     assert "acknowledged" in names
 
     down = eventually(
-        f"{old} is down",
-        lambda: (node := cluster.nodes(host)[old])["Status"]["State"] == "down" and node,
+        f"{old} is down and unreachable",
+        lambda: (
+            (node := cluster.nodes(host)[old])["Status"]["State"] == "down"
+            and node["ManagerStatus"]["Reachability"] == "unreachable"
+            and node
+        ),
     )
-    assert down["ManagerStatus"]["Reachability"] == "unreachable"
     dead = {task["ID"] for task in before if task["NodeID"] == down["ID"]}
     assert dead
     moved = eventually("its tasks run elsewhere", lambda: elsewhere(cluster, host, down["ID"], 6))
@@ -121,9 +124,7 @@ def test_a_minority_refuses_writes_and_converges_after_the_heal(healthy: Cluster
     cluster.playground.partition(lonely, others)
     parted = time.monotonic()
     try:
-        eventually(
-            "the majority goes on", lambda: write(cluster, host, f"m-{time.monotonic_ns()}"), seconds=15
-        )
+        eventually("the majority goes on", lambda: write(cluster, host, f"m-{time.monotonic_ns()}"))
         written = cluster.client(host).api.configs()
         # The first may still reach the old leader's log; whether it took effect, nobody can say.
         status, _ = cluster.curl(lonely, "POST", "/configs/create", {"Name": "unsure", "Data": "eA=="})

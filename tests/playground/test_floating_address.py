@@ -148,7 +148,7 @@ def test_the_manual_s_address_serves_names_and_ports_and_leaves_a_drained_node(
         block("docs/how-to/floating-address.md", "shoal ingress address add 192.0.2.250").text,
     )
     old = settled(cluster)
-    assert holders(cluster) == [old]
+    eventually("it alone has it", lambda: holders(cluster) == [old])
     eventually("names and ports are served", lambda: served(cluster) and served(cluster, 8080))
     assert ADDRESS not in cluster.playground.run(old, ["ip", "route", "get", "203.0.113.10"]).stdout
     metrics = cluster.playground.run(old, ["curl", "-fsS", "http://127.0.0.1:9323/metrics"]).stdout
@@ -194,7 +194,8 @@ def test_a_command_moves_it_and_its_failure_is_shown(cluster: Cluster, tmp_path:
     eventually("the failure is shown", lambda: said in " ".join(shown(cluster)["Problems"]))
     assert said in " ".join(cluster.playground.engine("host1").get("/shoal/overview")["Problems"])
     holder = add(cluster, "198.51.100.7", Command=f"echo $SHOAL_ADDRESS $SHOAL_NODE > {routes}")
-    assert routes.read_text().split() == ["198.51.100.7", holder]
+    told = f"198.51.100.7 {holder}\n"
+    eventually("the command has run", lambda: routes.exists() and routes.read_text() == told)
     eventually("it alone has it", lambda: holders(cluster, "198.51.100.7") == [holder])
 
 

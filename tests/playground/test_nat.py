@@ -98,8 +98,8 @@ def test_plain_overlays_work_behind_one_to_one_nat(translated: Cluster) -> None:
 
 
 def test_top_says_what_a_home_needs(translated: Cluster) -> None:
-    said = eventually("a problem is told", lambda: problems(translated), 90)
-    assert said.startswith("Node host3 loses packets from or to host1 and host2")
+    both = "Node host3 loses packets from or to host1 and host2"
+    said = eventually(both, lambda: (text := problems(translated)).startswith(both) and text, 90)
     assert "host3 (192.0.2.13)" in said
     assert "encrypt its networks" in said
     assert "\n" not in said

@@ -35,14 +35,7 @@ while True:
 
 def answered(cluster: Cluster, host: str, port: int) -> str:
     """What a published port answers through a host, as soon as it does."""
-
-    def fetch() -> str:
-        try:
-            return cluster.fetch(host, port)
-        except AssertionError:
-            return ""
-
-    return eventually(f"{host}:{port} answers", fetch)
+    return eventually(f"{host}:{port} answers", lambda: cluster.fetch(host, port))
 
 
 def test_every_host_answers_and_the_client_is_known(cluster: Cluster, web_image: str) -> None:
@@ -214,6 +207,8 @@ def test_a_program_of_a_node_keeps_its_port(cluster: Cluster) -> None:
 
 def test_a_port_of_a_service_is_refused_to_containers(cluster: Cluster) -> None:
     cluster.run("web", "--publish", "8087:80")
+    rules = ["nft", "list", "table", "ip", "shoal"]
+    eventually("host3 knows", lambda: "port_tcp_8087" in cluster.playground.run("host3", rules).stdout)
     said = cluster.refused("run", "--rm", "-p", "8087:80", "busybox", "true", host="host3")
     assert "port is already allocated" in said
     assert "a service publishes it on every node" in said
@@ -308,7 +303,7 @@ def test_a_node_leads_connections_to_its_own_tasks(cluster: Cluster, web_image: 
 def test_a_port_of_its_own_host_is_open_where_the_label_says(cluster: Cluster, web_image: str) -> None:
     publish = ("--publish", "published=8081,target=80,mode=host", "--constraint", "node.hostname==host1")
     cluster.run("web", *publish, "--label", f"shoal.publish={cluster.address('host1')}", image=web_image)
-    assert cluster.fetch("host1", 8081)
+    assert answered(cluster, "host1", 8081)
     inside = cluster.playground.run("host1", ["curl", "-sS", "-m", "3", "http://127.0.0.1:8081/"])
     assert inside.returncode == 7, inside.stdout + inside.stderr
     publish = ("--publish", "published=8082,target=80,mode=host", "--constraint", "node.hostname==host1")

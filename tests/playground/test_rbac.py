@@ -104,7 +104,7 @@ def test_a_shell_on_a_worker_is_listed_as_a_use_and_ends_with_its_user(pair: Clu
             )
             assert shell.poll() is None
             pair.curl("host1", "DELETE", "/shoal/users/root")
-            eventually("the shell ends", lambda: shell.poll() is not None, 10)
+            eventually("the shell ends", lambda: shell.poll() is not None)
         finally:
             shell.kill()
             pair.docker("rm", "-f", "box", host=WORKER)

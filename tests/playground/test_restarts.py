@@ -18,8 +18,9 @@ def test_a_crashing_task_is_replaced_and_its_history_kept(cluster: Cluster) -> N
         "--", "sh", "-c", "touch /crashes/$(hostname); exit 7",
     )  # fmt: skip
     eventually("it was tried often", lambda: len(list(folder.iterdir())) >= 8)
-    names = cluster.docker("service", "ps", "--format", "{{.Name}}", "crash").splitlines()
-    assert 5 <= len(names) <= 6  # task-history-limit 5, and the current one
+    listing = ("service", "ps", "--format", "{{.Name}}", "crash")
+    kept = (5, 6)  # task-history-limit 5, and the current one
+    eventually("older tasks are dropped", lambda: len(cluster.docker(*listing).splitlines()) in kept)
     assert "task: non-zero exit (7)" in cluster.complaint("crash")
 
 

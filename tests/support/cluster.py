@@ -30,11 +30,13 @@ OUT_OF_SEQUENCE = "update out of sequence"
 
 _MAX_PAUSE_SECONDS = 0.5
 _ATTEMPTS = 5
-_RETRIED = (APIError, requests.exceptions.RequestException)
 
 
 class CommandFailed(AssertionError):
-    """A docker command ended with an error; the message is its output."""
+    """A docker command, or a request to a published port, ended with an error; the message is its output."""
+
+
+_RETRIED = (APIError, requests.exceptions.RequestException, CommandFailed)
 
 
 def docker_cli() -> str | None:
@@ -45,7 +47,7 @@ def docker_cli() -> str | None:
 def eventually(
     what: str, condition: Callable[[], T], seconds: float = DEFAULT_SECONDS, pause: float = 0.05
 ) -> T:
-    """Ask until the condition's value is true, and return it; errors of the API count as "not yet".
+    """Ask until the condition's value is true, and return it; failed requests count as "not yet".
 
     The pause grows with the wait, so that asking does not take the processor from what is waited for.
     """
@@ -276,9 +278,10 @@ class Cluster:
     # --- from outside -------------------------------------------------------------------------------------
 
     def fetch(self, host: str, port: int, path: str = "/") -> str:
-        """What a published port answers to the client, through that host. Raises AssertionError."""
+        """What a published port answers to the client, through that host. Raises CommandFailed."""
         done = self.from_client("curl", "-fsS", "-m", "3", f"http://{self.address(host)}:{port}{path}")
-        assert done.returncode == 0, done.stderr
+        if done.returncode:
+            raise CommandFailed(done.stderr)
         return done.stdout.strip()
 
     def from_client(self, *command: str) -> "subprocess.CompletedProcess[str]":

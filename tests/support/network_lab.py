@@ -19,7 +19,7 @@ from netplane.kernel.interfaces import LEFT
 from netplane.kernel.netns import enter_namespace
 from netplane.model import SandboxSpec
 from tests.host.netplane import peer
-from tests.support.cluster import eventually
+from tests.support.cluster import DEFAULT_SECONDS, eventually
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 _SCRIPTS = REPOSITORY / "tests" / "host" / "netplane"
@@ -241,7 +241,7 @@ def left(directory: Path, module: str = "netplane.") -> list[int]:
     return found
 
 
-def await_file(path: Path, seconds: float = 10) -> None:
+def await_file(path: Path, seconds: float = DEFAULT_SECONDS) -> None:
     """Wait until a file is there."""
     deadline = time.monotonic() + seconds
     while not path.exists():

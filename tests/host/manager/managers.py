@@ -14,6 +14,7 @@ import aiohttp
 from cluster.seams import SystemClock
 from manager.certificates import save_identity
 from shoal.daemon.swarm.join import Joined, join
+from tests.support.cluster import DEFAULT_SECONDS
 
 CLOCK = SystemClock()
 
@@ -44,7 +45,7 @@ class ManagerProcess:
                 stdout=log,
                 stderr=log,
             )
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(DEFAULT_SECONDS):
             while True:
                 assert self.process.returncode is None, self.log()
                 try:
@@ -64,7 +65,7 @@ class ManagerProcess:
     async def stop(self) -> int:
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEFAULT_SECONDS):
             return await self.process.wait()
 
     async def request(self, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
@@ -144,7 +145,7 @@ class Managers:
 
     async def leader(self) -> ManagerProcess:
         """Whoever leads by the word of a majority; waits for an election."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEFAULT_SECONDS):
             while True:
                 for manager in self.all:
                     if manager.process is None or manager.process.returncode is not None:

@@ -21,6 +21,7 @@ from shoal.daemon.auth.users import KnownUsers
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.swarm.join import JoinFailed, join, renew
 from tests.host.manager.managers import CLOCK, Managers
+from tests.support.cluster import DEFAULT_SECONDS
 
 HOUR = 3600 * SECOND
 pytestmark = pytest.mark.host
@@ -161,7 +162,7 @@ async def test_foreign_and_expired_certificates_are_refused_on_both_sides(manage
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as http:
         with pytest.raises(aiohttp.ClientError):
             await http.post(f"https://{founder.address}/renew", data=b"{}")
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(DEFAULT_SECONDS):
         while "refused a connection to the cluster port" not in founder.log():
             await asyncio.sleep(0.01)
 

@@ -17,6 +17,7 @@ from manager.certificates import load_identity, save_identity
 from shoal.daemon.membership import MembershipStore
 from shoal.daemon.swarm.join import renew
 from tests.host.manager.managers import CLOCK, Managers
+from tests.support.cluster import DEFAULT_SECONDS
 from worker.agent.find_leader import SessionClosed
 from worker.agent.transport import TLSConnector
 
@@ -76,7 +77,7 @@ async def test_managers_of_a_large_cluster_keep_their_agents_when_the_leader_is_
         await managers.add()
         joined = await managers.join_node((await managers.tokens())["Worker"], follower)
         connect, hello = connector(tmp_path, joined.identity).connect, replace(HELLO, stays=True)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEFAULT_SECONDS):
             while True:
                 channel = await connect(follower.address)
                 await channel.send(hello)
@@ -86,7 +87,7 @@ async def test_managers_of_a_large_cluster_keep_their_agents_when_the_leader_is_
                 await asyncio.sleep(0.1)
         assert isinstance(await channel.receive(), Assignments)
         await founder.kill()
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(DEFAULT_SECONDS):
             while not isinstance(await channel.receive(), LeaderChanged):
                 pass
             await channel.send(hello)
@@ -103,7 +104,7 @@ async def test_a_renewed_certificate_is_used_without_a_restart(managers: Manager
     renewed, _ = await renew(before, [founder.address], clock=CLOCK)
     save_identity(founder.certificates, renewed)
     founder.process.send_signal(signal.SIGHUP)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(DEFAULT_SECONDS):
         while await served_certificate(founder.address) == before.certificate:
             await asyncio.sleep(0.02)
     assert await served_certificate(founder.address) == renewed.certificate

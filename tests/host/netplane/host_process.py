@@ -159,6 +159,9 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
             taken_ports.LOOK_SECONDS, plane._mesh_ports.free_seconds = 0.05, arguments[0]
             plane._relays.ipv6.linger_seconds = 0
             return None
+        case "look_never":
+            taken_ports.LOOK_SECONDS = 3600
+            return None
         case "look_at_host":
             await plane._work.run(plane._sysctls.look_again)
             return await plane._work.run(plane._balancers.host.forward)

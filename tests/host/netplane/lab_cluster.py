@@ -14,6 +14,7 @@ from cluster.protocol.dataplane import (
 )
 from cluster.values.ports import Protocol
 from netplane.model import Attachment, SandboxSpec
+from tests.support.cluster import eventually
 from tests.support.network_lab import Host, Lab
 
 INGRESS, APP = "ingress-id", "app-id"
@@ -89,6 +90,11 @@ class Cluster:
         for host in self.hosts:
             host.apply(changes)
 
+    def await_relay(self) -> None:
+        """Wait until the first host's published ports answer at ::1, too: only then its rules are at rest."""
+        chain = "nft list chain ip6 shoal relaying"
+        eventually("the way to the relay is there", lambda: "redirect" in self.hosts[0].run(chain))
+
     def task(self, name: str, host: int, number: int, service: str = "web", *, ingress: bool = True) -> str:
         """Create a task's sandbox with a server in it, and tell every host of it; its namespace's path."""
         place = self.hosts[host - 1]
@@ -138,10 +144,11 @@ class Cluster:
         count: int = 1,
         kind: str = "tcp",
         source_port: int = 0,
+        patience: float = 3,
     ) -> list[str]:
         host, netns = self.netns[name]
         answers: list[str] = self.lab.peer(
-            host.pid, "ask", address, port, count, kind, source_port, netns=netns
+            host.pid, "ask", address, port, count, kind, source_port, patience, netns=netns
         )
         return answers
 
@@ -150,9 +157,11 @@ class Cluster:
         answer: dict[str, object] = self.lab.peer(host.pid, "resolve", query, kind, over, netns=netns)
         return answer
 
-    def through(self, host: int, count: int = 1, kind: str = "tcp", source_port: int = 0) -> list[str]:
+    def through(
+        self, host: int, count: int = 1, kind: str = "tcp", source_port: int = 0, patience: float = 3
+    ) -> list[str]:
         answers: list[str] = self.lab.peer(
-            self.client, "ask", f"192.0.2.{host}", PORT, count, kind, source_port
+            self.client, "ask", f"192.0.2.{host}", PORT, count, kind, source_port, patience
         )
         return answers
 

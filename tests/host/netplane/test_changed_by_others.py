@@ -48,6 +48,7 @@ def test_an_overlay_holds(lab: Lab) -> None:
     cluster = Cluster(lab, 2)
     netns = cluster.task("t1", 1, 10)
     cluster.task("t2", 2, 11)
+    cluster.await_relay()
     check(
         cluster.hosts[0],
         netns,
@@ -111,6 +112,7 @@ def test_a_restart_heals_what_was_changed_meanwhile(lab: Lab) -> None:
     cluster = Cluster(lab, 2)
     cluster.task("t1", 1, 10)
     cluster.task("t2", 2, 11)
+    cluster.await_relay()
     host = cluster.hosts[0]
     before = held(host)
     host.kill_plane()

@@ -16,6 +16,7 @@ from cluster.protocol.dataplane import (
 )
 from netplane.model import Attachment, SandboxSpec
 from tests.host.netplane.lab_cluster import APP, INGRESS, PORT, VIP, Cluster, six
+from tests.support.cluster import DEFAULT_SECONDS, eventually
 from tests.support.network_lab import Host, Lab, PlaneError, await_file
 
 pytestmark = pytest.mark.host
@@ -174,9 +175,8 @@ def test_published_ports_without_the_egress_hook_of_rules(lab: Lab) -> None:
         for through in (1, 2):
             assert [answer.split()[0] for answer in cluster.through(through, 3, kind)] == ["t2"] * 3
     cluster.hosts[1].run("nft flush ruleset", netns)  # rules are put back, the program was never gone
-    there = "nft list chain ip shoal replies >/dev/null 2>&1"
-    await_rules = f"for i in $(seq 100); do {there} && exit; sleep 0.05; done; exit 1"
-    cluster.hosts[1].run(await_rules, netns)
+    listing = "nft list chain ip shoal replies"
+    eventually("the rules are back", lambda: cluster.hosts[1].run(listing, netns, check=False))
     assert cluster.through(1)[0].startswith("t2")
 
 
@@ -204,14 +204,14 @@ def test_a_removed_task_without_cluster_networks_is_forgotten(lab: Lab) -> None:
 
 
 def test_connections_that_a_vanished_task_never_answered_choose_again(lab: Lab) -> None:
-    """The client's second attempt, a second after its first, reaches a task that is there."""
+    """The client's next attempt reaches a task that is there."""
     cluster = Cluster(lab, 2)
     netns = cluster.task("t1", 1, 10)
     cluster.hosts[0].run("for i in eth0 eth1; do ip link set $i down; done", netns)
-    cluster.task("t2", 2, 11)  # beforehand: its start can take longer than the client waits
+    cluster.task("t2", 2, 11)
     cluster.serving("t2", serving=False)
     with ThreadPoolExecutor(1) as pool:
-        answer = pool.submit(cluster.through, 2)
+        answer = pool.submit(cluster.through, 2, patience=DEFAULT_SECONDS)
         waiting = f"conntrack -L -p tcp --dport {PORT} 2>/dev/null"
         while "UNREPLIED" not in cluster.hosts[1].run(waiting):
             assert not answer.done(), answer.result()

@@ -20,6 +20,7 @@ from cluster.objects import NodeEncryption, Subnet
 from cluster.protocol.dataplane import DataplaneChanges, EndpointRecord, NetworkRecord, PeerRecord
 from netplane.encryption import wireguard
 from netplane.model import Attachment, SandboxSpec
+from tests.support.cluster import eventually
 from tests.support.network_lab import Host, Lab
 
 pytestmark = pytest.mark.host
@@ -145,13 +146,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         lab.close()
 
 
-def eventually(what: str, check: Callable[[], bool], seconds: float = 15) -> None:
-    deadline = time.monotonic() + seconds
-    while not check():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.1)
-
-
 def devices(host: Host) -> list[str]:
     return sorted(name for name in host.links() if name.startswith("shs"))
 
@@ -173,26 +167,28 @@ class Tap:
 
     def __init__(self, host: Host) -> None:
         script = (
-            "import socket, sys\n"
+            "import select, socket, sys\n"
             "tap = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))\n"
             "tap.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 24)\n"
             "tap.bind(('eth0', 0))\n"
             "print('ready', flush=True)\n"
             "with open(sys.argv[1], 'w') as found:\n"
-            "    while True: print(tap.recv(65535).hex(), file=found, flush=True)\n"
+            "    while tap in select.select([tap, sys.stdin], [], [])[0]:\n"  # until it has read all
+            "        print(tap.recv(65535).hex(), file=found)\n"
         )
         self._found = host.lab.directory / f"tap-{host.name}"
         self._process = host.lab.spawn(
-            host.lab.inside(host.pid, ["python3", "-c", script, str(self._found)]), stdout=subprocess.PIPE
+            host.lab.inside(host.pid, ["python3", "-c", script, str(self._found)]),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
         )
         assert self._process.stdout is not None
         assert self._process.stdout.readline() == b"ready\n"
 
     def frames(self) -> list[bytes]:
         """What passed so far; ends the tap."""
-        time.sleep(0.2)
-        self._process.kill()
-        self._process.wait()
+        time.sleep(0.2)  # what must not pass gets its chance
+        self._process.communicate(b"enough\n")
         return [bytes.fromhex(line) for line in self._found.read_text().split("\n")[:-1]]
 
 
@@ -299,9 +295,7 @@ def test_plain_vxlan_is_taken_for_plain_networks_only(cluster: Cluster, tmp_path
 def test_rules_that_others_remove_are_put_back(cluster: Cluster) -> None:
     host = cluster.hosts[1]
     host.run("nft delete table inet shoal_encryption")
-    eventually(
-        "they are back", lambda: "drop" in host.run("nft list table inet shoal_encryption || true"), 30
-    )
+    eventually("they are back", lambda: "drop" in host.run("nft list table inet shoal_encryption || true"))
 
 
 def test_tunnels_that_others_change_are_put_back(cluster: Cluster) -> None:
@@ -422,7 +416,7 @@ def test_without_its_device_a_node_is_cut_off_and_never_plain(cluster: Cluster) 
     host.run(f"ip link del {device}")
     cluster.send(1, 2, SECRET)
     assert not any(MARK.encode() in frame for frame in tap.frames())
-    eventually("there is another", lambda: cluster.said(host).keys not in ({}, before), 20)
+    eventually("there is another", lambda: cluster.said(host).keys not in ({}, before))
     assert set(theirs) <= set(host.links())
     for name in theirs:
         host.run(f"ip link del {name}")
@@ -458,7 +452,7 @@ def test_a_node_that_cannot_make_the_newest_keys_keeps_none_that_are_over(cluste
     assert " 0% packet loss" in cluster.ping(2, 3)
     taken.kill()
     taken.wait()
-    eventually("it has the newest", lambda: list(cluster.said(host).keys) == [old + 1], 20)
+    eventually("it has the newest", lambda: list(cluster.said(host).keys) == [old + 1])
     cluster.tell()
     eventually("traffic goes on", lambda: " 0% packet loss" in cluster.ping(1, 2))
 

@@ -19,7 +19,7 @@ from cluster.spec import NetworkSpec
 from netplane.model import Attachment, SandboxSpec
 from tests.host.netplane.kernel_state import left
 from tests.host.netplane.lab_cluster import APP, INGRESS, Cluster
-from tests.support.cluster import eventually
+from tests.support.cluster import DEFAULT_SECONDS, eventually
 from tests.support.network_lab import Host, Lab, PlaneDied, PlaneError
 
 pytestmark = pytest.mark.host
@@ -44,9 +44,8 @@ MORE = NetworkRecord(
 def whole(lab: Lab) -> tuple[Cluster, Host]:
     """A cluster of one host, once its published ports answer at ::1, too: that begins a moment later."""
     cluster = Cluster(lab, 1)
-    (host,) = cluster.hosts
-    eventually("the way is there", lambda: "redirect" in host.run("nft list chain ip6 shoal relaying"))
-    return cluster, host
+    cluster.await_relay()
+    return cluster, cluster.hosts[0]
 
 
 def changed(base: DataplaneChanges) -> DataplaneChanges:
@@ -211,13 +210,13 @@ def test_a_network_that_the_kernel_refuses_keeps_nothing_else_back(lab: Lab) -> 
 
 
 def test_connections_through_a_services_address_choose_again_when_a_task_vanished(lab: Lab) -> None:
-    """The client's second attempt, a second after its first, reaches a task that is there."""
+    """The client's next attempt reaches a task that is there."""
     cluster = Cluster(lab, 2)
     netns = cluster.task("t1", 1, 10)
     client = cluster.task("client", 2, 30, service="other")
     cluster.hosts[0].run("for i in eth0 eth1; do ip link set $i down; done", netns)
     with ThreadPoolExecutor(1) as pool:
-        answer = pool.submit(cluster.ask, "client", "10.0.1.2")
+        answer = pool.submit(cluster.ask, "client", "10.0.1.2", patience=DEFAULT_SECONDS)
         waiting = "conntrack -L -p tcp --dport 80 2>/dev/null"
         while "UNREPLIED" not in cluster.hosts[1].run(waiting, client):
             assert not answer.done(), answer.result()

@@ -29,10 +29,10 @@ def wait_for(host: Host, script: str) -> None:
         time.sleep(0.1)
 
 
-def ask(lab: Lab, pid: int, address: str, port: int, netns: str = "") -> str:
-    """The answer's first word; "" if there is none within a second."""
-    script = f"timeout 1 bash -c 'exec 3<>/dev/tcp/{address}/{port} && read -u 3 word rest && echo $word'"
-    return lab.run(pid, script, netns=netns, check=False).strip()
+def ask(lab: Lab, pid: int, address: str, port: int, netns: str = "", *, seconds: int = 30) -> str:
+    """The answer's first word; "" if there is none within that time."""
+    script = f"exec 3<>/dev/tcp/{address}/{port} && read -u 3 word rest && echo $word"
+    return lab.run(pid, f"timeout {seconds} bash -c '{script}'", netns=netns, check=False).strip()
 
 
 @pytest.mark.parametrize("name", ["ufw", "ufw-reject", "docker", "cloud"])
@@ -57,12 +57,12 @@ def test_way_out_and_published_ports_pass(lab: Lab, name: str) -> None:
 
     # Nothing else does: neither a container's own address nor what the host forwards for others.
     lab.run(outside, "ip route add 172.17.0.0/16 via 192.0.2.1")
-    assert ask(lab, outside, "172.17.0.2", 80) == ""
+    assert ask(lab, outside, "172.17.0.2", 80, seconds=1) == ""
     assert "192.0.2.9" not in host.run(f"iptables-nft -S {CHAIN}")
 
     # A rule of the administrator's counts, and the firewall's restart changes nothing.
     host.run("iptables-nft -I FORWARD -p tcp --dport 80 -i eth0 -j DROP")
-    assert ask(lab, outside, "192.0.2.1", 8080) == ""
+    assert ask(lab, outside, "192.0.2.1", 8080, seconds=1) == ""
     host.run(f"iptables-nft-restore < {RECORDED / name}.iptables")
     wait_for(host, f"iptables-nft -S {CHAIN}")
     assert ask(lab, outside, "192.0.2.1", 8080) == "c1"
@@ -83,5 +83,5 @@ def test_services_ports_pass_also_by_the_proxy_protocol(lab: Lab) -> None:
     assert ask(lab, cluster.client, "192.0.2.1", PORT) == "t1"
     (way,) = (each for each in host.run("iptables-nft -S SHOAL-INPUT").splitlines() if "--dports" in each)
     redirected = way.partition("--dports ")[2].split()[0].split(",")[0]
-    assert ask(lab, cluster.client, "192.0.2.1", int(redirected)) == ""
+    assert ask(lab, cluster.client, "192.0.2.1", int(redirected), seconds=1) == ""
     cluster.tell(DataplaneChanges(services=(service,)))

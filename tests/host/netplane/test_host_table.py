@@ -3,8 +3,6 @@
 import re
 import subprocess
 import sys
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -16,6 +14,7 @@ from cluster.protocol.dataplane import DataplaneChanges, NetworkRecord, Publishe
 from cluster.values.ports import Protocol
 from netplane.rules.host import LAYOUT
 from tests.host.netplane.lab_cluster import APP, INGRESS, OUTSIDE, PORT, VIP, Cluster, six_underlay
+from tests.support.cluster import eventually
 from tests.support.network_lab import REPOSITORY, Lab
 from tests.support.releases import FIRST, RELEASES, code_of
 
@@ -109,13 +108,6 @@ def servers(answers: list[str]) -> set[str]:
     return {answer.split()[0] for answer in answers}
 
 
-def until(what: str, check: Callable[[], bool], seconds: float = 5.0) -> None:
-    deadline = time.monotonic() + seconds
-    while not check():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.02)
-
-
 def test_the_mesh_by_ipv6_keeps_the_clients_address(lab: Lab) -> None:
     cluster = Cluster(lab, 3)
     six_underlay(cluster)
@@ -130,7 +122,7 @@ def test_the_mesh_by_ipv6_keeps_the_clients_address(lab: Lab) -> None:
         for address in ("2001:db8::1", "2001:db8::3"):
             (answer,) = lab.peer(host.pid, "ask", address, PORT, 1, "tcp", 0)
             assert answer.startswith(("t2 ", "t3 ")), (host.name, address)
-        until(
+        eventually(
             "it is passed on",
             lambda pid=host.pid: servers(lab.peer(pid, "ask", "::1", PORT, 1, "tcp", 0)) <= {"t2", "t3"},
         )
@@ -171,6 +163,7 @@ def test_rules_that_others_take_away_are_put_back(lab: Lab) -> None:
     netns = cluster.task("t1", 1, 10)
     host = cluster.hosts[0]
     host.run(THEIRS)
+    cluster.await_relay()
     rules = host.run("nft -s list ruleset")
     for harm in (
         "flush ruleset",
@@ -182,10 +175,12 @@ def test_rules_that_others_take_away_are_put_back(lab: Lab) -> None:
         host.run(f"nft '{harm}'")
         if harm == "flush ruleset":  # theirs is theirs to put back
             host.run(THEIRS)
-        until(harm, lambda: _sorted(host.run("nft -s list ruleset")) == _sorted(rules))
+        eventually(harm, lambda: _sorted(host.run("nft -s list ruleset")) == _sorted(rules))
         assert servers(cluster.through(1, 1)) == {"t1"}
     host.run("nft flush ruleset", netns)
-    until("the sandbox's", lambda: servers(cluster.ask("t1", VIP)) == servers(cluster.through(2)) == {"t1"})
+    eventually(
+        "the sandbox's", lambda: servers(cluster.ask("t1", VIP)) == servers(cluster.through(2)) == {"t1"}
+    )
 
 
 def _sorted(ruleset: str) -> list[str]:
@@ -199,7 +194,7 @@ def test_an_older_layout_is_replaced_and_ports_stay_open(lab: Lab) -> None:
     cluster.task("t1", 1, 10)
     held = lab.directory / "held"
     hold = lab.begin(cluster.client, "hold", "192.0.2.1", PORT, held)
-    until("held", (lab.directory / "held.started").exists)
+    eventually("held", (lab.directory / "held.started").exists)
     host = cluster.hosts[0]
     host.kill_plane()
     host.run(
@@ -342,7 +337,7 @@ def test_frames_of_cluster_networks_come_from_nodes_only(lab: Lab) -> None:
     host = cluster.hosts[0]
     before = host.call("drops")[1]
     python(lab, cluster.client, VXLAN, source="192.0.2.99")
-    until("dropped", lambda: bool(host.call("drops")[1] == before + 1))
+    eventually("dropped", lambda: bool(host.call("drops")[1] == before + 1))
     python(lab, cluster.hosts[1].pid, VXLAN, source="192.0.2.2")
     other = lab.namespace()
     host.run(
@@ -355,7 +350,7 @@ def test_frames_of_cluster_networks_come_from_nodes_only(lab: Lab) -> None:
         "ip route add 192.0.2.1 via 198.51.100.1 dev eth0",
     )
     python(lab, other, VXLAN, source="192.0.2.2")
-    until("dropped", lambda: bool(host.call("drops")[1] == before + 2))
+    eventually("dropped", lambda: bool(host.call("drops")[1] == before + 2))
     host.call("leave")
     assert "4789" not in host.run("nft list set ip shoal tunnel_ports")
 
@@ -399,7 +394,7 @@ def test_the_proxy_protocol(lab: Lab) -> None:
     path = lab.directory / "hold.py"
     path.write_text(f"stop = {str(held)!r}\n{HOLD}")
     hold = lab.spawn(lab.inside(cluster.client, [sys.executable, str(path)]), stdout=subprocess.PIPE)
-    until("held", (lab.directory / "held.started").exists)
+    eventually("held", (lab.directory / "held.started").exists)
     first.kill_plane()
     first.start_plane()
     first.call("join", "node1", first.address, 4789)
@@ -413,7 +408,7 @@ def test_the_proxy_protocol(lab: Lab) -> None:
     held.touch()
     assert hold.communicate()[0] == b"whole\n"
     first.run(f"kill -9 {pid}")
-    until("another", lambda: proxies() not in ([], [pid]) and "QUIT" in said("192.0.2.1"))
+    eventually("another", lambda: proxies() not in ([], [pid]) and "QUIT" in said("192.0.2.1"))
     become("")
-    until("the processes are gone", lambda: proxies() == [])
+    eventually("the processes are gone", lambda: proxies() == [])
     assert "PROXY" not in said("192.0.2.1")

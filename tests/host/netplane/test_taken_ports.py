@@ -53,11 +53,12 @@ def test_a_program_keeps_its_port_until_it_is_gone(lab: Lab) -> None:
     program.wait()
     first.kill_plane()  # as with the machine: the mesh is back before the program
     first.start_plane()
-    first.call("look_often", 1)
+    first.call("look_often", 3600)
     first.call("join", "node1", first.address, 4789)
     first.apply(replace(cluster.base, endpoints=tuple(cluster.endpoints.values())))
     lab.serve(first.pid, "program", port=PORT)
     assert cluster.through(1)[0].startswith("program ")
+    first.call("look_often", 0.2)
     first.run(f"kill $(ss -Hltnp sport = {PORT} | grep -o 'pid=[0-9]*' | cut -d= -f2)")
     eventually("the mesh takes the port", lambda: cluster.through(1)[0].startswith("t2 "))
     eventually("the managers are told", lambda: first.call("taken") == [])
@@ -123,8 +124,9 @@ def test_a_service_goes_from_host_mode_to_the_mesh(lab: Lab) -> None:
     (host,) = cluster.hosts
     cluster.task("t1", 1, 10)
     cluster.tell(DataplaneChanges(removed_services=((INGRESS, "web"),)))
+    host.call("look_never")
     host.create(replace(published("old"), task_id="old-task"))
     cluster.tell(DataplaneChanges(services=cluster.base.services))
     assert [each["holder"] for each in host.call("taken")] == ["task old-task"]
     host.call("remove", "old")
-    eventually("the mesh takes the port", lambda: cluster.through(1)[0].startswith("t1 "), seconds=4)
+    eventually("the mesh takes the port", lambda: cluster.through(1)[0].startswith("t1 "))

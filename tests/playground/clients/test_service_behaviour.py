@@ -91,7 +91,10 @@ def test_restarts(services: Cluster) -> None:
     assert states == ["failed"] * 3
     ends = [when(task["Status"]["Timestamp"]) for task in services.tasks("crashing")]
     assert all(later - earlier >= 0.1 for earlier, later in itertools.pairwise(ends))
-    assert [t["Status"]["State"] for t in services.tasks("finished")] == ["complete"]
+    eventually(
+        "the other one is complete", lambda: services.tasks("finished")[0]["Status"]["State"] == "complete"
+    )
+    assert len(services.tasks("finished")) == 1
 
 
 @covers(

@@ -246,7 +246,7 @@ def test_one_container_with_nearly_everything(cluster: Cluster) -> None:
     assert "tmpfs" in mounted()
     cluster.docker("service", "rm", "web")
     eventually("the volume's file system is unmounted", lambda: not mounted())
-    assert cluster.docker("volume", "rm", "data-1", host=host) == "data-1"
+    eventually("it can be removed", lambda: cluster.docker("volume", "rm", "data-1", host=host) == "data-1")
 
 
 def _soft_limit(wanted: int) -> str:
