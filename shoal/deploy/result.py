@@ -1,4 +1,4 @@
-"""A deployment's result is what `--json` prints. Its keys and statuses are stable (docs/how-to/deploy.md)."""
+"""`--json` prints a deployment's result. Its keys and statuses are stable (docs/reference/deployments.md)."""
 
 from enum import Enum
 
@@ -17,6 +17,8 @@ class Status(Enum):
     ROLLED_BACK = "rolled-back"
     CANARY = "canary"
     INTERRUPTED = "interrupted"
+    STARTED = "started"
+    """The command has not waited for the end."""
 
     @property
     def exit_code(self) -> int:
@@ -58,3 +60,5 @@ class Result(msgspec.Struct, rename="pascal"):
     failures: list[Failure] = []
     next: list[str] = []
     """These commands end the wait of a canary."""
+    release: int = 0
+    """The deployment has this number among the stack's releases; 0: it has none."""

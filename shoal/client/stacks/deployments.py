@@ -1,0 +1,104 @@
+"""A stack's deployments are previewed, posted, followed and cancelled here. The leader carries them out."""
+
+import secrets
+import time
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+from cluster.api.deployments import Preview, Release, Releases, WantedRelease, WantedStack
+from cluster.api.spec_json import spec_json
+from cluster.errors import ErrorCode, NotFound, ShoalError, Unavailable
+from shoal.client.engine.requests import Engine
+from shoal.client.typed import changed, typed
+
+T = TypeVar("T")
+Tell = Callable[[str], None]
+SILENCE_SECONDS = 60.0
+"""The cluster may fail to answer for so long, as at a change of leader."""
+_RETRY_SECONDS = 0.5
+_POLL_SECONDS = 0.1
+_PLAN_SECONDS = 300.0
+"""The leader may take so long to plan and store a large stack."""
+
+
+def releases(engine: Engine, stack: str) -> Releases | None:
+    """Return a stack's releases; None from dockerd, and from a cluster whose upgrade is not finalized."""
+    try:
+        return typed(engine.get(_path(stack)), Releases)
+    except ShoalError as error:
+        if error.status == NotFound.status or error.error_code == ErrorCode.NOT_FINALIZED:
+            return None
+        raise
+
+
+def preview(
+    engine: Engine, stack: str, wanted: WantedStack | WantedRelease, *, simulate: bool = False
+) -> Preview:
+    """Return the plan of a deployment or a rollback. `simulate` asks for its `outcome`, too."""
+    return typed(_send(engine, stack, wanted, {"dry-run": True, "simulate": simulate}), Preview)
+
+
+def post(
+    engine: Engine, stack: str, wanted: WantedStack | WantedRelease, tell: Tell = lambda line: None
+) -> Release:
+    """Start a deployment or a rollback, and return its release at once.
+
+    The request gets an id, and is repeated if its answer is lost; `tell` hears of that.
+    """
+    request = changed(wanted, id=wanted.id or secrets.token_hex(16))
+    return typed(_patiently(lambda: _send(engine, stack, request, {}), tell), Release)
+
+
+def roll_back(engine: Engine, stack: str, wanted: WantedRelease, tell: Tell = lambda line: None) -> Release:
+    """Start a rollback, and return its release at once."""
+    return post(engine, stack, wanted, tell)
+
+
+def inspect(engine: Engine, stack: str, number: int) -> Release:
+    """Return a release with its steps. Raises NotFound."""
+    return typed(engine.get(f"{_path(stack)}/{number}"), Release)
+
+
+def cancel(engine: Engine, stack: str, number: int) -> Release:
+    """Ask the leader to end a deployment, which stays active until it has. Raises Conflict if it is over."""
+    return typed(engine.post(f"{_path(stack)}/{number}/cancel"), Release)
+
+
+def follow(engine: Engine, release: Release, tell: Tell = lambda line: None) -> Iterator[Release]:
+    """Yield this release, and then its state at each look; the last one has ended.
+
+    `tell` hears when the cluster does not answer. Raises Unavailable if that lasts.
+    """
+    stack, number, took = release.stack, release.number, 0.0
+    yield release
+    while release.active:
+        time.sleep(min(max(_POLL_SECONDS, 2 * took), 1.0))  # a large stack's report keeps a manager busy
+        began = time.monotonic()
+        release = _patiently(lambda: inspect(engine, stack, number), tell)
+        took = time.monotonic() - began
+        yield release
+
+
+def _path(stack: str) -> str:
+    return f"/shoal/stacks/{stack}/deployments"
+
+
+def _send(engine: Engine, stack: str, wanted: WantedStack | WantedRelease, query: dict[str, bool]) -> object:
+    path = _path(stack) if isinstance(wanted, WantedStack) else f"/shoal/stacks/{stack}/rollback"
+    return engine.request("POST", path, query=query, body=spec_json(wanted), timeout=_PLAN_SECONDS)
+
+
+def _patiently(ask: Callable[[], T], tell: Tell) -> T:
+    deadline = None
+    while True:
+        try:
+            return ask()
+        except ShoalError as error:
+            if error.status != Unavailable.status:
+                raise
+            if deadline is None:
+                deadline = time.monotonic() + SILENCE_SECONDS
+                tell(f"{error}; trying again")
+            elif time.monotonic() > deadline:
+                raise Unavailable(f"{error}. A deployment that has begun goes on in the cluster") from error
+        time.sleep(_RETRY_SECONDS)

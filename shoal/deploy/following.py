@@ -1,0 +1,137 @@
+"""A command follows a release: it tells each write and each wait, and then how the release has ended."""
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+from cluster.api.deployments import Progress, Release, StepReport
+from cluster.errors import ShoalError
+from shoal.cli.output import eprint, eprint_lines
+from shoal.client.engine.requests import Engine
+from shoal.client.stacks import deployments
+from shoal.deploy.result import Failure, Result, Status
+from shoal.stack.waiting import log_tail
+
+_WAIT_SECONDS = 1.0
+"""A wait is told once it has had the same reason for so long."""
+_MAX_WAITS = 10
+_MAX_FAILURES = 3
+_WRITTEN = {"create": "created", "update": "updated", "replace": "made anew", "remove": "removed"}
+_STATUSES = {"deployed": Status.DEPLOYED, "canary": Status.CANARY, "rolled-back": Status.ROLLED_BACK}
+
+
+def follow(
+    engine: Engine,
+    release: Release,
+    result: Result,
+    tell: Callable[[str], None] = eprint,
+    *,
+    until: Callable[[Release], bool] = lambda release: False,
+    line_of: Callable[[StepReport], str] | None = None,
+) -> Release:
+    """Tell a release's progress until it has ended, or meets `until`. Return it, and fill in the result.
+
+    `line_of` gives the line of a step that is written. Raises ShoalError if the cluster can't be asked.
+    """
+    result.stack, result.release = release.stack, release.number
+    news, failures = News(line_of or written_line), dict[str, Failure]()
+    for now in deployments.follow(engine, release, eprint):
+        for step in now.steps:  # at once: a rollback removes a new service with its logs
+            if step.task and step.name not in failures and len(failures) < _MAX_FAILURES:
+                log = _log(engine, step.task)
+                failures[step.name] = Failure(step.name, step.task, step.node, step.task_error, log)
+        for line in news.of(now, time.monotonic()):
+            tell(line)
+        if now.active and until(now):
+            result.status = Status.STARTED
+            return now
+    result.status = Status.UNCHANGED if now.unchanged else _STATUSES.get(now.status, Status.FAILED)
+    if result.status not in (Status.DEPLOYED, Status.UNCHANGED):
+        result.error, result.failures = "\n".join(_ending(engine, now)), list(failures.values())
+    canaries = [step.name for step in now.steps if step.progress is Progress.CANARY]
+    result.next = [f"shoal release {verb} {name}" for name in canaries for verb in ("promote", "abort")]
+    return now
+
+
+def print_failure(result: Result) -> None:
+    """Print why a deployment has not succeeded, and the last lines of its failed tasks."""
+    if result.error:
+        eprint_lines(result.error if result.status is Status.CANARY else f"shoal: {result.error}")
+    for failure in result.failures:
+        where = f" on {failure.node}" if failure.node else ""
+        line = f"A task of {failure.service} failed{where}: {failure.error}"
+        eprint_lines("\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line)
+
+
+def written_line(step: StepReport) -> str:
+    """Return the line that tells of a step's write; "" if it writes nothing."""
+    return f"{step.kind} {step.name}: {_WRITTEN[step.action]}" if step.action in _WRITTEN else ""
+
+
+class News:
+    """This picks from the looks at one release what has not been told yet."""
+
+    def __init__(self, line_of: Callable[[StepReport], str] = written_line) -> None:
+        self._line_of = line_of
+        self._told: set[tuple[int, str]] = set()
+        self._waits: dict[int, tuple[str, float]] = {}
+        """The step of each position has waited for this reason since this time."""
+
+    def of(self, release: Release, now: float) -> Iterator[str]:
+        """Yield the new lines; `now` is in seconds."""
+        for position, line in self._lines(release, now):
+            if line and (position, line) not in self._told:
+                self._told.add((position, line))
+                yield line
+
+    def _lines(self, release: Release, now: float) -> Iterator[tuple[int, str]]:
+        waiting = []
+        for position, step in enumerate(release.steps):
+            subject = f"{step.kind} {step.name}"
+            if step.progress not in (Progress.PENDING, Progress.FAILED) or step.task:
+                yield position, self._line_of(step)
+            if step.progress is Progress.SKIPPED:
+                yield position, f"{step.message}; the deployment goes on without it"
+            elif step.progress is Progress.UNDONE:
+                yield position, f"{subject}: undone"
+            elif release.active and step.message:
+                if self._waits.get(position, ("", 0))[0] != step.message:
+                    self._waits[position] = step.message, now
+                if step.progress is not Progress.DONE and now - self._waits[position][1] >= _WAIT_SECONDS:
+                    back = "going back: " if step.progress is Progress.UNDOING else ""
+                    waiting.append(
+                        (step.progress is Progress.PENDING, position, f"{subject}: {back}{step.message}")
+                    )
+        if release.status == "rolling-back":
+            yield -1, f"release {release.number} is being rolled back: {release.message.splitlines()[0]}"
+        yield from ((position, line) for _, position, line in sorted(waiting)[:_MAX_WAITS])
+
+
+def _log(engine: Engine, task_id: str) -> list[str]:
+    try:
+        return log_tail(engine, engine.get(f"/tasks/{task_id}"))
+    except ShoalError as error:
+        return [f"(the log can't be read: {error})"]
+
+
+def _ending(engine: Engine, release: Release) -> Iterator[str]:
+    """Yield why a release is not deployed, what serves now, and the way back."""
+    yield release.message or f"release {release.number} is {release.status}"
+    if release.status in ("canary", "superseded"):
+        return
+    services = [step for step in release.steps if step.kind == "service" and step.action != "keep"]
+    left = any(
+        step.progress not in (Progress.PENDING, Progress.UNDONE) and not step.migration for step in services
+    )
+    if release.rolls_back and not left:
+        yield f"Release {release.number} is {release.status.replace('-', ' ')}: the services are as before."
+    if down := [each.service for each in release.serving if each.wanted and not each.running]:
+        yield f"The site is DOWN: no task of {', '.join(down)} takes traffic."
+    elif serving := [each for each in release.serving if each.wanted][:_MAX_WAITS]:
+        counts = (f"{each.service} with {each.running} of {each.wanted} tasks" for each in serving)
+        yield f"The site is up: {', '.join(counts)}."
+    if left and release.status != "rolled-back":
+        with suppress(ShoalError):  # the cause matters more
+            listed = deployments.releases(engine, release.stack)
+            if listed and listed.rollback_to:
+                yield f"`shoal rollback --stack {release.stack}` goes back to release {listed.rollback_to}."
