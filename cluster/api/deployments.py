@@ -1,7 +1,7 @@
 """A client posts a stack as it is wanted, and follows the deployment by these messages."""
 
 from enum import StrEnum
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -184,4 +184,4 @@ class Preview(_Message, frozen=True):
     warnings: list[str] = []
     restores: int = 0
     irreversible: list[str] = []
-    outcome: dict[str, object] | None = None
+    outcome: dict[str, Any] | None = None

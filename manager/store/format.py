@@ -8,13 +8,19 @@ that comes from it they keep having none, until an admin confirms them by finali
 
 from cluster.errors import ErrorCode, FailedPrecondition
 from cluster.extensions.container import privilege_labels
-from cluster.objects import LATER_KINDS, Node, Service
+from cluster.objects import LATER_KINDS, ClusterImage, Deployment, DeploymentStep, Node, Service
 from cluster.objects.formats import FEATURES, NEWEST_FORMAT, PRIVILEGES, Format, format_of, release_of
 from cluster.spec import ServiceSpec
 from cluster.states import Role
 from manager.store.view import View
 
 FINALIZE = "shoal cluster finalize"
+_KINDS_SINCE = {
+    **dict.fromkeys(LATER_KINDS, Format.SECOND),
+    ClusterImage.kind: Format.THIRD,
+    Deployment.kind: Format.FOURTH,
+    DeploymentStep.kind: Format.FOURTH,
+}
 
 
 def cluster_format(view: View) -> int:
@@ -24,7 +30,7 @@ def cluster_format(view: View) -> int:
         return NEWEST_FORMAT
     if cluster.format:
         return cluster.format
-    return Format.SECOND if _has_later_kinds(view) else Format.FIRST
+    return min(_format_of_kinds(view), Format.SECOND)
 
 
 def allows(view: View, feature: str) -> bool:
@@ -47,8 +53,8 @@ def waiting_features(view: View) -> list[str]:
     return [feature for feature in FEATURES if not allows(view, feature)]
 
 
-def older_managers(view: View) -> list[Node]:
-    """Return the managers, and the nodes being promoted, that are not known to read the newest format.
+def older_managers(view: View, than: Format = NEWEST_FORMAT) -> list[Node]:
+    """Return the managers, and the nodes being promoted, that are not known to read a format.
 
     A node whose join broke off does not count: it has no state, and will never report its version.
     """
@@ -56,7 +62,7 @@ def older_managers(view: View) -> list[Node]:
         node
         for node in view.all(Node)
         if Role.MANAGER in (node.role, node.spec.role)
-        and (known := format_of(node.description)) != NEWEST_FORMAT
+        and ((known := format_of(node.description)) or 0) < than
         and (known is not None or node.manager_status is not None)
     ]
 
@@ -83,12 +89,14 @@ def reminders(view: View) -> list[str]:
 def unreadable_by(view: View, node_id: str) -> str:
     """Return a node's release if it stops at this state's objects as a manager; otherwise ""."""
     node = view.get(Node, node_id)
-    first = node is not None and format_of(node.description) is Format.FIRST
-    return Format.FIRST.release if first and _has_later_kinds(view) else ""
+    known = format_of(node.description) if node else None
+    return known.release if known and known < _format_of_kinds(view) else ""
 
 
-def _has_later_kinds(view: View) -> bool:
-    return any(view.table(kind).objects for kind in LATER_KINDS)
+def _format_of_kinds(view: View) -> Format:
+    """Return the first format that has all kinds of objects of this state."""
+    needed = (each for kind, each in _KINDS_SINCE.items() if view.table(kind).objects)
+    return max(needed, default=Format.FIRST)
 
 
 def check_may_manage(view: View, node: Node) -> None:

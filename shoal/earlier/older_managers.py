@@ -13,6 +13,7 @@ from cluster.objects.formats import NEWEST_FORMAT, Format
 from shoal.cli.output import eprint
 from shoal.client.engine.requests import Engine, OlderEngine
 from shoal.compose.stack import Stack
+from shoal.earlier.upgrade.releases import releases
 
 _GROUPS = {
     Format.FIRST: {"publish"},
@@ -27,10 +28,17 @@ _SECOND_OF_HTTP = (http.HOST, http.PATH, http.PORT, http.TLS, http.PROTOCOL)
 
 def introduced(label: str) -> Format:
     """Return the format of the first release that has an option."""
-    if label.startswith(http.PREFIX) and label not in _SECOND_OF_HTTP:
+    option = option_of(label)
+    if option is None or option.label not in _labels_of(Format.THIRD):
         return NEWEST_FORMAT
+    if label.startswith(http.PREFIX) and label not in _SECOND_OF_HTTP:
+        return Format.THIRD
     group = label.removeprefix(NAMESPACE).partition(".")[0]
-    return next((each for each, groups in _GROUPS.items() if group in groups), NEWEST_FORMAT)
+    return next((each for each, groups in _GROUPS.items() if group in groups), Format.THIRD)
+
+
+def _labels_of(known: Format) -> frozenset[str]:
+    return next(each.labels for each in releases() if each.version == known.release)
 
 
 def warn_of_ignored_options(engine: Engine, labels: Iterable[str]) -> None:

@@ -6,7 +6,8 @@ import re
 from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from pkgutil import resolve_name
-from typing import Any, NamedTuple
+from types import NoneType, UnionType
+from typing import Any, NamedTuple, get_args
 
 import msgspec
 from aiohttp import web
@@ -94,7 +95,8 @@ def _needs_all_stacks(rule: Rule) -> bool:
 def openapi_json() -> str:
     """Return the OpenAPI document."""
     found = operations()
-    bodies = (kind for each in found for kind in (each.declared.body, each.declared.returns))
+    declared = (kind for each in found for kind in (each.declared.body, each.declared.returns))
+    bodies = (each for kind in declared for each in _alternatives(kind))
     types = list(dict.fromkeys(kind for kind in bodies if kind is not None and not isinstance(kind, str)))
     schemas, components = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
     known = dict(zip(types, schemas, strict=True))
@@ -124,6 +126,12 @@ def openapi_json() -> str:
     return json.dumps(document, indent=1, ensure_ascii=False) + "\n"
 
 
+def _alternatives(kind: Any) -> tuple[Any, ...]:
+    """Split a union of structs, for which msgspec has no schema."""
+    members = get_args(kind) if isinstance(kind, UnionType) else ()
+    return (kind,) if not members or NoneType in members else members
+
+
 def _tidied(schema: dict[str, Any]) -> dict[str, Any]:
     """Drop the field that is never sent. Put a docstring on one line: Pythons indent it differently."""
     schema.get("properties", {}).pop(UNKNOWN_FIELDS, None)
@@ -136,11 +144,10 @@ def _operation(operation: Operation, schemas: dict[Any, Any]) -> dict[str, Any]:
     def content(kind: Any) -> dict[str, Any]:
         if kind is None:
             return {}
-        return {
-            "content": {kind: {}}
-            if isinstance(kind, str)
-            else {"application/json": {"schema": schemas[kind]}}
-        }
+        if isinstance(kind, str):
+            return {"content": {kind: {}}}
+        first, *others = (schemas[each] for each in _alternatives(kind))
+        return {"content": {"application/json": {"schema": {"anyOf": [first, *others]} if others else first}}}
 
     parameters: list[dict[str, Any]] = [
         {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}

@@ -12,7 +12,7 @@ from cluster.engine_json import Json
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 from cluster.objects import FloatingAddress, Node
 from cluster.objects.floating_address import COMMAND_TIMEOUT
-from cluster.objects.formats import release_of
+from cluster.objects.formats import Format, release_of
 from cluster.rbac import UserRole
 from cluster.validation.floating_address import MAX_FLOATING_ADDRESSES, check_floating_address, floating_ip
 from manager.api.access import ACCESS, cluster_of
@@ -62,7 +62,7 @@ async def add_address(request: web.Request) -> web.Response:
     parse(wanted.constraints)
 
     def write(tx: Transaction) -> None:
-        if older := older_managers(tx):
+        if older := older_managers(tx, Format.THIRD):
             names = ", ".join(map(with_release, older))
             if not any(release_of(node.description) for node in older):
                 raise FailedPrecondition(

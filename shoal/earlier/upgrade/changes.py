@@ -6,7 +6,7 @@ from typing import NamedTuple
 from cluster.extensions import depends_on, failover, registry
 from cluster.extensions.container import privilege_labels
 from cluster.extensions.options import Modes
-from cluster.objects.formats import Format
+from cluster.objects.formats import NEWEST_FORMAT, Format
 from cluster.rbac import SHARED
 from cluster.spec import ServiceSpec
 from cluster.validation.combinations import stored_faults
@@ -19,7 +19,7 @@ _ELSEWHERE = {
         "stack files and some command lines are read differently: run `shoal plan stack` on each file before "
         "you deploy it again"
     ),
-    Format.SECOND: "docs/reference/release-notes.md has the changes that do not show in a cluster",
+    Format.THIRD: "docs/reference/release-notes.md has the changes that do not show in a cluster",
 }
 
 
@@ -32,7 +32,7 @@ class Stored(NamedTuple):
 
 def changes(stored: Stored, oldest: int) -> list[str]:
     """Return a sentence for each change. `oldest` is the format of the oldest release that a node runs."""
-    if oldest not in (Format.FIRST, Format.SECOND):
+    if not Format.FIRST <= oldest < NEWEST_FORMAT:
         return []
     release = Format(oldest)
     sentences = [
@@ -43,7 +43,7 @@ def changes(stored: Stored, oldest: int) -> list[str]:
     sentences += [
         f"service {name}: others wait for it to complete, so it becomes a job, and runs once more at its "
         "stack's next deployment, even if the file is unchanged"
-        for name in _migrations(stored.services)
+        for name in (_migrations(stored.services) if release < Format.THIRD else ())
     ]
     if release is Format.FIRST:
         sentences += [
@@ -87,7 +87,7 @@ def _of_labels(spec: ServiceSpec, release: Format) -> Iterator[str]:
 
 
 def _of_volumes(spec: ServiceSpec, release: Format) -> Iterator[str]:
-    if failover.LABEL in (spec.labels or {}):
+    if release >= Format.THIRD or failover.LABEL in (spec.labels or {}):
         return
     container = spec.task_template.container_spec
     mounts = (container.mounts if container else None) or ()

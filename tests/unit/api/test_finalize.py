@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -33,9 +34,11 @@ from worker.node import Machine
 
 FIRST = EngineDescription(version="0.1.0")
 SECOND = EngineDescription(version="0.1.0", knows=("audit", "volume", "following_volume"))
-THIRD = Machine.read().describe({}).engine
+THIRD = EngineDescription(version="0.2.0", knows=(*SECOND.knows, "volume_leases", "cluster_image"))
+TODAY = Machine.read().describe({}).engine
 FIRST_KINDS = {"node", "service", "task", "network", "secret", "config", "cluster"}
 THIRD_KINDS = {"cluster_image"}
+FOURTH_KINDS = {"deployment", "deployment_step"}
 PRIVILEGED = {"shoal.container.privileged": "true", "shoal.container.shm-size": "1m"}
 FINALIZE = "/shoal/cluster/finalize"
 
@@ -44,8 +47,8 @@ async def upgraded(api: Api, release: EngineDescription) -> None:
     """Make the cluster one that a release founded, and whose manager has been upgraded since."""
 
     def write(tx: Transaction) -> None:
-        tx.update(replace(tx.cluster(), format=0))
-        tx.update(replace(tx.get(Node, "founder"), description=NodeDescription(hostname="m1", engine=THIRD)))
+        tx.update(replace(tx.cluster(), format=Format.THIRD.value if release is THIRD else 0))
+        tx.update(replace(tx.get(Node, "founder"), description=NodeDescription(hostname="m1", engine=TODAY)))
         if release is SECOND:
             tx.create(AuditRecord(id="earlier"))
 
@@ -80,19 +83,21 @@ def assigned(node_id: str, labels: dict[str, str]) -> Task:
 
 
 def test_a_description_tells_the_releases_apart() -> None:
-    described = [NodeDescription(engine=each) for each in (EngineDescription(), FIRST, SECOND, THIRD)]
+    described = [NodeDescription(engine=each) for each in (EngineDescription(), FIRST, SECOND, THIRD, TODAY)]
     assert [format_of(each) for each in described] == [None, *Format]
-    assert [release_of(each) for each in described] == ["", "0.1.0 (d44a6e9)", "0.1.0 (4b1d2732)", VERSION]
+    names = ["", "0.1.0 (d44a6e9)", "0.1.0 (4b1d2732)", "0.2.0", VERSION]
+    assert [release_of(each) for each in described] == names
 
 
 def test_a_new_kind_of_object_needs_a_format() -> None:
-    assert set(KINDS) - THIRD_KINDS == FIRST_KINDS | set(SECOND.knows) == FIRST_KINDS | set(LATER_KINDS)
+    second = set(KINDS) - THIRD_KINDS - FOURTH_KINDS
+    assert second == FIRST_KINDS | set(SECOND.knows) == FIRST_KINDS | set(LATER_KINDS)
 
 
 async def test_a_new_cluster_has_nothing_to_finalize(api: Api) -> None:
     before = api.index
     found = await api.ok("POST", FINALIZE)
-    assert (found["Format"], found["Finalized"], found["Waiting"], api.index) == (3, True, [], before)
+    assert (found["Format"], found["Finalized"], found["Waiting"], api.index) == (4, True, [], before)
 
 
 async def test_no_write_ends_the_way_back_to_the_first_release(api: Api) -> None:
@@ -126,7 +131,7 @@ async def test_no_write_ends_the_way_back_to_the_first_release(api: Api) -> None
     assert (await api.ok("POST", FINALIZE))["Finalized"]
     await api.ok("POST", "/services/create", replicated)
     first, _ = await api.ok("GET", "/shoal/audit")
-    assert first["Differences"] == ["the upgrade was finalized: format 3"]
+    assert first["Differences"] == ["the upgrade was finalized: format 4"]
     assert not (await api.ok("GET", "/shoal/overview"))["Note"]
 
 
@@ -145,8 +150,35 @@ async def test_a_cluster_of_the_second_release_keeps_what_it_had(api: Api) -> No
             "notifications",
             "affinity groups",
             "synchronous replication",
+            "deployments and releases",
         ],
     )
+
+
+async def test_a_cluster_of_the_third_release_stores_no_deployment_until_it_is_finalized(api: Api) -> None:
+    await upgraded(api, THIRD)
+    await add_node(api, "worker", THIRD)
+    await add_node(api, "m2", THIRD, Role.MANAGER)
+    path, wanted = "/shoal/stacks/shop/deployments", {"Services": [{"Spec": service_body("shop_web")}]}
+    before = api.index
+    for request in (("POST", path, wanted), ("GET", path), ("POST", "/shoal/stacks/shop/rollback", {})):
+        status, refusal = await api(*request)
+        assert (status, "shoal cluster finalize" in refusal["message"]) == (400, True), request
+    assert api.index == before
+    frames = {msgspec.msgpack.decode(frame[4:])[0] for frame in api.manager.store.snapshot()}
+    assert "node" in frames
+    assert frames.isdisjoint(FOURTH_KINDS)
+    assert (await api.ok("GET", "/shoal/overview"))["Note"].endswith(
+        "from Shoal 0.2.0 is not finalized, so you can still go back, and these are off: deployments and "
+        "releases. To end it, upgrade m2, then run `shoal cluster finalize`."
+    )
+    assert (await api("POST", FINALIZE))[1]["message"].endswith("upgrade or demote m2 (Shoal 0.2.0)")
+
+    await api.manager.store.update(lambda tx: tx.delete(Node, "m2"))
+    assert (await api.ok("POST", FINALIZE))["Format"] == 4
+    assert not unreadable_by(api.manager.store.view(), "worker")
+    await api.ok("POST", path, wanted)
+    assert unreadable_by(api.manager.store.view(), "worker") == "0.2.0"
 
 
 async def test_finalizing_waits_for_managers_and_not_for_workers(api: Api) -> None:
@@ -161,20 +193,20 @@ async def test_finalizing_waits_for_managers_and_not_for_workers(api: Api) -> No
 
 
 @pytest.mark.parametrize(
-    ("origin", "promoted"), [(FIRST, ["n1", "n2", "n3"]), (SECOND, ["n2", "n3"]), (THIRD, ["n3"])]
+    ("origin", "promoted"), [(FIRST, "n1 n2 n3 n4"), (SECOND, "n2 n3 n4"), (THIRD, "n3 n4"), (TODAY, "n4")]
 )
 async def test_only_nodes_that_read_the_format_are_promoted(
-    api: Api, origin: EngineDescription, promoted: list[str]
+    api: Api, origin: EngineDescription, promoted: str
 ) -> None:
-    if origin is not THIRD:
+    if origin is not TODAY:
         await upgraded(api, origin)
-    for name, engine in (("n1", FIRST), ("n2", SECOND), ("n3", THIRD)):
+    for name, engine in (("n1", FIRST), ("n2", SECOND), ("n3", THIRD), ("n4", TODAY)):
         await add_node(api, name, engine)
         version = (await api.ok("GET", f"/nodes/{name}"))["Version"]["Index"]
         spec = {"Role": "manager", "Availability": "active"}
         status, said = await api("POST", f"/nodes/{name}/update?version={version}", spec)
         assert status == (200 if name in promoted else 400)
-        assert name in promoted or f"node {name} runs Shoal 0.1.0" in said["message"]
+        assert name in promoted or f"node {name} runs Shoal {engine.version}" in said["message"]
 
 
 async def test_an_old_node_neither_joins_as_a_manager_nor_gets_a_vote(api: Api) -> None:

@@ -89,15 +89,17 @@ def test_going_back(wheel, engine, run, monkeypatch, flags, stored, target, stat
     assert "can go back" not in done.out + done.err
 
 
-def test_only_options_that_no_earlier_release_had_need_the_newest() -> None:
-    newest = {label for label in OPTIONS if introduced(label) > Format.SECOND}
+def test_each_option_needs_the_release_that_introduced_it() -> None:
+    newest = {label for label in OPTIONS if introduced(label) is Format.THIRD}
     of_http = ("strip-prefix", "redirect", "sticky", "password", "allow", "max-body", "rate")
     others = ("shoal.affinity", "shoal.allow", "shoal.failover.after", "shoal.secret-env")
     needs = ("shoal.affinity.volumes", "shoal.affinity.constraints")
     backups = ("shoal.backup.exclude", "shoal.backup.dump", "shoal.backup.load")
     others += ("shoal.keep-images",)
     assert newest == {*others, *needs, *backups, *(f"shoal.http.{name}" for name in of_http)}
-    assert introduced("shoal.http.api.path") > Format.SECOND
+    assert introduced("shoal.http.api.path") is Format.THIRD
+    fourth = ("ready.ports", "health.action", "restart.lost", "discovery.early", "job.timeout")
+    assert {each for each in OPTIONS if introduced(each) > Format.THIRD} == {f"shoal.{n}" for n in fourth}
 
 
 @pytest.mark.parametrize("named", [False, True])

@@ -29,6 +29,13 @@ def test_what_a_release_acted_on_is_not_named() -> None:
     assert changes(Stored([ServiceSpec(labels=labels)], {}), NEWEST_FORMAT) == []
 
 
+def test_after_the_third_release_only_the_labels_that_are_new_are_named() -> None:
+    mounts = {"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "db"}]}}
+    labels = {"shoal.allow": "80=web", "shoal.ready.ports": "80"}
+    (sentence,) = said(labels, Format.THIRD, TaskTemplate=mounts)
+    assert "shoal.ready.ports=80 did nothing, and will take effect" in sentence
+
+
 def test_a_bad_label_that_turns_its_feature_off_takes_the_good_ones_along() -> None:
     (sentence,) = said({"shoal.scale.max": "many", "shoal.scale.cpu": "70%"})
     assert sentence.endswith("Autoscaling is off")

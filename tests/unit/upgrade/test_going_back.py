@@ -56,6 +56,14 @@ def test_a_guard_is_named_for_the_releases_that_lack_it(stored, sentence: str) -
     assert unprotected([stored], LAST) == []
 
 
+@pytest.mark.parametrize(
+    "name", ["ready.ports", "health.action", "restart.lost", "discovery.early", "job.timeout"]
+)
+def test_a_label_that_came_after_the_last_release_is_named(name: str) -> None:
+    (sentence,) = unprotected([service(**{name: OPTIONS[f"shoal.{name}"].example})], LAST)
+    assert sentence.startswith(f"service web: label shoal.{name}=")
+
+
 def test_what_is_off_or_known_is_not_named() -> None:
     web = service(**{"http.host": "a.test", "http.password": "off", "priority": "5", "note": "mine"})
     cluster = replace(CLUSTER, users=(User(name="ann", stacks=("shop",)),), heartbeat_fixed=True, format=2)
