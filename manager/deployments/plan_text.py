@@ -1,15 +1,143 @@
-"""A plan's steps are put into lines for people."""
+"""A plan's steps are put into a short diff for people. Pure."""
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
 
 from cluster.objects import DeploymentStep
-from cluster.objects.deployment import StepAction
+from cluster.objects.deployment import FieldChange, StepAction, StepKind, StepState
+from cluster.spec.effective import update_config
+from cluster.validation.specs import mode_word
+from manager.deployments.file_keys import DEFAULTS_KEY, RESTARTS
+from manager.task_versions import same_version
+
+MAX_STEPS = 40
+_MAX_KEYS, _MAX_NAMES = 12, 10
+_SIGNS = {StepAction.CREATE: "+", StepAction.REMOVE: "-", StepAction.REPLACE: "!"}
+_HOWS = ("emptied", "removed", "changed", "added")
 
 
 def plan_lines(steps: Sequence[DeploymentStep]) -> list[str]:
-    """Return a line for each step that changes something."""
-    return [
-        " ".join([step.action, step.object_kind, step.name, *(each.field for each in step.changes)])
-        for step in steps
-        if step.action is not StepAction.KEEP
-    ]
+    """Return the lines of the steps that change something, in their order. There are none without a change.
+
+    Of too many steps, those are shown that take something away.
+    """
+    changing = [step for step in steps if step.changed and step.object_kind is not StepKind.IMAGE]
+    resumed = [step.name for step in steps if _is_resumed(step)]
+    ranked = sorted(changing, key=lambda step: not _takes_away(step))
+    shown = {step.id for step in ranked[:MAX_STEPS]}
+    lines = list(_defaults(changing))
+    for step in changing:
+        if step.id in shown:
+            lines += [_heading(step), *(f"    {each}" for each in change_lines(step.changes))]
+    if rest := Counter((step.object_kind, step.action) for step in ranked[MAX_STEPS:]):
+        counts = (f"{_counted(count, kind)} to {action}" for (kind, action), count in rest.items())
+        lines.append(f"… and {', '.join(counts)}")
+    if resumed:
+        lines.append(f"Written again without a change: {_names(resumed)}")
+    kept = sum(step.object_kind is StepKind.SERVICE and not step.changed for step in steps) - len(resumed)
+    if lines and kept:
+        lines.append(f"Unchanged: {_counted(kept, 'service')}")
+    return [_printable(line) for line in lines]
+
+
+def by_hand_warning(step: DeploymentStep) -> list[str]:
+    """Return a warning if a step undoes what somebody has changed by hand."""
+    undone = [f"{each.field} {each.key}".strip() for each in step.changes if each.by_hand]
+    text = f"{step.object_kind} {step.name} was changed by hand, and this undoes it: {_names(undone)}"
+    return [_printable(text)] if undone else []
+
+
+def change_lines(changes: Sequence[FieldChange]) -> list[str]:
+    """Return a line for each key that changes."""
+    by_key: dict[str, list[FieldChange]] = {}
+    for change in changes:
+        if change.field not in (DEFAULTS_KEY, RESTARTS):
+            by_key.setdefault(change.field, []).append(change)
+    lines = [f"{key}: {_told(each)}" for key, each in by_key.items()]
+    if len(lines) > _MAX_KEYS:
+        lines[_MAX_KEYS - 1 :] = [f"also {_names(list(by_key)[_MAX_KEYS - 1 :])}"]
+    return [_printable(line) for line in lines]
+
+
+def _is_resumed(step: DeploymentStep) -> bool:
+    """Such a service gets a login, or its paused update goes on."""
+    return step.object_kind is StepKind.SERVICE and not step.changed and step.state is StepState.PENDING
+
+
+def _takes_away(step: DeploymentStep) -> bool:
+    lossy = any(each.by_hand or each.how == "emptied" for each in step.changes)
+    return lossy or step.migration or step.action in (StepAction.REMOVE, StepAction.REPLACE)
+
+
+def _defaults(steps: Iterable[DeploymentStep]) -> Iterable[str]:
+    hows = {each.how for step in steps for each in step.changes if each.field == DEFAULTS_KEY}
+    if hows:
+        yield f"The stack {'gives up' if 'removed' in hows else 'gets'} the safe defaults."
+
+
+def _heading(step: DeploymentStep) -> str:
+    kind = "migration" if step.migration else step.object_kind
+    way = _way(step)
+    return f"{_SIGNS.get(step.action, '~')} {kind} {step.name}{f' ({way})' if way else ''}"
+
+
+def _way(step: DeploymentStep) -> str:
+    """Return how a step goes about its change."""
+    if step.action is StepAction.REMOVE:
+        return "is removed"
+    if step.action is StepAction.REPLACE:
+        return "is made anew"
+    if step.service is None:
+        return ""
+    spec, before = step.service, step.before
+    if before is not None and same_version(before.spec, spec):
+        return "its tasks stay" if step.changes else "only Shoal's own labels; its tasks stay"
+    if step.migration:
+        return "runs before the services are updated"
+    if before is None:
+        return ""
+    if mode_word(spec).endswith("job"):
+        return "runs again"
+    first = update_config(spec.update_config).order == "start-first"
+    restarted = "is restarted; " if any(each.field == RESTARTS for each in step.changes) else ""
+    return restarted + ("new task first" if first else _stopping(step))
+
+
+def _stopping(step: DeploymentStep) -> str:
+    assert step.service is not None
+    replicated, at_once = step.service.mode.replicated, update_config(step.service.update_config).parallelism
+    if at_once and (replicated is None or at_once < (replicated.replicas or 0)):
+        return f"stops first, {_counted(at_once, 'task')} at a time"
+    return "stops first: a short outage"
+
+
+def _told(changes: Sequence[FieldChange]) -> str:
+    if not changes[0].key and len(changes) == 1:
+        change = changes[0]
+        text = _values(change) if change.new else f"{change.how} (was {change.old})"
+        return text.removesuffix(" (was )") + " (undoes a change by hand)" * change.by_hand
+    groups = {how: [_named(each) for each in changes if each.how == how] for how in _HOWS}
+    return "; ".join(f"{how} {_names(names)}" for how, names in groups.items() if names)
+
+
+def _named(change: FieldChange) -> str:
+    notes = ", ".join(filter(None, (_values(change), "undoes a change by hand" * change.by_hand)))
+    return f"{change.key} ({notes})" if notes else change.key
+
+
+def _values(change: FieldChange) -> str:
+    return " → ".join(filter(None, (change.old, change.new)))
+
+
+def _names(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return ", ".join(names[:_MAX_NAMES]) + more
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count != 1)}"
+
+
+def _printable(line: str) -> str:
+    """A name can't begin a line of its own, or steer the terminal."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in line)

@@ -16,9 +16,10 @@ from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, Ser
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
 from manager.deployments import networks, payloads, service_drafts, volumes
-from manager.deployments.changes import changes
+from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
 from manager.deployments.members import Member, first_members, members, runs_once
+from manager.deployments.plan_text import by_hand_warning
 from manager.deployments.releases import released_steps, services_of
 from manager.deployments.steps import kind_of
 from manager.orchestrator.start_first import NoRoom
@@ -52,6 +53,7 @@ class Planner:
         self._present = {each.spec.name: each for each in services_of(view, self._stack)}
         self._released = released_steps(view, self._stack)
         self._members = members([replace(each, spec=self._own(each.spec)) for each in wanted.services])
+        self._written = {} if earlier else {each.spec.name: each.spec for each in wanted.services}
         self._givers = {
             claim: old
             for each in self._members
@@ -113,8 +115,12 @@ class Planner:
             step = replace(draft(seen), deployment_id=deployment.id, stack=self._stack, **fields)
             if step.action is StepAction.KEEP and step.object_kind is not StepKind.SERVICE:
                 step = replace(step, state=StepState.APPLIED)
-            released = self._released.get((step.object_kind, step.name))
-            step = replace(step, position=len(self.steps), changes=changes(self.view, step, released))
+            step = replace(step, position=len(self.steps))
+            if step.object_kind is StepKind.SERVICE:
+                released = self._released.get((step.object_kind, step.name))
+                changes = service_changes(self.view, step, released, self._written.get(step.name))
+                step = replace(step, changes=changes)
+                self.warnings += by_hand_warning(step)
             if step.state is StepState.PENDING:
                 self.warnings += kind_of(step).apply(seen, self._context, step)
                 check_changes(tx, self._caller)
