@@ -127,8 +127,8 @@ class Release(_Message, frozen=True):
     """A release is one deployment of a stack. Lists leave out `Steps` and `Serving`.
 
     Its `Status` is storing, running or rolling-back while it is `Active`. Then it is deployed, crashing,
-    canary, failed, rolled-back, cancelled or superseded. `Unchanged`: nothing was to do, and this is the
-    release that runs already.
+    canary, failed, rolled-back, cancelled or superseded. Reverted records a POST /shoal/rollback.
+    `Unchanged`: nothing was to do, and this is the release that runs already.
     """
 
     stack: str

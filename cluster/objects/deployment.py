@@ -26,6 +26,8 @@ class DeploymentStatus(StrEnum):
     ROLLED_BACK = "rolled-back"
     CANCELLED = "cancelled"
     SUPERSEDED = "superseded"
+    REVERTED = "reverted"
+    """It has no steps, and only records a rollback to a version of the history."""
 
     @property
     def active(self) -> bool:
@@ -56,7 +58,7 @@ class Deployment(StoreObject, frozen=True):
     first: bool = False
     """The stack had no service, so there is nothing to go back to."""
     restores: int = 0
-    """It is a rollback to the release of this number."""
+    """It is a rollback to the release of this number; if it is REVERTED, to that release's time."""
     as_docker: bool = False
     timeout: int = 0
     """Each wait may take so many ns; 0: the defaults."""

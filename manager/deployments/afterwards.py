@@ -48,13 +48,14 @@ def _crash(view: View, release: Deployment, step: DeploymentStep) -> Iterator[st
     if service is None or is_job(service):
         return
     for slot in group(view.tasks_of_service(service.id)).values():
-        failed = [task for task in slot.tasks if _has_crashed(task) and task.version > release.version]
+        failed = [task for task in slot.tasks if has_crashed(task) and task.version > release.version]
         if (len(failed) > 1 or (failed and slot.newest.has_no_successor)) and not interference(view, step):
             how = "keeps crashing" if len(failed) > 1 else "has crashed, and is not restarted"
             yield f"service {step.name} {how}: {failed[-1].status.error}"
 
 
-def _has_crashed(task: Task) -> bool:
+def has_crashed(task: Task) -> bool:
+    """Return whether a task has failed by itself, and not with its machine."""
     lost = task.status.known_reason in (TaskReason.LOST, TaskReason.MACHINE_STOPS)
     return task.status.state is TaskState.FAILED and not lost
 

@@ -53,12 +53,14 @@ def last_good(releases: Sequence[Deployment]) -> Deployment | None:
     place of the release that it brought back, so the next one goes further.
     """
     ended = [each for each in releases if not each.status.active]
-    below = ended[0].number + 1 if ended else 0
+    present = highest = ended[0].number if ended else 0
     for each in ended:
-        if each.number <= below and each.status is DeploymentStatus.DEPLOYED:
-            if each is not ended[0] and each.number < below:
+        good = each.status is DeploymentStatus.DEPLOYED
+        if each.number <= highest:
+            if good and each.number != present:
                 return each
-            below = each.restores or each.number
+            if each.status is DeploymentStatus.REVERTED or (good and each.restores):
+                present, highest = each.restores if each.number == present else 0, each.restores
         if each.first:  # those before it are of a stack that was removed
             break
     return None
@@ -69,7 +71,12 @@ def held(releases: Sequence[Deployment]) -> set[str]:
     and the one to which a rollback from there goes."""
     good = [each for each in releases if each.status is DeploymentStatus.DEPLOYED]
     since = [each for each in releases if good and each.number <= good[0].number]
-    kept = (*(each for each in releases if each.status.active), *good[:1], last_good(since))
+    kept = (
+        *(each for each in releases if each.status.active),
+        *good[:1],
+        last_good(since),
+        last_good(releases),
+    )
     return {each.id for each in kept if each is not None}
 
 

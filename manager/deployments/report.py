@@ -29,7 +29,7 @@ def row(deployment: Deployment) -> Release:
         user=deployment.user,
         commit=deployment.commit,
         subject=deployment.subject,
-        restores=deployment.restores,
+        restores=0 if deployment.status is DeploymentStatus.REVERTED else deployment.restores,
         rolls_back=deployment.rolls_back,
     )
 
@@ -52,7 +52,7 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         row(deployment),
         warnings=list(deployment.warnings),
         steps=[step_report(step, standings.get(step.id) or final_standing(step)) for step in steps],
-        serving=[_serving(view, each, now) for each in public],
+        serving=[serving(view, each, now) for each in public],
     )
 
 
@@ -80,7 +80,8 @@ def step_report(step: DeploymentStep, standing: Standing) -> StepReport:
     )
 
 
-def _serving(view: View, service: Service, now: int) -> Serving:
+def serving(view: View, service: Service, now: int) -> Serving:
+    """Return how many of a service's tasks take traffic."""
     tasks = view.tasks_of_service(service.id)
     slots = {
         task.slot_key for task in tasks if task.running and task.status.fit and not on_down_node(view, task)

@@ -20,7 +20,7 @@ from cluster.seams import SECOND, Clock, Random
 from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from manager.deployments.context import Context
 from manager.deployments.planner import Planner
-from manager.deployments.releases import newest, revision, services_of
+from manager.deployments.releases import history, newest, revision, services_of
 from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
 from manager.planning.volumes import emptied
@@ -111,8 +111,7 @@ def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:
 def check_free(view: View, stack: str, wanted: WantedStack) -> None:
     """Raise Conflict if another deployment is in the way, or the stack is not what the plan was made for."""
     last = newest(view, stack)
-    gives_way = last is not None and last.status is DeploymentStatus.RUNNING and not last.rolls_back
-    if last is not None and last.status.active and not (wanted.supersede and gives_way):
+    if last is not None and _is_in_the_way(last, supersede=wanted.supersede):
         by = f" by {last.user}" if last.user else ""
         raise Conflict(
             f"stack {stack} is being deployed{by}, as release {last.number}. Wait for that, or end it with "
@@ -123,6 +122,11 @@ def check_free(view: View, stack: str, wanted: WantedStack) -> None:
             f"stack {stack} has changed since this plan was made. Nothing was changed: run the command again "
             "for a new plan"
         )
+
+
+def _is_in_the_way(last: Deployment, *, supersede: bool) -> bool:
+    gives_way = last.status is DeploymentStatus.RUNNING and not last.rolls_back
+    return last.status.active and not (supersede and gives_way)
 
 
 def check(planned: Planned) -> None:
@@ -161,6 +165,33 @@ async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) 
 
 def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transaction) -> None:
     check_free(tx, deployment.stack, wanted)
+    _append(tx, deployment, now)
+
+
+def record_reversion(tx: Transaction, id: str, stack: str, version: int, user: str, now: int) -> None:
+    """Add a release for a rollback to a version of the history, which has written the services itself.
+
+    It ends a running deployment that gives way. A stack without releases gets none.
+    """
+    releases = history(tx, stack)
+    if not releases or _is_in_the_way(releases[0], supersede=True):
+        return
+    then = next((each for each in releases if each.created_version <= version), None)
+    reverted = then is not None and then.status is DeploymentStatus.REVERTED
+    record = Deployment(
+        id=id,
+        stack=stack,
+        status=DeploymentStatus.REVERTED,
+        message=f"`shoal rollback --to {version}` has set its services back, without a check that they run",
+        ended_at=now,
+        user=user,
+        subject=f"Back to version {version}",
+        restores=0 if then is None else then.restores if reverted else then.number,
+    )
+    _append(tx, record, now)
+
+
+def _append(tx: Transaction, deployment: Deployment, now: int) -> None:
     last = newest(tx, deployment.stack)
     number = last.number + 1 if last else 1
     if last is not None and last.status.active:

@@ -34,7 +34,8 @@ from manager.overview.networks import network_problems
 from manager.overview.nodes import acting_role, log_hints, node_problems, why_down
 from manager.overview.problem import Problem, capped, summary
 from manager.overview.reasons import Reasons, service_problems, service_reasons, severity, with_job_reasons
-from manager.overview.rows import NodeRow, Overview, ServiceRow, TaskRow
+from manager.overview.releases import stack_rows, with_release_problems
+from manager.overview.rows import NodeRow, Overview, ServiceRow, StackRow, TaskRow
 from manager.rbac.quotas import quota_problems
 from manager.replicated_volumes.problems import problems as volume_problems
 from manager.replicated_volumes.visible import visible_volumes
@@ -61,6 +62,7 @@ class Overviews:
         self._last_lines = LastLines()
         self._standings: list[_Standing] = []
         self._over_quota: tuple[Problem, ...] = ()
+        self._stacks: tuple[StackRow, ...] = ()
         self._of_images: Sequence[Problem] = ()
         self.problems: Sequence[Problem] = ()
         """These are the problems of the latest overview, with their keys."""
@@ -90,9 +92,10 @@ class Overviews:
                 for stack, text in quota_problems(view, who)
             )
             self._of_images = _image_problems(view, seen)
+            self._stacks = stack_rows(view, who)
         if now - self._explained_at > _EXPLAIN_AGAIN:
             self._explained_at, self._explained = now, {}
-        standings = self._standings
+        standings, stacks = self._standings, self._stacks
         troubled = [standing for standing in standings if standing.degraded(view, now)]
         degraded = [each.service for each in troubled]
         reasons = await self._reasons(view, standings, self._explain(view, degraded, now, board), now, logs)
@@ -109,13 +112,16 @@ class Overviews:
             for standing in standings
         )
         starting = {each.service.id for each in standings if each.only_starts(view, now)}
+        of_services = service_problems(
+            services, reasons, {e.service.id: e.severity for e in troubled}, starting
+        )
         self.problems = (
             *controller_problems(board, seen, restricted=bool(who)),
             *_problems(view, seen, observed, now),
             *network_problems(view, seen, restricted=bool(who)),
             *self._of_images,
             *_floating_problems(addresses),
-            *service_problems(services, reasons, {e.service.id: e.severity for e in troubled}, starting),
+            *with_release_problems(view, stacks, of_services, now),
             *_certificate_problems(view, (each.service for each in standings), now, board),
             *_unavailable(nodes),
             *self._over_quota,
@@ -131,6 +137,7 @@ class Overviews:
             note=" ".join(map(sentence, (*reminders(view), *log_hints(view)))),
             floating_addresses=tuple(addresses),
             problem_keys=tuple(problem.key for problem in self.problems),
+            stacks=stacks,
         )
 
     async def _reasons(

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from cluster.api.deployments import Release
 from manager.floating import standing as floating
 
 
@@ -87,6 +88,15 @@ class TaskRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     measured: bool = True
 
 
+class StackRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """This row has a stack's last releases, the newest first and without their messages. `rollback_to`: the
+    number of the last good one, or 0."""
+
+    name: str
+    releases: tuple[Release, ...]
+    rollback_to: int
+
+
 class Overview(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """This is the response of GET /shoal/overview. `problems`: what is wrong, the worst first. `note`: why
     this is not all and where the rest is to be seen, or a reminder."""
@@ -100,3 +110,5 @@ class Overview(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     floating_addresses: tuple[floating.Standing, ...] = ()
     problem_keys: tuple[str, ...] = ()
     """Each of `problems` has its `Problem.key` at the same place here."""
+    stacks: tuple[StackRow, ...] = ()
+    """These stacks have releases."""

@@ -2,14 +2,18 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 from aiohttp import web
 
+from cluster.api.deployments import WantedStack
 from cluster.api.documented import documented
 from cluster.api.request import body
+from cluster.cancellation import whole
 from cluster.engine_json import Json
 from cluster.errors import FailedPrecondition, InvalidArgument, NotFound
+from cluster.ids import new_id
 from cluster.objects import Node, Service, StoreObject
 from cluster.rbac import Caller, UserRole
 from cluster.values.timestamps import rfc3339
@@ -19,6 +23,7 @@ from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.api.workloads.history import covering, differing, service_name, version_of
 from manager.api.workloads.plan import MAX_TASKS, simulated_outcome
+from manager.deployments.submission import check_free, record_reversion
 from manager.history.past import past, time_of
 from manager.history.rollback import Subject, go, rollback_plan, route_notes, subjects
 from manager.history.steps import check_lost_runs, step_notes
@@ -46,8 +51,16 @@ class Request(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class _Rollback:
     """A rollback is written in parts, one after the other. Each part is idempotent."""
 
-    def __init__(self, now: View, then: View, covers: Callable[[StoreObject], bool]) -> None:
+    def __init__(
+        self, now: View, then: View, covers: Callable[[StoreObject], bool], *, whole_stacks: bool
+    ) -> None:
         chosen = subjects(now, then, covers)
+        names = [name for kind, name in chosen if kind == Service.kind and whole_stacks]
+        stacks = {
+            stack_of(each) for name in names for view in (now, then) if (each := view.by_name(Service, name))
+        }
+        self.stacks = {stack for stack in stacks if now.deployments_of(stack)}
+        """These stacks have releases, and go back as a whole."""
         self.covers = covers
         self.now = now
         self.then = then
@@ -111,19 +124,25 @@ async def plan_rollback(request: web.Request) -> web.Response:
 async def roll_back(request: web.Request) -> web.Response:
     """Roll back a service, a stack or everything to an earlier version.
 
-    `Undo` in the response is the version from before.
+    `Undo` in the response is the version from before. Whole stacks get a release with the status reverted.
+    They are refused during a deployment that would be rolled back, and end any other.
     """
     access = request.app[ACCESS]
     asked = await _asked(request)
-    for part in asked.parts:
 
-        def write(tx: Transaction, part: list[Subject] = part) -> tuple[tuple[str, ...], Applied]:
-            way = rollback_plan(tx, asked.then, part, caller(request).stacks)
-            applied = go(tx, way, access.clock.now(), access.rng)
-            check_lost_runs(asked.now, tx)
-            return way.lost, applied
+    def write(part: list[Subject], tx: Transaction) -> tuple[tuple[str, ...], Applied]:
+        for stack in asked.stacks:
+            check_free(tx, stack, WantedStack(supersede=True))
+        way = rollback_plan(tx, asked.then, part, caller(request).stacks)
+        applied = go(tx, way, access.clock.now(), access.rng)
+        check_lost_runs(asked.now, tx)
+        return way.lost, applied
 
-        asked.note(*await writes(request).update_retrying(write))
+    try:
+        for part in asked.parts:
+            asked.note(*await writes(request).update_retrying(partial(write, part)))
+    finally:
+        await whole(_record(request, asked))
     asked.check()
     view = access.store.view()
     services = [view.get(Service, id) for id, action in asked.applied.services.items() if action != "remove"]
@@ -138,6 +157,18 @@ async def roll_back(request: web.Request) -> web.Response:
     )
 
 
+async def _record(request: web.Request, asked: _Rollback) -> None:
+    """Record the rollback among the releases of each whole stack that it has changed."""
+    access, user = request.app[ACCESS], caller(request).name
+    views = (asked.now, access.store.view())
+    changed = {
+        stack_of(each) for id in asked.applied.services for view in views if (each := view.get(Service, id))
+    }
+    record = partial(record_reversion, version=asked.then.index, user=user, now=access.clock.now())
+    for stack in sorted(changed & asked.stacks):
+        await access.store.update_retrying(partial(record, id=new_id(access.rng), stack=stack))
+
+
 async def _asked(request: web.Request) -> _Rollback:
     wanted, who = await body(request, Request), caller(request)
     if sum(map(bool, (wanted.service, wanted.stack, wanted.all))) != 1:
@@ -148,7 +179,7 @@ async def _asked(request: web.Request) -> _Rollback:
     covers = _covering(covering(name, wanted.stack, who), who)
     if name and not any(covers(each) for each in then.all(Service)):
         raise NotFound(f"there was no service {name} at version {then.index}")
-    return _Rollback(now, then, covers)
+    return _Rollback(now, then, covers, whole_stacks=not name)
 
 
 def _covering(asked: Callable[[StoreObject], bool], who: Caller) -> Callable[[StoreObject], bool]:

@@ -1,0 +1,133 @@
+"""A bad release is a problem that names the way back, and a rollback by version leaves the list true."""
+
+from typing import Any
+
+import pytest
+
+from cluster.objects import Task
+from manager.dispatcher.queries.observed import Observed
+from manager.overview import Overviews
+from manager.overview.problem import Problem
+from tests.unit.deployments.live import PATH, Json, Live, service
+
+WAY_BACK = "`shoal rollback --stack shop` returns to release 1."
+
+
+async def problems(live: Live) -> dict[str, Problem]:
+    """Return the problems as the notifier gets them, from nodes that send no logs."""
+
+    async def no_lines(*_: object) -> dict[str, str]:
+        return {}
+
+    overviews: Any = Overviews()
+    overviews._last_lines.of = no_lines
+    await overviews.make(live.view, live.view, Observed(), "", live.clock.now(), None)
+    return {each.key: each for each in overviews.problems}
+
+
+async def listed(live: Live) -> tuple[list[str], int]:
+    answer = await live.api.ok("GET", PATH)
+    return [each["Status"] for each in answer["Releases"]], answer["RollbackTo"]
+
+
+async def revert(live: Live, version: int, **what: object) -> tuple[int, Json]:
+    return await live.api("POST", "/shoal/rollback", {"To": str(version), **(what or {"Stack": "shop"})})
+
+
+async def test_a_crashing_release_names_the_way_back_until_it_is_taken(live: Live) -> None:
+    await live.deploy(service("web"))
+    await live.deploy(service("web", "late"))
+    assert "release/shop" not in await problems(live)
+    await live.run(60)
+    for _ in range(30):  # also while a task runs between two crashes
+        await live.run(1)
+        assert str((await problems(live))["release/shop"]) == (
+            "Release 2 of stack shop began to crash soon after it was deployed: see service shop_web. "
+            + WAY_BACK
+        )
+    await live.roll_back()
+    assert "release/shop" not in await problems(live)
+
+
+async def test_a_crashing_release_that_has_recovered_is_no_problem(live: Live) -> None:
+    await live.deploy(service("web", "late"))
+    await live.run(60)
+    assert "no earlier good release" in (await problems(live))["release/shop"].advice
+    status = live._status
+
+    def recovered(task: Task) -> object:
+        live._began[task.id] = live.clock.now()
+        return status(task)
+
+    live._status = recovered
+    await live.run(30)
+    assert "release/shop" in await problems(live)
+    await live.clock.advance(600 * 10**9)
+    assert "release/shop" not in await problems(live)
+    assert await listed(live) == (["crashing"], 0)
+
+
+async def test_a_crash_without_a_restart_stays_a_problem(live: Live) -> None:
+    once = {"RestartPolicy": {"Condition": "none"}}
+    await live.deploy(service("web", "late", Template=once))
+    await live.run(30)
+    await live.clock.advance(3600 * 10**9)
+    assert "release/shop" in await problems(live)
+
+
+@pytest.mark.parametrize(("defaults", "port", "told"), [("plain", 80, 1), ("plain", 0, 0), ("safe", 80, 0)])
+async def test_a_failure_that_leaves_the_site_down_is_told_once(
+    live: Live, defaults: str, port: int, told: int
+) -> None:
+    await live.deploy(service("web", port=port), Defaults=defaults)
+    await live.deploy(service("web", "missing", port=port))
+    assert sum(WAY_BACK in each.advice for each in (await problems(live)).values()) == told
+
+
+async def test_the_overview_has_the_releases_of_the_viewers_stacks(live: Live) -> None:
+    await live.deploy(service("web"), Commit="abc1234")
+    await live.deploy(service("web", "v2"))
+    [shop] = (await live.api.ok("GET", "/shoal/overview"))["Stacks"]
+    assert (shop["Name"], shop["RollbackTo"]) == ("shop", 1)
+    assert [(each["Number"], each["Commit"]) for each in shop["Releases"]] == [(2, ""), (1, "abc1234")]
+    for stack, seen in (("shop", [shop]), ("blog", [])):
+        viewer = {"X-Shoal-Caller": f'{{"name": "ann", "role": 1, "stacks": ["{stack}"]}}'}
+        assert (await live.api("GET", "/shoal/overview", **viewer))[1]["Stacks"] == seen
+
+
+@pytest.mark.parametrize("what", [{"Stack": "shop"}, {"All": True}])
+async def test_a_rollback_by_version_is_listed_and_the_next_goes_further_back(live: Live, what: Json) -> None:
+    await live.deploy(service("web"))
+    await live.deploy(service("web", "v2"))
+    version = live.api.index
+    await live.deploy(service("web", "v3"))
+    _, done = await revert(live, version, **what)
+    assert await listed(live) == (["reverted", *["deployed"] * 3], 1)
+    await revert(live, version, **what)  # changes nothing
+    await revert(live, done["Undo"], **what)
+    assert await listed(live) == (["reverted", "reverted", *["deployed"] * 3], 2)
+    await live.run(20)
+    await live.deploy(service("web", "crash"))
+    assert (await listed(live))[1] == 3
+
+
+async def test_a_rollback_by_version_does_not_fight_with_a_deployment(live: Live) -> None:
+    await live.deploy(service("web", port=80))
+    version = live.api.index
+    release = await live.post(service("web", "slow", port=80))
+    await live.run(5)
+    status, answer = await revert(live, version)
+    assert (status, "shoal cancel --stack shop" in answer["message"]) == (409, True)
+    assert (await live.ended(release))["Status"] == "deployed"
+
+
+async def test_a_rollback_by_version_ends_the_deployment_of_a_plain_stack(live: Live) -> None:
+    await live.deploy(service("web"), Defaults="plain")
+    version = live.api.index
+    await live.post(service("web", "v2"))
+    await live.run(1)
+    assert (await revert(live, version))[0] == 200
+    await live.run(20)
+    reverted, ended, _ = (await listed(live))[0]
+    assert (reverted, ended in ("superseded", "failed")) == ("reverted", True)  # it may see the change first
+    assert live.images() == {"web": {"v1"}}
