@@ -12,6 +12,7 @@ from manager.store.entry import decode
 from manager.store.tables import KINDS
 from tests.simulator.containers import Containers
 from tests.simulator.contents import ContentPromises
+from tests.simulator.deployments import DeploymentPromises
 from tests.simulator.door import ReleasePromises
 from tests.simulator.leases import LeasePromises
 from tests.simulator.load import ScalingPromises
@@ -76,6 +77,7 @@ class Checks:
         self.leases = LeasePromises(self)
         self.moves = MovePromises(self)
         self.releases = ReleasePromises(world)
+        self.deployments = DeploymentPromises(self)
         self._start_order = StartOrder()
         self._waiting = WaitingPromises(self)
         self._scaling = ScalingPromises(self)
@@ -151,6 +153,7 @@ class Checks:
             self.sync.committed(old, new)
             self._waiting.committed(old, new, after)
             self.releases.committed(old, new)
+            self.deployments.committed(old, new, after)
             self.containers.committed(old, new, before)
             if isinstance(new, Service):
                 self._scaling.written(old if isinstance(old, Service) else None, new)

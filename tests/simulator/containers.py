@@ -76,6 +76,7 @@ class Containers:
         if missing := misses(task, container.machine.number):
             self._violated(f"{task.name} runs on {name}, which has no {missing[0]}")
         self._checks.contents.started(container)
+        self._checks.deployments.started(container)
         self._checks.leases.started(container)
         self._checks.sync.started(container)
         self._checks.moves.answers(container)
@@ -118,6 +119,7 @@ class Containers:
         """A container has ended."""
         self._world.story.note(name, f"container {container.task.name} ended ({container.exit_code})")
         self._checks.contents.ended(container)
+        self._checks.deployments.ended(container)
         if not container.stopping:
             self._numbers.ended(container.task.service_id)
 

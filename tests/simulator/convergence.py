@@ -14,6 +14,7 @@ from manager.orchestrator.rollout import as_good
 from manager.store import View
 from manager.task_versions import dirty
 from tests.simulator.checks import same
+from tests.simulator.deployments import MIGRATE, unended
 from tests.simulator.door import ERRING, unrouted
 from tests.simulator.following import uncopied, without_content
 from tests.simulator.load import unscaled
@@ -49,7 +50,9 @@ def lacking(world: "World") -> str:
         if own.index == view.index and not same(own, view):
             return f"{node.name} has another state than the leader"
     found = _locks(world, view) or _certificates(world, view) or _roles(world, view) or _tasks(world, view)
-    found = found or _services(world, view) or _machines(world, view) or held_still(world, view)
+    found = (
+        found or unended(view) or _services(world, view) or _machines(world, view) or held_still(world, view)
+    )
     return found or uncopied(world, view) or world.storage.unsettled(view) or unrouted(world, view)
 
 
@@ -182,7 +185,7 @@ def _job(world: "World", view: View, service: Service) -> str:
         wanted: set[int | str] = set(range(1, total_completions(service) + 1))
     else:
         wanted = {node.id for node in _nodes(world, view)}
-    left = wanted - done
+    left = set() if service.spec.name == MIGRATE else wanted - done  # that one has a single attempt
     if left:
         return f"job {service.spec.name} has completed {len(done)}, {sorted(map(str, left))} are left"
     going = [task for task in tasks if not task.status.state.terminal]

@@ -4,9 +4,12 @@ import asyncio
 from typing import Any
 
 from cluster.errors import ShoalError
+from cluster.extensions.readiness import ready_ports
 from cluster.objects import ContainerStatus, Task
 from cluster.protocol.dataplane import DataplaneChanges
 from cluster.seams import MILLISECOND, SECOND, Clock
+from cluster.states import TaskReason
+from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.replicated import volumes_of
 from tests.simulator.loop import Process
 from tests.simulator.machine import GRACE, Container, Machine, behaviour_of, image_of
@@ -18,6 +21,7 @@ from worker.agent.execution.hooks import HookFailed, after_start, before_stop, h
 from worker.agent.executor import (
     ContainerPresence,
     Ended,
+    Obstacle,
     ObstacleSink,
     Started,
     TaskFailed,
@@ -28,6 +32,7 @@ from worker.model.task_ids import container_id
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 
+LISTENS_AFTER = 500 * MILLISECOND
 PLANE = 40 * MILLISECOND
 """How long the kernel may take for a batch of records."""
 
@@ -127,6 +132,12 @@ class SimExecutor:
             except HookFailed as error:
                 self.machine.world.checks.containers.hook_failed(task)
                 raise TaskFailed(str(error), (await self.stop(task)).container) from error
+        if ready_ports(task.service_labels):
+            blocked(Obstacle(TaskReason.NOT_LISTENING, "nothing listens on its port"))
+            if behaviour_of(image_of(task)).deaf:
+                await self.wait(task)
+            await self._work(LISTENS_AFTER)
+            blocked(None)
         container = self.machine.containers.get(task.id)
         return True if container is not None and container.running else None
 
@@ -136,7 +147,8 @@ class SimExecutor:
     async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
         if wait:
             await asyncio.get_running_loop().create_future()
-        return ()
+        answers = task.service_labels.get(DEFAULTS) and not behaviour_of(image_of(task)).deaf
+        return (80,) if answers else ()
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         container = self.machine.containers.get(task.id)
@@ -157,7 +169,7 @@ class SimExecutor:
             future = asyncio.get_running_loop().create_future()
             container.waiters.append((self.process, future))
             await future
-        return Ended(_status(container))
+        return Ended(_status(container), reason=TaskReason.LOST if container.lost else TaskReason.NONE)
 
     async def stop(self, task: Task) -> Ended:
         container = self.machine.containers.get(task.id)

@@ -35,6 +35,7 @@ class Behaviour:
     exit_code: int = 1
     start_takes: int = 50 * MILLISECOND
     start_fails: bool = False
+    deaf: bool = False  # it never listens
     busy: bool = False  # it is not ready now and then
     fails: float = 0.0  # how often it ends with 1 instead, while things go wrong
 
@@ -46,6 +47,7 @@ BEHAVIOURS = {
     "stubborn": Behaviour(stops_after=GRACE),
     "crashing": Behaviour(lives=20 * SECOND),
     "broken": Behaviour(start_fails=True),
+    "deaf": Behaviour(deaf=True),
     "busy": Behaviour(busy=True),
     "ending": Behaviour(lives=10 * SECOND, exit_code=0),
     "work": Behaviour(lives=3 * SECOND, exit_code=0),
@@ -69,6 +71,7 @@ class Container:
     exit_code: int = 0
     started_at: int = 0
     stopping: bool = False
+    lost: bool = False  # it went with its machine
     warm: bool = False  # its commands after the start have ended well
     hook_failed: bool = False
     waiters: list[tuple[Process, "asyncio.Future[None]"]] = field(default_factory=list)
@@ -200,6 +203,7 @@ class Machine:
         self.stop_devices()
         for container in self.containers.values():
             if container.running:
+                container.lost = True
                 self.exit(container, 255)
             container.waiters.clear()
         self.records = DataplaneRecords()

@@ -10,15 +10,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from cluster.errors import ShoalError
-from cluster.objects import (
-    LATER_KINDS,
-    SYNC_VOLUMES,
-    VOLUME_LEASES,
-    Cluster,
-    CSIDriver,
-    EngineDescription,
-    NodeDescription,
-)
+from cluster.objects import Cluster, CSIDriver, EngineDescription, NodeDescription
 from cluster.objects.formats import NEWEST_FORMAT
 from cluster.protocol.join import JoinAnswer, JoinRequest, RenewAnswer, RenewRequest
 from cluster.protocol.messages import ManagerAddress
@@ -38,6 +30,7 @@ from tests.simulator.machine import Machine
 from tests.simulator.manager import RAFT, SimCore, manage
 from tests.simulator.moves import SimMoves
 from tests.simulator.network import Certificate
+from tests.simulator.parts import features
 from tests.simulator.raft_network import AgentConnector
 from tests.simulator.root_ca import ROOTS, Held, held
 from tests.simulator.runtime import SimRuntime
@@ -214,12 +207,11 @@ class SimNode:
             self.world.checks.violated(f"{self.name}: the agent died of {text}")
 
     def _describe(self) -> NodeDescription:
-        knows = (*LATER_KINDS, VOLUME_LEASES, *((SYNC_VOLUMES,) if "sync" in self.world.parts else ()))
         return NodeDescription(
             hostname=self.name,
             platform=Platform(architecture="amd64", os="linux"),
             resources=Resources(nano_cpus=8 * 10**9, memory_bytes=16 << 30),
-            engine=EngineDescription(version="0", plugins=PLUGINS, knows=knows),
+            engine=EngineDescription(version="0", plugins=PLUGINS, knows=features(self.world.parts)),
             csi_drivers=(CSIDriver(name=DRIVER, node_id=self.name, controls=True),),
             devices=devices_of(self.number),
             volume_port=self._port.port if self._port is not None and self._port.listening else 0,

@@ -2,6 +2,9 @@
 
 from random import Random
 
+from cluster.extensions.registry import NODE_FEATURES
+from cluster.objects import LATER_KINDS, SYNC_VOLUMES, VOLUME_LEASES, Deployment
+
 SHARES = {
     "jobs": 0.4,
     "load": 0.3,
@@ -17,9 +20,10 @@ SHARES = {
     "moves": 0.25,
     "hooks": 0.3,
     "sync": 0.2,
+    "deployments": 0.2,
 }
 """In how many of the seeds each has its client."""
-FIRST_SEED = {"sync": 101}
+FIRST_SEED = {"sync": 101, "deployments": 101}
 """Earlier seeds lack these parts, which have tests of their own."""
 
 
@@ -27,3 +31,10 @@ def parts_of(seed: int) -> frozenset[str]:
     """Those of one seed."""
     chosen = (name for name, share in SHARES.items() if Random(f"{seed} has {name}").random() < share)
     return frozenset(name for name in chosen if seed >= FIRST_SEED.get(name, seed))
+
+
+def features(parts: frozenset[str]) -> tuple[str, ...]:
+    """Return what the nodes of a run with these parts announce."""
+    of_part = {"sync": (SYNC_VOLUMES,), "deployments": NODE_FEATURES}
+    more = (each for part in sorted(parts) for each in of_part.get(part, ()))
+    return (*LATER_KINDS, Deployment.kind, VOLUME_LEASES, *more)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from random import Random
 
 from cluster.seams import SECOND
+from tests.simulator import deployments
 from tests.simulator.convergence import delayed, lacking, paused, steady
 from tests.simulator.dependents import StackClient
 from tests.simulator.devices import DeviceUser
@@ -66,6 +67,7 @@ def simulate(
     parts = parts_of(seed) if parts is None else parts
     world = World(seed, parts, managers=managers, workers=plan.randrange(1, 4), verbose=verbose)
     busy = busy_for if busy_for is not None else plan.choice((20.0, 40.0, 80.0))
+    busy = max(busy, deployments.BUSY) if deployments.PART in parts else busy
     calm = plan.random() < 0.1
     faults = Faults(world, frozenset() if calm else kinds)
     outages = Outages(world, frozenset() if calm else kinds)
@@ -88,6 +90,7 @@ def simulate(
             *(client(world) for client in (DeviceUser, DiskUser, Writer, LocalWriter, SiteOwner, Mover)),
         ]
         workers += [SyncWriter(world)] if SyncWriter.part in parts else []
+        workers += [deployments.ReleaseClient(world)] if deployments.PART in parts else []
         operator = Operator(world, changes=changes)
         if kinds and ROLE_CHANGES in kinds:
             operator.pace, operator.amid = OFTEN, faults.cut_amid

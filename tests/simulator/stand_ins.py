@@ -12,6 +12,7 @@ from manager.dispatcher import registration
 from manager.dispatcher.relay import relays
 from manager.rpc import peers, relay
 from manager.rpc.storage import live_migration, replicated_volumes
+from manager.store import store
 from shoal.daemon.agent import volume_port
 from shoal.daemon.manager import client
 from tests.fakes.drbd import seam
@@ -29,8 +30,8 @@ def _nothing(*_: object) -> None:
 
 
 @contextmanager
-def simulated(story: Story, many: int = relays.MANY) -> Iterator[None]:
-    """many: nodes, from which on managers share the sessions."""
+def simulated(story: Story, many: int = relays.MANY, entry: int = 0) -> Iterator[None]:
+    """many: nodes, from which on managers share the sessions. entry: objects in one entry."""
     roots = Roots()
     replaced: list[tuple[Any, str, Any]] = [
         (authority, "create_root_ca", roots.create),
@@ -41,6 +42,8 @@ def simulated(story: Story, many: int = relays.MANY) -> Iterator[None]:
         (peers, "peer_of_der", http.peer_of_der),
         (relay, "peer_of_der", http.peer_of_der),
         (relays, "MANY", many),
+        (store, "MANY", entry or store.MANY),
+        (store, "FEW", entry or store.FEW),
         (controller, "renewal", door.renewal),
         (client, "posting", streams.posting),
         (replicated_volumes, "connected", http.connected),

@@ -13,6 +13,7 @@ from manager.ca import authority
 from manager.dispatcher.relay import relays
 from manager.raft.errors import RaftCorrupt
 from manager.raft.timing import RaftLimits, RaftTiming
+from tests.simulator import deployments
 from tests.simulator.checks import Checks
 from tests.simulator.door import Authority
 from tests.simulator.loop import Process, VirtualLoop, close_tasks
@@ -212,7 +213,7 @@ class World:
 
     def run(self, main: Coroutine[Any, Any, Any]) -> None:
         """Run a scenario to its end. Raises Violation."""
-        with simulated(self.story, self.many):
+        with simulated(self.story, self.many, deployments.ENTRY if deployments.PART in self.parts else 0):
             try:
                 self.loop.run(main)
             finally:
