@@ -24,7 +24,7 @@ _COMMANDS = {
     "config": ("commands.payloads", "Manage configs: files for services."),
     "cp": ("commands.tasks.cp", "Copy files between this machine and a task on any node."),
     "demo": ("tools.demo.main", "Run a demo cluster on this machine, step by step."),
-    "deploy": ("deploy.command", "Build and deploy the Compose project in this folder."),
+    "deploy": ("commands.stacks.deploy", "Build and deploy the Compose project in this folder."),
     "doctor": ("tools.doctor.commands", "Check this machine or the cluster, and suggest fixes."),
     "exec": ("commands.tasks.exec", "Run a command or a shell in a task on any node."),
     "forward": ("commands.tasks.forward", "Forward a local port to a task on any node."),

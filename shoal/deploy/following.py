@@ -9,8 +9,8 @@ from cluster.errors import ShoalError
 from shoal.cli.output import eprint, eprint_lines
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks import deployments
+from shoal.client_side.waiting import log_tail
 from shoal.deploy.result import Failure, Result, Status
-from shoal.stack.waiting import log_tail
 
 _WAIT_SECONDS = 1.0
 """A wait is told once it has had the same reason for so long."""

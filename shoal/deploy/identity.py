@@ -19,7 +19,7 @@ from shoal.client.answers import ObjectJson, ServiceJson
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.namespace import IMAGE, Namespace
 from shoal.client.stacks.state import name_of
-from shoal.stack.contents import find
+from shoal.client_side.contents import find
 
 FLAG = "--take-over"
 RECORD = "shoal.project"

@@ -6,8 +6,8 @@ from cluster.errors import Conflict
 from cluster.volumes.empty_volumes import FLAG, HOW_TO_CONFIRM
 from shoal.client.answers import PlanJson, PlannedJson
 from shoal.client.engine.requests import Engine, EngineError
+from shoal.client_side.deploy import has_volume
 from shoal.compose.syntax.node import ComposeError, Node
-from shoal.stack.deploy import has_volume
 from shoal.stack.planning import check_volumes
 
 

@@ -15,13 +15,13 @@ from shoal.cli.session import Session
 from shoal.client import api
 from shoal.client.answers import PlannedJson
 from shoal.client.engine.requests import Json
+from shoal.client_side import run
 from shoal.commands import logs
 from shoal.commands.listing import tasks
 from shoal.commands.listing.rows import natural
 from shoal.commands.stacks import stack
 from shoal.compose.compose_file import read_files
 from shoal.compose.stack import Stack
-from shoal.deploy import run
 from shoal.stack.stack import load
 
 

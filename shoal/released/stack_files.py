@@ -12,6 +12,8 @@ from shoal.client.answers import ObjectJson
 from shoal.client.engine.requests import Json
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.typed import typed
+from shoal.client_side.contents import find
+from shoal.client_side.deploy import Deployment
 from shoal.compose import compose_file
 from shoal.compose.project.translation import Translation
 from shoal.compose.sections import deploy_section, mounts, networks, outside, payloads, services
@@ -31,8 +33,6 @@ from shoal.compose.syntax.long_form import (
 from shoal.compose.syntax.node import ComposeError, Node, Remarks, placed
 from shoal.earlier.compose.comparison import refused_env_file
 from shoal.released.merging import merge
-from shoal.stack.contents import find
-from shoal.stack.deploy import Deployment
 
 Config = dict[str, Any]
 MOUNT = reading.readers(LongMount)

@@ -14,10 +14,10 @@ from shoal.cli.session import Session
 from shoal.client.answers import LineJson, PlanJson, PlannedJson, ProposalJson
 from shoal.client.engine.requests import Engine
 from shoal.client.task_ends import is_job
+from shoal.client_side.deploy import NEVER, RESOLVE, Deployment, Options
 from shoal.compose.stack import Stack
 from shoal.earlier.compose.risks import FLAG as NEW_READING
 from shoal.earlier.new_reading import CAUSE, risks
-from shoal.stack.deploy import NEVER, RESOLVE, Deployment, Options
 
 resolve_option = partial(
     one,

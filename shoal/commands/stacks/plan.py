@@ -6,9 +6,9 @@ import click
 
 from shoal.cli.forms import flag
 from shoal.cli.session import Session, empty_volumes_option, format_option, pass_session
+from shoal.client_side.deploy import NEVER
 from shoal.commands.services.service import service
 from shoal.commands.stacks.stack import files_option, profile_option, read_stack
-from shoal.stack.deploy import NEVER
 from shoal.stack.planning import resolve_option, show_stack
 from shoal.stack.secret_commands import commands_option
 

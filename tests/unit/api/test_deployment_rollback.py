@@ -11,7 +11,7 @@ from cluster.spec import ServiceSpec
 from cluster.spec.payload import payload_bytes
 from manager.versions.collector import VersionCollector
 from shoal.client.engine.requests import Engine, EngineError
-from shoal.stack.deploy import NEVER, Deployment, Options
+from shoal.client_side.deploy import NEVER, Deployment, Options
 from tests.unit.api.manager import Api
 from tests.unit.stack.compose import stack
 

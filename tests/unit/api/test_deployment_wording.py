@@ -21,15 +21,15 @@ from shoal.cli import progress as display
 from shoal.cli.session import Session
 from shoal.client.convergence import measure
 from shoal.client.engine.requests import Engine
+from shoal.client_side.conditions import progress
+from shoal.client_side.deploy import NEVER, Deployment, Options
+from shoal.client_side.plan_additions import with_paused_kept
+from shoal.client_side.rollout import Standing, verdict
+from shoal.client_side.run import Choices, Run
 from shoal.commands.stacks.rollback import rollback
 from shoal.compose.project.loading import load_project
 from shoal.compose.syntax.node import ComposeError
-from shoal.deploy.plan_additions import with_paused_kept
 from shoal.deploy.result import Result
-from shoal.deploy.rollout import Standing, verdict
-from shoal.deploy.run import Choices, Run
-from shoal.stack.conditions import progress
-from shoal.stack.deploy import NEVER, Deployment, Options
 from shoal.stack.planning import plan_lines
 from tests.unit.api.manager import Api, knowing
 from tests.unit.stack.compose import stack

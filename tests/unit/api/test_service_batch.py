@@ -14,8 +14,8 @@ from manager.raft.errors import NotLeader, OutcomeUnknown
 from shoal.client.engine.requests import Engine, EngineError
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.remove import remove
-from shoal.stack.deploy import NEVER, Deployment, Options
-from shoal.stack.interference import check_untouched
+from shoal.client_side.deploy import NEVER, Deployment, Options
+from shoal.client_side.interference import check_untouched
 from tests.unit.api.manager import Api
 from tests.unit.api.teams import ADMIN, ANN, BOB, create, service, two_teams
 from tests.unit.stack.compose import stack

@@ -10,8 +10,8 @@ import pytest
 
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks import remove
+from shoal.client_side import deploy
 from shoal.compose.project.loading import load_project
-from shoal.stack import deploy
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.stacks import Stacks

@@ -8,10 +8,10 @@ import pytest
 
 from cluster.api.builds import MAIN, Line, Order
 from shoal.client.engine.requests import Engine
+from shoal.client_side.run import Choices, Run
 from shoal.compose.project.loading import load_project
 from shoal.deploy import building
 from shoal.deploy.result import Result
-from shoal.deploy.run import Choices, Run
 
 IMAGE = "shoal.internal/app/web@sha256:" + "a" * 64
 COMPOSE = """

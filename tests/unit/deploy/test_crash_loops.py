@@ -11,9 +11,9 @@ from shoal.cli.progress import display, wait
 from shoal.client.convergence import Convergence
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.probation import Probation, probations
+from shoal.client_side.run import Choices, Run
 from shoal.compose.project.loading import load_project
 from shoal.deploy.result import Result, Status
-from shoal.deploy.run import Choices, Run
 from tests.fakes.engine_api import FakeEngine, serve
 
 SPEC = {"Name": "s_a", "Mode": {"Replicated": {}}, "TaskTemplate": {"ContainerSpec": {"Image": "a:1"}}}

@@ -12,18 +12,18 @@ from cluster.values.cluster_images import reference_of
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.stacks.namespace import Namespace
+from shoal.client_side.deploy import Options
+from shoal.client_side.plan_additions import with_paused_kept
+from shoal.client_side.rollout import Rollout
+from shoal.client_side.run import Choices, Run
 from shoal.compose.project.loading import load_project
 from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.left_volumes import moved_volumes
-from shoal.deploy.plan_additions import with_paused_kept
 from shoal.deploy.refusals import check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result, Status
-from shoal.deploy.rollout import Rollout
-from shoal.deploy.run import Choices, Run
 from shoal.earlier.older_managers import check_groups
-from shoal.stack.deploy import Options
 from tests.fakes.engine_api import FakeEngine, serve
 
 PLAN: Json = {"Services": [], "Complete": True}
@@ -265,7 +265,7 @@ def test_known_warnings_are_shown_before_the_question(
         fake.on("GET", path, [])
     fake.on("GET", "/images/pg/json", {"Config": {}})
     fake.on("POST", "/shoal/plan", PLAN | {"Objects": [{}], "Sentences": [], "StackWarnings": ["no ingress"]})
-    monkeypatch.setattr("shoal.deploy.run.failover_warnings", lambda engine, stack: ["failed over"])
+    monkeypatch.setattr("shoal.client_side.run.failover_warnings", lambda engine, stack: ["failed over"])
     monkeypatch.setattr(Run, "_leased", lambda self: nullcontext())
     off = dict.fromkeys(("yes", "dry_run", "allow_empty_volumes", "allow_commands"), False)
     choices = Choices(take_over=True, prune=True, resolve="never", timeout=1, **off)

@@ -9,9 +9,9 @@ from cluster.api.spec_json import spec_json
 from manager.planning.outcome import Move, Place, ServiceOutcome
 from manager.planning.sentences import _service
 from shoal.client.convergence import combined
-from shoal.deploy.plan_additions import task_sentences
-from shoal.deploy.rollout import Standing
-from shoal.stack.deploy import Deployment, Options
+from shoal.client_side.deploy import Deployment, Options
+from shoal.client_side.plan_additions import task_sentences
+from shoal.client_side.rollout import Standing
 from tests.unit.stack.compose import stack
 from tests.unit.stack.steps import deployment
 

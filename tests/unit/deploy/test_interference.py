@@ -7,9 +7,9 @@ import pytest
 from cluster.errors import Conflict
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.stacks.namespace import Namespace
+from shoal.client_side.interference import check_untouched, interference
 from shoal.compose.steps import explained
 from shoal.released.commands import unchanged_plan
-from shoal.stack.interference import check_untouched, interference
 from tests.fakes.engine_api import serve
 
 SCALED = {"shoal.scale.max": "5"}

@@ -9,10 +9,10 @@ import pytest
 from cluster.errors import Conflict, Forbidden
 from shoal.cli.seconds import SECONDS
 from shoal.client.engine.requests import Engine, Json, Unreachable
+from shoal.client_side.rollout import CRASHES, Standing, crashing, verdict
 from shoal.deploy.lease import Lease
 from shoal.deploy.reconnecting import TIMEOUT_SECONDS, Disconnected, reconnecting
 from shoal.deploy.result import Status
-from shoal.deploy.rollout import CRASHES, Standing, crashing, verdict
 from tests.fakes.engine_api import FakeEngine, serve
 
 LEASE = "/shoal/stacks/shop/lease"

@@ -25,7 +25,7 @@ from manager.explain import explain_service
 from manager.explain.ports import Notices
 from manager.orchestrator.start_order import standing
 from manager.planning.simulation import Simulation
-from shoal.stack.conditions import progress
+from shoal.client_side.conditions import progress
 from tests.unit.failover.cluster import DATA, Cluster, spec
 
 REPLICATED = Mount(

@@ -23,8 +23,8 @@ from manager.scheduler.table import NodeTable
 from manager.serving.guard import Bounds
 from netplane.node.tracing import Tracer
 from netplane.plane import NetPlane
+from shoal.client_side.deploy import Options
 from shoal.commands.stacks.stack import read_stack
-from shoal.stack.deploy import Options
 from worker.runtime.defaults import ContainerDefaults, LogConfig
 
 earlier = pytest.mark.filterwarnings("ignore::DeprecationWarning")

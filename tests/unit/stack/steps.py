@@ -4,7 +4,7 @@ from typing import Any
 from unittest.mock import Mock
 
 from cluster.api.spec_json import spec_json
-from shoal.stack.deploy import Deployment, Options
+from shoal.client_side.deploy import Deployment, Options
 from tests.unit.stack.compose import stack
 
 DONE = "service_completed_successfully"

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from cluster.extensions.depends_on import NEVER_HEALTHY
-from shoal.stack.conditions import progress
+from shoal.client_side.conditions import progress
 
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 

@@ -4,8 +4,8 @@ import pytest
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import Conflict
-from shoal.stack.deploy import Options
-from shoal.stack.waiting import Waiter
+from shoal.client_side.deploy import Options
+from shoal.client_side.waiting import Waiter
 from tests.unit.stack.steps import DONE, deployment
 
 

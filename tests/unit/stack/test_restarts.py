@@ -4,9 +4,9 @@ from typing import Any
 from unittest.mock import Mock
 
 from cluster.api.spec_json import spec_json
-from shoal.stack.reruns import step_spec, with_restart
-from shoal.stack.restarts import with_new_revision
-from shoal.stack.waiting import Waiter
+from shoal.client_side.reruns import step_spec, with_restart
+from shoal.client_side.restarts import with_new_revision
+from shoal.client_side.waiting import Waiter
 from tests.unit.stack.compose import stack
 
 DONE = "service_completed_successfully"

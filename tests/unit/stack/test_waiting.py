@@ -10,9 +10,9 @@ from cluster.errors import NotFound, ShoalError
 from cluster.extensions.depends_on import COMPLETED
 from shoal.cli.progress import wait_for_services
 from shoal.cli.session import Session
+from shoal.client_side.waiting import Waiter
 from shoal.commands.stacks.rollback import rollback
 from shoal.commands.top.screen import _why
-from shoal.stack.waiting import Waiter
 
 
 def engine(mode: str, **explained: Any) -> Mock:

@@ -20,10 +20,10 @@ from shoal.client.task_ends import (
     replicas,
     update_state,
 )
+from shoal.client_side.conditions import Progress, progress
+from shoal.client_side.restarts import unseen, with_seen, with_stored_labels
+from shoal.client_side.waiting import Waiter
 from shoal.compose.sections.services import Service
-from shoal.stack.conditions import Progress, progress
-from shoal.stack.restarts import unseen, with_seen, with_stored_labels
-from shoal.stack.waiting import Waiter
 
 _UNFINISHED_UPDATES = ("updating", "rollback_started", *PAUSED_UPDATES)
 

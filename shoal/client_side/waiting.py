@@ -9,7 +9,7 @@ from shoal.client.answers import ExplanationJson, TaskJson
 from shoal.client.engine.requests import Engine, log_frames
 from shoal.client.observing import naming_removal, nodes_by_id, service_and_tasks
 from shoal.client.task_ends import failure_text, may_still_run, mode_of
-from shoal.stack.conditions import Progress, progress
+from shoal.client_side.conditions import Progress, progress
 from shoal.stack.live_runs import silent_hosts
 
 LAST_LINES = 20

@@ -6,10 +6,10 @@ from cluster.values.cluster_images import pinned
 from shoal.client.answers import ImageJson, PlanJson, PlannedJson, ServiceJson
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.state import name_of
+from shoal.client_side.reruns import lacks_tasks
 from shoal.compose.stack import Stack
 from shoal.stack.live_runs import is_in_progress, live_tasks
 from shoal.stack.planning import line_of, plan_lines, with_lines
-from shoal.stack.reruns import lacks_tasks
 
 _KEPT: PlannedJson = {"Action": "keep", "Starts": [], "Stops": [], "Replaced": [], "Moves": [], "Runs": False}
 

@@ -35,16 +35,10 @@ from shoal.client.stacks.namespace import IMAGE
 from shoal.client.stacks.state import Present, name_of
 from shoal.client.task_ends import may_still_run
 from shoal.client.typed import same_spec
-from shoal.compose.sections.networks import PREDEFINED
-from shoal.compose.sections.services import Service
-from shoal.compose.stack import Stack
-from shoal.compose.steps import explained, first_services
-from shoal.compose.syntax.node import ComposeError
-from shoal.stack.conditions import Progress
-from shoal.stack.contents import Contents, with_ids
-from shoal.stack.handover import Handover, is_in_the_way
-from shoal.stack.live_runs import is_in_progress, live_tasks, second_run, silent_hosts
-from shoal.stack.reruns import (
+from shoal.client_side.conditions import Progress
+from shoal.client_side.contents import Contents, with_ids
+from shoal.client_side.handover import Handover, is_in_the_way
+from shoal.client_side.reruns import (
     is_replaced,
     may_give_up,
     step_spec,
@@ -52,9 +46,15 @@ from shoal.stack.reruns import (
     with_restart,
     would_change,
 )
-from shoal.stack.restarts import with_new_revision, with_seen, with_stored_labels
-from shoal.stack.updating import update_service
-from shoal.stack.waiting import Hopeless, Waiter
+from shoal.client_side.restarts import with_new_revision, with_seen, with_stored_labels
+from shoal.client_side.updating import update_service
+from shoal.client_side.waiting import Hopeless, Waiter
+from shoal.compose.sections.networks import PREDEFINED
+from shoal.compose.sections.services import Service
+from shoal.compose.stack import Stack
+from shoal.compose.steps import explained, first_services
+from shoal.compose.syntax.node import ComposeError
+from shoal.stack.live_runs import is_in_progress, live_tasks, second_run, silent_hosts
 
 ALWAYS, CHANGED, NEVER = RESOLVE = ("always", "changed", "never")
 _POLL_SECONDS = 0.3

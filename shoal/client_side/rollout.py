@@ -16,12 +16,12 @@ from shoal.client.observing import list_services, list_tasks, naming_removal, no
 from shoal.client.probation import NEW_SECONDS, Probation
 from shoal.client.stacks.state import name_of
 from shoal.client.task_ends import FAILED, hostname, is_retired, newest_tasks, promotion_text, update_state
+from shoal.client_side.deploy import Deployment, Options
+from shoal.client_side.interference import check_untouched
+from shoal.client_side.waiting import Hopeless, log_tail
 from shoal.compose.stack import Stack
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.result import Failure, Result, Status
-from shoal.stack.deploy import Deployment, Options
-from shoal.stack.interference import check_untouched
-from shoal.stack.waiting import Hopeless, log_tail
 
 _UPDATED_SECONDS = 0.5
 _LOOK_SECONDS = 1.0

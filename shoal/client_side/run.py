@@ -27,6 +27,10 @@ from shoal.client.probation import Probation
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
 from shoal.client.task_ends import PAUSED_UPDATES, update_state
+from shoal.client_side.deploy import ALWAYS, NEVER, Deployment, Options
+from shoal.client_side.interference import check_untouched
+from shoal.client_side.plan_additions import base_changes, task_sentences, with_paused_kept
+from shoal.client_side.rollout import Rollout, standings
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.building import build_images, missing_copies, taken_secrets
@@ -37,16 +41,12 @@ from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_s
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
 from shoal.deploy.left_volumes import hidden_data, hidden_files, left_volumes, moved_volumes
-from shoal.deploy.plan_additions import base_changes, task_sentences, with_paused_kept
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.refusals import check_hidden, check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Planned, Result, Status
-from shoal.deploy.rollout import Rollout, standings
 from shoal.earlier.older_managers import check_groups, warn_of_ignored_options
-from shoal.stack.deploy import ALWAYS, NEVER, Deployment, Options
 from shoal.stack.failovers import failover_warnings
-from shoal.stack.interference import check_untouched
 from shoal.stack.planning import plan_lines, plan_of, stack_proposal
 from shoal.stack.secret_commands import with_values
 

@@ -10,10 +10,10 @@ from shoal.client.answers import ServiceJson
 from shoal.client.engine.requests import Engine
 from shoal.client.observing import get_service
 from shoal.client.typed import spec_of, typed
+from shoal.client_side.conditions import Progress
+from shoal.client_side.updating import update_service
+from shoal.client_side.waiting import Waiter
 from shoal.compose.sections.services import Service
-from shoal.stack.conditions import Progress
-from shoal.stack.updating import update_service
-from shoal.stack.waiting import Waiter
 
 
 class Handover:
