@@ -7,9 +7,10 @@ from dataclasses import replace
 from cluster.errors import NotFound, ShoalError
 from shoal.client.answers import NodeJson, ServiceJson, TaskJson
 from shoal.client.convergence import Convergence, combined, measure
-from shoal.client.engine.requests import Engine
+from shoal.client.engine.requests import Engine, log_frames
 from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
 
+LAST_LINES = 20
 Unproven = Callable[[ServiceJson, list[TaskJson]], bool]
 """This tells whether a service with these tasks has yet to show that it keeps running."""
 
@@ -86,3 +87,19 @@ def observe_all(engine: Engine, services: Mapping[str, str], unproven: Unproven 
         with naming_removal(name):
             states[name] = observe(engine, service_id, unproven=unproven)
     return combined(states)
+
+
+def had_container(task: TaskJson) -> bool:
+    """Return whether a task has got so far that it may have a log."""
+    return bool((task["Status"].get("ContainerStatus") or {}).get("ContainerID"))
+
+
+def log_tail(engine: Engine, task: TaskJson) -> list[str]:
+    """Return the last lines of a task's log. Raises ShoalError."""
+    if not had_container(task):
+        return []
+    query = {"stdout": True, "stderr": True, "tail": LAST_LINES}
+    with engine.stream("GET", f"/tasks/{task['ID']}/logs", query=query) as response:
+        terminal = task["Spec"]["ContainerSpec"].get("TTY")
+        data = response.read() if terminal else b"".join(part for _, part in log_frames(response))
+    return data.decode(errors="replace").splitlines()[-LAST_LINES:]

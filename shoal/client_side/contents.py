@@ -11,7 +11,7 @@ from cluster.api.spec_json import spec_json
 from cluster.spec import ContainerSpec
 from shoal.client.answers import ContainerJson, ObjectJson, ServiceJson, SpecJson
 from shoal.client.engine.requests import Engine, EngineError
-from shoal.client.stacks.state import Present, name_of
+from shoal.client.stacks.state import Present, find, name_of
 from shoal.compose.sections.payloads import Payload
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
@@ -111,12 +111,6 @@ class Contents:
             self._engine.post(f"/shoal/{key[0]}s/{id}/versions", specs[key], keep=_users(stored, key, id))
             for key, id in old.items()
         ]
-
-
-def find(engine: Engine, kind: str, name: str) -> ObjectJson | None:
-    """Return the secret or config of exactly this name."""
-    listed: list[ObjectJson] = engine.get(f"/{kind}s", filters={"name": [name]}) or []
-    return next((each for each in listed if name_of(each) == name), None)
 
 
 def with_ids(spec: SpecJson, secrets: Mapping[str, str], configs: Mapping[str, str]) -> SpecJson:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from itertools import groupby
 
+from cluster.api.deployments import Refusal
 from cluster.api.spec_json import spec_json
 from cluster.errors import Conflict
 from cluster.extensions.depends_on import COMPLETED, Dependency
@@ -18,23 +19,20 @@ from cluster.volumes.empty_volumes import ALLOW, HEADER, HOW_TO_CONFIRM
 from shoal.cli.output import print_line
 from shoal.client.answers import (
     ContainerJson,
-    NetworkJson,
     ObjectJson,
     PlanJson,
     ProposalJson,
     RefusalJson,
     ServiceJson,
     SpecJson,
-    VolumesJson,
 )
 from shoal.client.engine.requests import Engine, EngineError
 from shoal.client.observing import get_service, list_services, naming_removal
 from shoal.client.pinning import pin
 from shoal.client.stacks.batches import Outcome, Write, send
-from shoal.client.stacks.namespace import IMAGE
 from shoal.client.stacks.state import Present, name_of
 from shoal.client.task_ends import may_still_run
-from shoal.client.typed import same_spec
+from shoal.client.typed import same_spec, typed
 from shoal.client_side.conditions import Progress
 from shoal.client_side.contents import Contents, with_ids
 from shoal.client_side.handover import Handover, is_in_the_way
@@ -49,25 +47,18 @@ from shoal.client_side.reruns import (
 from shoal.client_side.restarts import with_new_revision, with_seen, with_stored_labels
 from shoal.client_side.updating import update_service
 from shoal.client_side.waiting import Hopeless, Waiter
-from shoal.compose.sections.networks import PREDEFINED
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
-from shoal.compose.steps import explained, first_services
-from shoal.compose.syntax.node import ComposeError
+from shoal.compose.steps import first_services
+from shoal.stack.images import ALWAYS, NEVER, set_image
 from shoal.stack.live_runs import is_in_progress, live_tasks, second_run, silent_hosts
+from shoal.stack.refusals import check_networks, check_refusals, has_volume
 
-ALWAYS, CHANGED, NEVER = RESOLVE = ("always", "changed", "never")
 _POLL_SECONDS = 0.3
 CHECKED_AT_ONCE = 500
 """Services whose specifications go into one request."""
 _NOT_CHECKED = (404, 413)
 """Answers of docker's own engine, which tells one mistake at a time, and to large secrets in great number."""
-
-
-def has_volume(engine: Engine, name: str) -> bool:
-    """Return whether the engine lists a volume of exactly this name."""
-    answer: VolumesJson | None = engine.get("/volumes", filters={"name": [name]})
-    return any(volume["Name"] == name for volume in (answer or {}).get("Volumes") or ())
 
 
 @dataclass
@@ -176,19 +167,7 @@ class Deployment:
                 return
             refused += (answer or {}).get("Refusals") or ()
             empty += (answer or {}).get("EmptyVolumes") or ()
-        places = {
-            **{("network", name): node for name, node in self.stack.places.items()},
-            **{("secret", payload.name): payload.node for payload in self.stack.secrets},
-            **{("config", payload.name): payload.node for payload in self.stack.configs},
-            **{("service", service.spec.name): service.node for service in self.stack.services},
-        }
-        wrong, services = [], self.stack.services
-        for each in refused:
-            if place := places.get((each["Kind"], each["Name"])):  # what is to go may be gone already
-                why = explained(services, each["Name"], each["Message"], each.get("Code"), each.get("Cause"))
-                wrong.append(ComposeError(place, why))
-        if wrong:
-            raise ComposeError.of(wrong)
+        check_refusals(self.stack, [typed(each, Refusal) for each in refused])
         if empty and not self.options.allow_empty_volumes:
             raise Conflict("\n".join([*(each["Message"] for each in empty), HOW_TO_CONFIRM]))
         for each in empty:
@@ -197,7 +176,7 @@ class Deployment:
     def proposal(self, resolve: str = NEVER) -> ProposalJson:
         """Return what `run` would ask for, for POST /shoal/plan. By default, images stay as the services
         have them pinned. Raises Conflict if a step would run beside its last run."""
-        self._check_outside()
+        check_networks(self.engine, self.stack)
         payloads: ProposalJson = {
             "Secrets": [spec_json(p.spec) for p in self.stack.secrets if p.spec is not None],
             "Configs": [spec_json(p.spec) for p in self.stack.configs if p.spec is not None],
@@ -239,25 +218,6 @@ class Deployment:
         self.options.checkpoint()
 
     # --- networks and volumes ----------------------------------------------------------------------------
-
-    def _check_outside(self) -> None:
-        for name, node in self.stack.outside_networks.items():
-            if name in PREDEFINED:
-                continue
-            listed: list[NetworkJson] = self.engine.get("/networks", filters={"name": [name]})
-            networks = [each for each in listed if each["Name"] == name]
-            if not networks:
-                raise ComposeError(
-                    node,
-                    f"network {name!r} is declared as external, but could not be found: create it with "
-                    f"`shoal network create -d overlay {name}`",
-                )
-            if all(n["Scope"] != "swarm" for n in networks):
-                raise ComposeError(
-                    node,
-                    f"network {name!r} is declared as external, but it is not in the right scope: "
-                    f"{networks[0]['Scope']} instead of swarm",
-                )
 
     def _make_networks(self, present: Present) -> None:
         there = {name_of(each) for each in present.networks}
@@ -425,22 +385,9 @@ class Deployment:
     def _set_image(
         self, service: Service, spec: SpecJson, existing: ServiceJson | None, auth: str, resolve: str
     ) -> None:
-        """Pin the image as asked for; else keep the one that the same name was pinned to before."""
-        if existing is None:
-            if NEVER not in (resolve, service.resolve):
-                self.options.pin(self.engine, spec, auth, "")
-            return
-        old = existing["Spec"]
-        spec["TaskTemplate"]["ForceUpdate"] = old["TaskTemplate"].get("ForceUpdate", 0)
-        same = (old.get("Labels") or {}).get(IMAGE) == service.image
-        resolve = resolve if resolve == NEVER else service.resolve or resolve
-        wanted = resolve == ALWAYS or (resolve == CHANGED and not same)
-        kept = old["TaskTemplate"]["ContainerSpec"]["Image"] if same else ""
-        if (wanted and self.options.pin(self.engine, spec, auth, kept)) or not same:
-            return
-        spec["TaskTemplate"]["ContainerSpec"]["Image"] = kept
-        if platforms := (old["TaskTemplate"].get("Placement") or {}).get("Platforms"):
-            spec["TaskTemplate"]["Placement"]["Platforms"] = platforms
+        if existing is not None:
+            spec["TaskTemplate"]["ForceUpdate"] = existing["Spec"]["TaskTemplate"].get("ForceUpdate", 0)
+        set_image(self.engine, service, spec, existing, auth, resolve, self.options.pin)
 
     def _left_out(self, present: Present) -> list[ServiceJson]:
         """Services that are there and not in the files."""

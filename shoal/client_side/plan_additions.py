@@ -1,9 +1,8 @@
 """A deployment adds to the managers' plan what only it knows: paused updates, restarts, new bases."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
-from cluster.values.cluster_images import pinned
-from shoal.client.answers import ImageJson, PlanJson, PlannedJson, ServiceJson
+from shoal.client.answers import PlanJson, PlannedJson, ServiceJson
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.state import name_of
 from shoal.client_side.reruns import lacks_tasks
@@ -53,22 +52,3 @@ def task_sentences(
         if name in own and lacks_tasks(engine, own[name], present[name]):
             others = "; that replaces its running tasks, too" if stops else ""
             yield f"Service {name}: its tasks that have ended for good would start again{others}."
-
-
-def base_changes(
-    deployed: Sequence[ServiceJson], images: Mapping[str, str], listed: Callable[[], Sequence[ImageJson]]
-) -> Iterator[str]:
-    """Yield a note for each base that differs in a service's new image. `listed` returns cluster images."""
-    specs = (each["Spec"] for each in deployed)
-    old = {spec["Name"]: spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", "") for spec in specs}
-    pairs = {name: (pinned(old.get(name, "")), pinned(image)) for name, image in images.items()}
-    changed = {name: pair for name, pair in pairs.items() if all(pair) and pair[0] != pair[1]}
-    bases = {each["Reference"]: each.get("Bases", {}) for each in listed()} if changed else {}
-    for service, (before, after) in changed.items():
-        for name, new in bases.get(after, {}).items():
-            if (was := bases.get(before, {}).get(name, new)) != new:
-                yield f"service {service} gets another base {name}: {_short(was)} becomes {_short(new)}"
-
-
-def _short(image_id: str) -> str:
-    return image_id.removeprefix("sha256:")[:12]

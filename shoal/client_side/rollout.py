@@ -12,13 +12,20 @@ from shoal.cli.progress import display, wait
 from shoal.client.answers import ExplanationJson, NodeJson, ServiceJson, TaskJson
 from shoal.client.convergence import Convergence, combined, measure
 from shoal.client.engine.requests import Engine
-from shoal.client.observing import list_services, list_tasks, naming_removal, nodes_by_id, service_and_tasks
+from shoal.client.observing import (
+    list_services,
+    list_tasks,
+    log_tail,
+    naming_removal,
+    nodes_by_id,
+    service_and_tasks,
+)
 from shoal.client.probation import NEW_SECONDS, Probation
 from shoal.client.stacks.state import name_of
 from shoal.client.task_ends import FAILED, hostname, is_retired, newest_tasks, promotion_text, update_state
 from shoal.client_side.deploy import Deployment, Options
 from shoal.client_side.interference import check_untouched
-from shoal.client_side.waiting import Hopeless, log_tail
+from shoal.client_side.waiting import Hopeless
 from shoal.compose.stack import Stack
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.result import Failure, Result, Status

@@ -6,13 +6,11 @@ from dataclasses import dataclass, replace
 
 from cluster.errors import ShoalError
 from shoal.client.answers import ExplanationJson, TaskJson
-from shoal.client.engine.requests import Engine, log_frames
-from shoal.client.observing import naming_removal, nodes_by_id, service_and_tasks
+from shoal.client.engine.requests import Engine
+from shoal.client.observing import had_container, log_tail, naming_removal, nodes_by_id, service_and_tasks
 from shoal.client.task_ends import failure_text, may_still_run, mode_of
 from shoal.client_side.conditions import Progress, progress
 from shoal.stack.live_runs import silent_hosts
-
-LAST_LINES = 20
 
 
 class Hopeless(ShoalError):
@@ -83,25 +81,10 @@ class Waiter:
     def last_lines(self, task: TaskJson | None) -> str:
         """Return the end of a task's log, to be appended to an error; "" if the task never had a
         container."""
-        if task is None or not _had_container(task):
+        if task is None or not had_container(task):
             return ""
         try:
             lines = log_tail(self.engine, task)
         except ShoalError as error:
             return f"\nIts log can't be read: {error}"
         return "\n  ".join(["\nIts last lines:", *lines]) if lines else "\nIts log is empty."
-
-
-def _had_container(task: TaskJson) -> bool:
-    return bool((task["Status"].get("ContainerStatus") or {}).get("ContainerID"))
-
-
-def log_tail(engine: Engine, task: TaskJson) -> list[str]:
-    """Return the last lines of a task's log. Raises ShoalError."""
-    if not _had_container(task):
-        return []
-    query = {"stdout": True, "stderr": True, "tail": LAST_LINES}
-    with engine.stream("GET", f"/tasks/{task['ID']}/logs", query=query) as response:
-        terminal = task["Spec"]["ContainerSpec"].get("TTY")
-        data = response.read() if terminal else b"".join(part for _, part in log_frames(response))
-    return data.decode(errors="replace").splitlines()[-LAST_LINES:]

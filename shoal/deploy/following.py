@@ -8,8 +8,8 @@ from cluster.api.deployments import Progress, Release, StepReport
 from cluster.errors import ShoalError
 from shoal.cli.output import eprint, eprint_lines
 from shoal.client.engine.requests import Engine
+from shoal.client.observing import log_tail
 from shoal.client.stacks import deployments
-from shoal.client_side.waiting import log_tail
 from shoal.deploy.result import Failure, Result, Status
 
 _WAIT_SECONDS = 1.0

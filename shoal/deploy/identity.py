@@ -18,8 +18,7 @@ from cluster.values.cluster_images import is_cluster_image
 from shoal.client.answers import ObjectJson, ServiceJson
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.namespace import IMAGE, Namespace
-from shoal.client.stacks.state import name_of
-from shoal.client_side.contents import find
+from shoal.client.stacks.state import find, name_of
 
 FLAG = "--take-over"
 RECORD = "shoal.project"

@@ -7,10 +7,10 @@ from shoal.client.answers import LocalImageJson, PlannedJson, SpecJson
 from shoal.client.engine.requests import Engine, EngineError
 from shoal.client.observing import list_services, list_tasks
 from shoal.client.stacks.namespace import Namespace
-from shoal.client_side.deploy import NEVER
 from shoal.compose.sections.services import Service
 from shoal.deploy.kept_volumes import marked, paths
 from shoal.deploy.registries import Registries
+from shoal.stack.images import NEVER
 
 
 class ImageVolumes:

@@ -6,9 +6,9 @@ from cluster.errors import Conflict
 from cluster.volumes.empty_volumes import FLAG, HOW_TO_CONFIRM
 from shoal.client.answers import PlanJson, PlannedJson
 from shoal.client.engine.requests import Engine, EngineError
-from shoal.client_side.deploy import has_volume
 from shoal.compose.syntax.node import ComposeError, Node
 from shoal.stack.planning import check_volumes
+from shoal.stack.refusals import has_volume
 
 
 def check_plan(engine: Engine, plan: PlanJson, external: Mapping[str, Node], *, allow_empty: bool) -> None:

@@ -11,8 +11,8 @@ from cluster.values import quantities, text_file
 from shoal.client.answers import ObjectJson
 from shoal.client.engine.requests import Json
 from shoal.client.stacks.namespace import Namespace
+from shoal.client.stacks.state import find
 from shoal.client.typed import typed
-from shoal.client_side.contents import find
 from shoal.client_side.deploy import Deployment
 from shoal.compose import compose_file
 from shoal.compose.project.translation import Translation

@@ -11,13 +11,12 @@ from cluster.volumes.empty_volumes import FLAG
 from shoal.cli.forms import one
 from shoal.cli.output import print_json, print_line
 from shoal.cli.session import Session
-from shoal.client.answers import LineJson, PlanJson, PlannedJson, ProposalJson
+from shoal.client.answers import LineJson, PlanJson, ProposalJson
 from shoal.client.engine.requests import Engine
 from shoal.client.task_ends import is_job
-from shoal.client_side.deploy import NEVER, RESOLVE, Deployment, Options
-from shoal.compose.stack import Stack
 from shoal.earlier.compose.risks import FLAG as NEW_READING
-from shoal.earlier.new_reading import CAUSE, risks
+from shoal.earlier.new_reading import CAUSE
+from shoal.stack.images import RESOLVE
 
 resolve_option = partial(
     one,
@@ -26,31 +25,6 @@ resolve_option = partial(
     click.Choice(RESOLVE),
     show_default=True,
 )
-
-
-def show_stack(session: Session, stack: Stack, prune: bool, form: str, resolve: str = NEVER) -> None:
-    """Print what deploying the stack would do."""
-    options = Options(prune=prune, resolve=NEVER, tell=lambda line: None)
-    proposal = stack_proposal(session.engine, stack, options, resolve)
-    show(session, proposal, form, risks(session.engine, stack))
-
-
-def stack_proposal(engine: Engine, stack: Stack, options: Options, resolve: str) -> ProposalJson:
-    """Return the proposal of a stack's deployment, with the restarts that its changes would cause."""
-    proposal = Deployment(engine, stack, options).proposal(resolve)
-    if any(each.restart for service in stack.services for each in service.depends_on.values()):
-        _add_restarts(stack, proposal, plan_of(engine, proposal)["Services"])
-    return proposal
-
-
-def _add_restarts(stack: Stack, proposal: ProposalJson, planned: Sequence[PlannedJson]) -> None:
-    """Force an update of each service that has `restart: true` for a dependency that would change."""
-    changed = {each["Name"] for each in planned if each["Changes"] or each["Action"] == "remove"}
-    for service, spec in zip(stack.services, proposal["Services"], strict=True):
-        restarting = (each.name for each in service.depends_on.values() if each.restart)
-        if changed.intersection(map(stack.namespace.scope, restarting)):
-            spec["TaskTemplate"]["ForceUpdate"] = spec["TaskTemplate"].get("ForceUpdate", 0) + 1
-            changed.add(spec["Name"])
 
 
 def plan_of(engine: Engine, proposal: ProposalJson) -> PlanJson:
@@ -85,7 +59,11 @@ def show(session: Session, proposal: ProposalJson, form: str = "table", asked: S
     Args:
         asked: what a deployment would ask about first.
     """
-    answer = plan_of(session.engine, proposal)
+    show_plan(session, plan_of(session.engine, proposal), form, asked)
+
+
+def show_plan(session: Session, answer: PlanJson, form: str, asked: Sequence[str]) -> None:
+    """Print a plan as `show` does."""
     if asked:
         last = f"The deployment asks first, or needs {NEW_READING}: {CAUSE}."
         answer = with_lines(answer, [*plan_lines(answer), *map(line_of, (*asked, last))])

@@ -15,12 +15,12 @@ from shoal.cli.output import eprint, eprint_lines, print_json, print_line
 from shoal.cli.seconds import wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
-from shoal.client_side.deploy import CHANGED
 from shoal.client_side.run import Choices, Run
 from shoal.compose.project.loading import load_project
 from shoal.deploy.addresses import address_lines
 from shoal.deploy.identity import FLAG as TAKE_OVER
 from shoal.deploy.result import Result, Status
+from shoal.stack.images import CHANGED
 from shoal.stack.planning import resolve_option
 from shoal.stack.secret_commands import commands_option
 

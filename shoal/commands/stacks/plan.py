@@ -6,10 +6,11 @@ import click
 
 from shoal.cli.forms import flag
 from shoal.cli.session import Session, empty_volumes_option, format_option, pass_session
-from shoal.client_side.deploy import NEVER
+from shoal.client_side.planning import show_stack
 from shoal.commands.services.service import service
 from shoal.commands.stacks.stack import files_option, profile_option, read_stack
-from shoal.stack.planning import resolve_option, show_stack
+from shoal.stack.images import NEVER
+from shoal.stack.planning import resolve_option
 from shoal.stack.secret_commands import commands_option
 
 _PLANNED = ("create", "update", "rollback", "scale", "rm")

@@ -19,8 +19,9 @@ from shoal.client.probation import Probation
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.remove import remove
 from shoal.client.stacks.state import name_of
-from shoal.client_side.deploy import ALWAYS, Deployment, Options
+from shoal.client_side.deploy import Deployment, Options
 from shoal.client_side.interference import check_untouched
+from shoal.client_side.planning import show_stack
 from shoal.commands.listing import lists
 from shoal.compose.compose_file import read_files, without_collector
 from shoal.compose.profiles import with_profiles
@@ -31,7 +32,8 @@ from shoal.earlier.compose.comparison import read
 from shoal.earlier.new_reading import confirm, new_reading_option
 from shoal.earlier.older_managers import warn_of_ignored_options
 from shoal.stack.failovers import failover_warnings
-from shoal.stack.planning import resolve_option, show_stack
+from shoal.stack.images import ALWAYS
+from shoal.stack.planning import resolve_option
 from shoal.stack.secret_commands import commands_option, with_values
 from shoal.stack.stack import examine, load
 

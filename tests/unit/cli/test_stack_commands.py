@@ -318,6 +318,6 @@ def test_a_pull_policy_decides_which_tags_are_resolved(stacks: Stacks, tmp_path:
         pinned.append(spec["Name"])
         return True
 
-    for resolve in (deploy.CHANGED, deploy.CHANGED, deploy.NEVER):
+    for resolve in ("changed", "changed", deploy.NEVER):
         _deploy_project(tmp_path, services, resolve=resolve, pin=pin)
     assert pinned == ["s_always", "s_missing", "s_always"]

@@ -265,7 +265,7 @@ def test_known_warnings_are_shown_before_the_question(
         fake.on("GET", path, [])
     fake.on("GET", "/images/pg/json", {"Config": {}})
     fake.on("POST", "/shoal/plan", PLAN | {"Objects": [{}], "Sentences": [], "StackWarnings": ["no ingress"]})
-    monkeypatch.setattr("shoal.client_side.run.failover_warnings", lambda engine, stack: ["failed over"])
+    monkeypatch.setattr("shoal.deploy.preparation.failover_warnings", lambda engine, stack: ["failed over"])
     monkeypatch.setattr(Run, "_leased", lambda self: nullcontext())
     off = dict.fromkeys(("yes", "dry_run", "allow_empty_volumes", "allow_commands"), False)
     choices = Choices(take_over=True, prune=True, resolve="never", timeout=1, **off)

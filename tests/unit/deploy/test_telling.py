@@ -8,9 +8,9 @@ import click
 import pytest
 
 from cluster.values.cluster_images import reference_of
-from shoal.client_side.plan_additions import base_changes
 from shoal.commands.engine.image import holders
 from shoal.commands.stacks.deploy import deploy
+from shoal.deploy.bases import base_changes
 
 OLD, NEW = (reference_of("shop", "web", "sha256:" + digit * 64) for digit in "12")
 

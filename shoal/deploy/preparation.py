@@ -1,0 +1,240 @@
+"""Every run of `shoal deploy` builds the project, guards its data, shows a plan and asks."""
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+import click
+
+from cluster.errors import Conflict, InvalidArgument
+from cluster.values.cluster_images import reference_of
+from shoal.cli.output import eprint
+from shoal.client.answers import (
+    AddressesJson,
+    ObjectJson,
+    PlanJson,
+    ServiceJson,
+    SpecJson,
+)
+from shoal.client.engine.credentials import Credentials
+from shoal.client.engine.requests import Engine
+from shoal.client.observing import list_services
+from shoal.client.stacks.namespace import Namespace
+from shoal.client.stacks.state import name_of
+from shoal.compose.project.loading import Project
+from shoal.compose.stack import Stack
+from shoal.deploy.bases import base_changes
+from shoal.deploy.building import build_images, missing_copies, taken_secrets
+from shoal.deploy.context import Listing
+from shoal.deploy.identity import Record, origin_of
+from shoal.deploy.image_volumes import ImageVolumes
+from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
+from shoal.deploy.kept_volumes import with_image_volumes
+from shoal.deploy.lease import Lease
+from shoal.deploy.left_volumes import hidden_data, hidden_files, left_volumes, moved_volumes
+from shoal.deploy.reconnecting import reconnecting
+from shoal.deploy.refusals import check_hidden, check_losses, check_plan
+from shoal.deploy.registries import Registries
+from shoal.deploy.result import Result, Status
+from shoal.stack.failovers import failover_warnings
+from shoal.stack.images import ALWAYS, NEVER
+from shoal.stack.secret_commands import with_values
+
+T = TypeVar("T")
+NOTHING = "Nothing would change."
+_NOT_BUILT = "sha256:" + "0" * 64
+
+
+@dataclass(frozen=True)
+class Choices:
+    """These are the user's choices on the command line; `timeout` is in seconds."""
+
+    yes: bool
+    dry_run: bool
+    prune: bool
+    take_over: bool
+    allow_commands: bool
+    allow_empty_volumes: bool
+    resolve: str
+    timeout: float
+
+
+class Preparation:
+    """This is the base of a run, which fills in `result`, and prints its plan with `show`.
+
+    `warn` gets each warning that is known before the rollout, as soon as it is, and again below the plan.
+    """
+
+    def __init__(
+        self,
+        engine: Engine,
+        project: Project,
+        choices: Choices,
+        result: Result,
+        show: Callable[[str], None],
+        warn: Callable[[str], None] = eprint,
+    ) -> None:
+        self._engine, self._project, self._choices = engine, project, choices
+        self._result, self._show, self._warn = result, show, warn
+        self._namespace = Namespace(project.name)
+        self._record = Record(engine, self._namespace, origin_of(project.folder))
+        self._lease = Lease(engine, project.name, eprint)
+        self._registries = Registries(engine, Credentials.usual(), ask=choices.resolve != NEVER)
+        self._image_volumes = ImageVolumes(engine, self._namespace, self._registries)
+        self._planned: list[SpecJson] = []
+        self._warned: list[str] = []
+        self._prunes = choices.prune or project.removes_orphans
+
+    def _outline(self) -> Stack:
+        """Return the stack before its images exist: mistakes in the files show before a build takes time."""
+        project = self._project
+        stack = project.stack({key: reference_of(project.name, key, _NOT_BUILT) for key in project.builds})
+        return with_values(stack, project.folder, allowed=self._choices.allow_commands)
+
+    @contextmanager
+    def _leased(self) -> Iterator[None]:
+        again(self._lease.take)
+        with self._lease.kept():
+            yield
+
+    def _services(self) -> list[ServiceJson]:
+        return again(lambda: list_services(self._engine, self._namespace.filter))
+
+    def _build(self, outline: Stack) -> Stack:
+        """Make sure that the stack is this project's, and return it with its images."""
+        project = self._project
+        wanted = {each.name: "" if each.name in project.builds else each.image for each in outline.services}
+        wanted |= dict.fromkeys(project.inactive, "")
+        if not self._choices.take_over:
+            again(lambda: self._record.check(wanted, self._services()))
+        if not project.builds:
+            return outline
+        images = again(lambda: build_images(self._engine, project.name, project.builds, eprint, self._listed))
+        self._result.warnings += again(lambda: missing_copies(self._engine, images.values()))
+        return replace(project.stack(images), secrets=outline.secrets)
+
+    def _listed(self, services: str, listing: Listing) -> None:
+        for warning in taken_secrets(services, listing, self._project.private_files):
+            if warning not in self._result.warnings:
+                self._result.warnings.append(warning)
+                self._warn(warning)
+
+    def _keep_secrets(self, stack: Stack) -> Stack:
+        return with_kept_secrets(stack, self._names("/secrets")) if stack.configs else stack
+
+    def _names(self, path: str) -> list[str]:
+        """Return the names of the stack's secrets or configs."""
+        listed: list[ObjectJson] = again(lambda: self._engine.get(path, filters=self._namespace.filter))
+        return [name_of(each) for each in listed or ()]
+
+    def _keep_volumes(self, stack: Stack) -> Stack:
+        deployed = self._services()
+        return again(lambda: with_image_volumes(stack, deployed, self._image_volumes.declared))
+
+    def _warn_ahead(self, stack: Stack, plan: PlanJson) -> None:
+        """Show the builds' warnings, and those that the deployed stack would get."""
+        expected = [*failover_warnings(self._engine, stack), *plan.get("StackWarnings", ())]
+        for warning in (*self._result.warnings, *expected):
+            self._warn(warning)
+        if self._choices.dry_run:  # otherwise the result gets those that still hold after the rollout
+            self._result.warnings += expected
+
+    def _bases(self, deployed: list[ServiceJson], images: dict[str, str]) -> Iterator[str]:
+        """Yield notes on the base images of the built services."""
+        yield from base_changes(deployed, images, lambda: again(lambda: self._engine.get("/shoal/images")))
+        unpulled = [key for key, build in self._project.builds.items() if not build.pull]
+        if unpulled and self._choices.resolve == ALWAYS:
+            yield f"--resolve-image keeps the base images of {', '.join(unpulled)}: `pull: true` renews them"
+
+    def _others(self, stack: Stack) -> list[str]:
+        """Return the services outside the stack that the plan updates, as they share a secret or config."""
+        own = {each.spec.name for each in stack.services}
+        return [
+            each.name for each in self._result.services if each.action == "update" and each.name not in own
+        ]
+
+    def _exposed(self, stack: Stack) -> list[str]:
+        return list(exposed_secrets(stack, self._names("/configs"))) if stack.secrets else []
+
+    def _unkept(self) -> list[str]:
+        """Return the warnings about images' volumes that the plan does not have yet."""
+        warnings = again(lambda: self._image_volumes.warnings(self._planned))
+        return [warning for warning in warnings if warning not in self._warned]
+
+    def _left(self, stack: Stack, deployed: list[ServiceJson]) -> Iterator[str]:
+        """Yield notes on the services and configs that the files no longer have."""
+        spared = self._spared(stack, deployed)
+        yield from left_configs(stack, deployed)
+        others = self._others(stack)
+        for name in others:
+            yield f"service {name} is not deployed now, but gets the secrets and configs that change"
+        kept = {*spared, *others, *(each.spec.name for each in stack.services)}
+        for name in () if self._prunes else sorted(map(name_of, deployed)):
+            if name not in kept:
+                yield f"service {name} is not in the files, and stays as it is: --prune removes it"
+
+    def _confirm(self, question: str = "Deploy?") -> None:
+        if not sys.stdin.isatty():
+            raise InvalidArgument("nothing was changed: there is no terminal to ask at, so add --yes")
+        if not click.confirm(question, err=True):
+            raise Conflict("nothing was changed")
+
+    def _write_record(self, *, anew: bool) -> None:
+        self._lease.check()
+        self._record.write(anew=anew)
+
+    def _present(
+        self, stack: Stack, deployed: list[ServiceJson], specs: list[SpecJson], plan: PlanJson
+    ) -> None:
+        """Show the result's plan of these specs, between the notes and the warnings about data."""
+        result, project = self._result, self._project
+        images = {spec["Name"]: spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs}
+        left = (*self._left(stack, deployed), *self._bases(deployed, images))
+        notes = dict.fromkeys((*project.notes, *stack.warnings, *left))
+        result.notes = [note for note in notes if note not in project.warnings]
+        self._planned, self._warned = specs, []
+        self._warned = [
+            *project.warnings,
+            *left_volumes(stack, deployed, self._spared(stack, deployed)),
+            *self._exposed(stack),
+            *self._unkept(),
+            *(warning for _, warning in hidden_data(stack, deployed)),
+            *(each.warning for each in hidden_files(stack, deployed)),
+            *moved_volumes(stack, deployed),
+        ]
+        result.plan += [f"Warning: {warning}." for warning in self._warned]
+        self._show(f"Plan for stack {project.name}:")
+        for line in (*(f"Note: {note}" for note in result.notes), *result.plan):
+            self._show(f"  {line}")
+        self._warn_ahead(stack, plan)
+
+    def _spared(self, stack: Stack, deployed: list[ServiceJson]) -> set[str]:
+        """Return the full names of the services that are left out on purpose."""
+        return set(map(self._namespace.scope, self._project.inactive))
+
+    def _check_data(self, stack: Stack, deployed: list[ServiceJson], plan: PlanJson) -> None:
+        """Raise ShoalError if the plan would part a service from its data."""
+        external, allowed = self._project.external_volumes, self._choices.allow_empty_volumes
+        again(lambda: check_plan(self._engine, plan, external, allow_empty=allowed))
+        hidden = [name for name, _ in hidden_data(stack, deployed)]
+        hidden += [each.service for each in hidden_files(stack, deployed) if each.first]
+        check_hidden(hidden, allowed=allowed)
+        check_losses(again(lambda: self._image_volumes.losses(plan["Services"])), allowed=allowed)
+
+    def _conclude(self, stack: Stack, changes: bool) -> None:
+        """Give the result of a rollout its addresses, and the warnings that hold now."""
+        result = self._result
+        result.warnings += failover_warnings(self._engine, stack)
+        if result.status not in (Status.FAILED, Status.ROLLED_BACK, Status.STARTED):
+            path = f"/shoal/stacks/{self._project.name}/addresses"
+            answer: AddressesJson = again(lambda: self._engine.get(path))
+            result.addresses = answer["Addresses"]
+            result.warnings += answer["Warnings"]
+            result.warnings += self._unkept() if changes else ()  # new tasks may have shown more
+
+
+def again(step: Callable[[], T]) -> T:
+    """Return the result of a step that is repeated while the cluster does not answer."""
+    return reconnecting(step, eprint)
