@@ -13,7 +13,7 @@ from manager.deployments.context import Context, Standing
 from manager.deployments.services import interference
 from manager.deployments.survey import Survey, backward, forward
 from manager.deployments.writes import Fail, SetStatus, Write
-from manager.orchestrator.readiness import LONGEST_PROBATION
+from manager.orchestrator.readiness import MAX_PROBATION
 from manager.store import View
 
 TIMEOUT = 600 * SECOND
@@ -120,7 +120,7 @@ def _judge(plan: Plan, context: Context, term: Term, survey: Survey, waiting: li
         else:
             plan.wake(due, limit)
             if standing.until:
-                plan.wake(standing.until, LONGEST_PROBATION)
+                plan.wake(standing.until, MAX_PROBATION)
             continue
         plan.do(Fail(step, standing._replace(text=text)))
 

@@ -132,10 +132,7 @@ def _is_in_the_way(last: Deployment, *, supersede: bool) -> bool:
 def check(planned: Planned) -> None:
     """Raise ShoalError if a plan must not be carried out."""
     if planned.refusals:
-        lines = (
-            each.message if each.name in each.message else f"{each.kind} {each.name}: {each.message}"
-            for each in planned.refusals[:_MAX_TOLD]
-        )
+        lines = (f"{each.kind} {each.name}: {each.message}" for each in planned.refusals[:_MAX_TOLD])
         raise InvalidArgument("\n".join(lines)).coded(ErrorCode.DEPLOYMENT_REFUSED)
     if planned.empty_volumes and not planned.deployment.allow_empty_volumes:
         raise Conflict("\n".join([*(each.message for each in planned.empty_volumes), HOW_TO_CONFIRM]))

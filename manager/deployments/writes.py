@@ -59,7 +59,7 @@ class Write(Change):
                 raise InvalidArgument("its specification is too large for one write")
         except ShoalError as error:
             tx.undo()
-            text = str(error) if step.name in str(error) else f"{step.object_kind} {step.name}: {error}"
+            text = f"{step.object_kind} {step.name}: {error}"
             state = StepState.STUCK if self.back else StepState.FAILED
             tx.update(replace(without_content(step), state=state, error=text[:_MAX_TEXT]))
 

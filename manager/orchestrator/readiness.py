@@ -27,7 +27,7 @@ PROBATION = 5 * SECOND
 """A new task must run so long, unless an update has watched it."""
 CRASH = 60 * SECOND
 """The successor of a task that has failed so soon must outlive it."""
-LONGEST_PROBATION = CRASH + PROBATION
+MAX_PROBATION = CRASH + PROBATION
 _VERBS = {STARTED: "started", HEALTHY: "healthy", COMPLETED: "completed", READY: "ready"}
 
 
