@@ -182,7 +182,7 @@ class Core(Reader):
             Orchestrator(store, clock, rng),
             PeriodicJobs(store, clock),
             StartOrder(store, clock),
-            Deployer(store, clock, rng),
+            Deployer(store, clock, rng, lambda: self.raft.status().generation),
             Autoscaler(store, clock, self.agents.usage, self._prometheus.ask, self.agents.visits),
             Activator(store, clock, self.agents.visits),
             CertificateController(store, clock, rng, self._acme),

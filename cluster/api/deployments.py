@@ -49,7 +49,8 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
 
     `Prune` removes its other services, except those in `Spare`. Without `Defaults`, a new stack gets the safe
     ones, and another keeps what it has. `AsDocker` resumes paused updates, restarts no failed service, and
-    waits for a crashing one, as `stack deploy` does.
+    waits for a crashing one, as `stack deploy` does. `Backup` is for an admin's restore from the backup of
+    that id: it takes the place of any deployment, writes the specs as they are, and is never rolled back.
     """
 
     services: list[WantedService] = []
@@ -63,6 +64,7 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     as_docker: bool = False
     commit: _Short = ""
     subject: _Short = ""
+    backup: _Short = ""
 
 
 class WantedRelease(Request, frozen=True, forbid_unknown_fields=True):

@@ -59,6 +59,10 @@ class Deployment(StoreObject, frozen=True):
     """The stack had no service, so there is nothing to go back to."""
     restores: int = 0
     """It is a rollback to the release of this number; if it is REVERTED, to that release's time."""
+    backup: str = ""
+    """It is a stack's restore from the backup of this id."""
+    generation: int = 0
+    """The cluster had been forced anew or restored so often when it began."""
     as_docker: bool = False
     timeout: int = 0
     """Each wait may take so many ns; 0: the defaults."""
@@ -69,7 +73,7 @@ class Deployment(StoreObject, frozen=True):
     @property
     def rolls_back(self) -> bool:
         """Return whether a failure takes the whole stack back."""
-        return self.safe and not self.first
+        return self.safe and not self.first and not self.backup
 
 
 class StepKind(StrEnum):

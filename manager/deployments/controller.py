@@ -1,12 +1,14 @@
 """The deployer carries out the deployments of all stacks. It keeps nothing that the store lacks."""
 
+from collections.abc import Callable
+
 from cluster.objects import Deployment, DeploymentStep, Node, Service, Task
 from cluster.seams import Clock, Random
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
 from manager.deployments.afterwards import trim, watch
 from manager.deployments.context import Context
-from manager.deployments.decide import Term, decide
+from manager.deployments.decide import Term, abandon, decide
 from manager.deployments.releases import history, newest
 from manager.store import Event, Store, View
 from manager.store.tables import stack_of
@@ -18,9 +20,12 @@ class Deployer(Controller):
     name = "deployments"
     watches = (Deployment, DeploymentStep, Service, Task, Node)
 
-    def __init__(self, store: Store, clock: Clock, rng: Random) -> None:
+    def __init__(
+        self, store: Store, clock: Clock, rng: Random, generation: Callable[[], int] = lambda: 0
+    ) -> None:
+        """`generation`: how many times a new cluster was forced or restored, by Raft's log."""
         super().__init__(store, clock)
-        self._rng = rng
+        self._rng, self._generation = rng, generation
         self._term = Term(clock.now(), store.view().index)
 
     def subjects(self, view: View) -> set[str]:
@@ -56,6 +61,8 @@ class Deployer(Controller):
         releases, now = history(view, subject), self.now(subject)
         if not releases:
             return Plan()
+        if releases[0].status.active and releases[0].generation < self._generation():
+            return abandon(Context(releases[0], now, self._rng))
         if releases[0].status.active:
             return decide(view, Context(releases[0], now, self._rng), self._term)
         plan = watch(view, releases[0], now)

@@ -13,7 +13,7 @@ from manager.deployments.context import Context, Standing
 from manager.deployments.services import interference
 from manager.deployments.survey import Survey, backward, forward
 from manager.deployments.writes import Fail, SetStatus, Write
-from manager.orchestrator.readiness import MAX_PROBATION
+from manager.orchestrator.readiness import MAX_PROBATION, held_by_restore
 from manager.store import View
 
 TIMEOUT = 600 * SECOND
@@ -52,12 +52,23 @@ def decide(view: View, context: Context, term: Term) -> Plan:
     return plan
 
 
+def abandon(context: Context) -> Plan:
+    """End a deployment from before the cluster's recovery: it may have gone further than the state shows."""
+    plan = Plan()
+    text = (
+        "it was under way in the state from which the cluster was recovered, and is neither continued nor "
+        "rolled back, as it may have gone further since. Check its jobs' work, then deploy again or roll back"
+    )
+    _end(plan, context, DeploymentStatus.FAILED, text)
+    return plan
+
+
 def _go_on(plan: Plan, view: View, context: Context, term: Term) -> None:
     deployment = context.deployment
     survey = forward(view, deployment, context.now)
     waiting = survey.having(Progress.RUNNING)
     pending = [step for step in survey.having(Progress.PENDING) if step.id not in survey.blocked]
-    _judge(plan, context, term, survey, waiting or ([] if survey.due else pending))
+    _judge(plan, context, term, survey, _timed(view, waiting or ([] if survey.due else pending)))
     if plan.steps:
         return
     failed = survey.having(Progress.FAILED)
@@ -94,6 +105,12 @@ def _go_on(plan: Plan, view: View, context: Context, term: Term) -> None:
         )
     else:
         _end(plan, context, DeploymentStatus.DEPLOYED, "")
+
+
+def _timed(view: View, waiting: list[DeploymentStep]) -> list[DeploymentStep]:
+    """Return the waiting steps, or none while a restore holds one: the others may only wait for that."""
+    held = held_by_restore(view)
+    return [] if any(step.name in held for step in waiting) else waiting
 
 
 def _judge(plan: Plan, context: Context, term: Term, survey: Survey, waiting: list[DeploymentStep]) -> None:
@@ -183,7 +200,8 @@ def _go_back(plan: Plan, view: View, context: Context, term: Term) -> None:
     deployment = context.deployment
     survey = backward(view, deployment, context.now)
     undoing = survey.having(Progress.UNDOING)
-    _judge(plan, context, term, survey, [step for step in undoing if step.state is StepState.UNDONE])
+    written = [step for step in undoing if step.state is StepState.UNDONE]
+    _judge(plan, context, term, survey, _timed(view, written))
     for step in () if plan.steps else survey.due:
         plan.do(Write(context, step, back=True))
     if plan.steps or undoing:

@@ -32,14 +32,11 @@ from manager.versions.payloads import used_by
 def draft(tx: Transaction, context: Context, member: Member, old: Service | None) -> DeploymentStep:
     """Return the step that makes a wanted service of `old`. Raises ShoalError."""
     wanted, deployment = member.wanted, context.deployment
-    spec = restarts.continued(_form(tx, member, old), old.spec if old else None)
+    spec = _form(tx, member, old)
     keeps_scale = deployment.safe and mode_word(spec) == "replicated" and _names_no_scale(spec)
     if keeps_scale and old is not None and old.spec.mode.replicated is not None:
         spec = replace(spec, mode=old.spec.mode)
-    if deployment.safe and not deployment.restores:  # a release has its defaults already
-        called = any(each.condition != COMPLETED for each in member.dependents)
-        spec = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called)
-    spec = _stored(tx, old, _restarted(tx, context, member, spec, old))
+    spec = _stored(tx, old, spec if deployment.backup else _completed(tx, context, member, spec, old))
     if old is not None and _is_same(spec, old.spec):
         spec = old.spec
     elif old is not None and any(each.restart for each in member.dependents):
@@ -62,6 +59,17 @@ def draft(tx: Transaction, context: Context, member: Member, old: Service | None
     if old is not None and step.action is StepAction.KEEP and not _needs_write(context, step, old):
         return replace(step, state=StepState.APPLIED)
     return step
+
+
+def _completed(
+    tx: Transaction, context: Context, member: Member, spec: ServiceSpec, old: Service | None
+) -> ServiceSpec:
+    """Return the spec with its stack's defaults, and with the restarts that it has had and is to have."""
+    spec = restarts.continued(spec, old.spec if old else None)
+    if context.deployment.safe and not context.deployment.restores:  # a release has its defaults already
+        called = any(each.condition != COMPLETED for each in member.dependents)
+        spec = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called)
+    return _restarted(tx, context, member, spec, old)
 
 
 def draft_follower(tx: Transaction, context: Context, old: Service, spec: ServiceSpec) -> DeploymentStep:
@@ -168,6 +176,8 @@ def _restarted(
 def _needs_write(context: Context, step: DeploymentStep, old: Service) -> bool:
     """Return whether a service that keeps its spec gets a login or a permission, or loses an update's end."""
     deployment, status = context.deployment, old.update_status
+    if deployment.backup:  # its login is older than the stored one
+        return False
     if with_credential(old, old, step.registry_auth).registry_auth != old.registry_auth:
         return True  # a paused update may have lacked just that
     if update_paused(old):

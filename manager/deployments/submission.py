@@ -15,7 +15,7 @@ from cluster.ids import new_id
 from cluster.objects import Deployment, DeploymentStep
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS
-from cluster.rbac import Caller
+from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND, Clock, Random
 from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from manager.deployments.context import Context
@@ -56,10 +56,12 @@ async def plan(
 ) -> Planned:
     """Plan a deployment, while the manager goes on with other work. Raises ShoalError."""
     check_allows(view, DEPLOYMENTS)
+    if wanted.backup:
+        caller.require(UserRole.ADMIN)
     count = len([*wanted.services, *wanted.networks, *wanted.volumes, *wanted.secrets, *wanted.configs])
     if count > MAX_OBJECTS:
         raise InvalidArgument(f"the stack has {count} objects; the limit is {MAX_OBJECTS}")
-    present, last = services_of(view, stack), newest(view, stack)
+    present, last, cluster = services_of(view, stack), newest(view, stack), view.cluster()
     deployment = Deployment(
         id=new_id(rng),
         stack=stack,
@@ -73,6 +75,8 @@ async def plan(
         safe=wanted.defaults == SAFE or (wanted.defaults != PLAIN and (not present or is_safe(present))),
         first=not present,
         restores=restores,
+        backup=wanted.backup,
+        generation=cluster.generation if cluster else 0,
         as_docker=wanted.as_docker,
         timeout=int(wanted.timeout * SECOND),
         allow_empty_volumes=wanted.allow_empty_volumes,
@@ -83,7 +87,7 @@ async def plan(
     written = [
         step.object_id for step in planner.steps if step.object_kind is StepKind.SERVICE and step.changed
     ]
-    empty = () if planner.refusals else emptied(view, planner.view, written)
+    empty = () if planner.refusals or wanted.backup else emptied(view, planner.view, written)
     return Planned(
         replace(deployment, warnings=tuple(planner.warnings[:_MAX_TOLD])),
         planner.steps,
@@ -103,7 +107,9 @@ def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:
     """Return the deployment that this request has started before, or a running one that wants the same."""
     for each in view.deployments_of(stack):
         running = each.status is DeploymentStatus.RUNNING and not each.cancelled_by
-        if (wanted.id and each.request == wanted.id) or (running and each.digest == _digest(wanted)):
+        if (wanted.id and each.request == wanted.id) or (
+            running and not each.backup and each.digest == _digest(wanted)
+        ):
             return each
     return None
 
@@ -111,7 +117,7 @@ def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:
 def check_free(view: View, stack: str, wanted: WantedStack) -> None:
     """Raise Conflict if another deployment is in the way, or the stack is not what the plan was made for."""
     last = newest(view, stack)
-    if last is not None and _is_in_the_way(last, supersede=wanted.supersede):
+    if last is not None and not wanted.backup and _is_in_the_way(last, supersede=wanted.supersede):
         by = f" by {last.user}" if last.user else ""
         raise Conflict(
             f"stack {stack} is being deployed{by}, as release {last.number}. Wait for that, or end it with "
@@ -126,7 +132,7 @@ def check_free(view: View, stack: str, wanted: WantedStack) -> None:
 
 def _is_in_the_way(last: Deployment, *, supersede: bool) -> bool:
     gives_way = last.status is DeploymentStatus.RUNNING and not last.rolls_back
-    return last.status.active and not (supersede and gives_way)
+    return last.status.active and not (gives_way and (supersede or last.backup))
 
 
 def check(planned: Planned) -> None:

@@ -52,6 +52,8 @@ def readiness(view: View, service: Service, condition: str = READY, now: int = 0
     """Return whether a service, with its present spec, meets a condition. Only READY needs the time."""
     if condition == READY and (SCHEDULE in (service.spec.labels or ()) or matches_no_node(view, service)):
         return Readiness(True)  # it runs when its time or its node comes
+    if condition == READY and not is_job(service) and service.spec.name in held_by_restore(view):
+        return Readiness(False, "it waits for its data: see `shoal restore status`", wanted=replicas(service))
     if never_ran(service):
         return Readiness(False, "it waits for its first run")
     if matches_no_node(view, service):
@@ -68,6 +70,12 @@ def readiness(view: View, service: Service, condition: str = READY, now: int = 0
     if condition == READY or not state.met:
         state = _with_update(service, state, count)
     return _proven(service, state, slots, now) if state.met and condition == READY else state
+
+
+def held_by_restore(view: View) -> frozenset[str]:
+    """Return the names of the services whose tasks get no node until a restore has their data back."""
+    cluster = view.cluster()
+    return cluster.restore.held if cluster and cluster.restore else frozenset()
 
 
 def _slots(view: View, service: Service) -> list[Slot]:

@@ -55,6 +55,9 @@ async def change(request: web.Request) -> web.Response:
             raise Conflict("a backup is running: restore when it has ended (`shoal backup status`)")
         if _present(tx, asked.expected) != after:
             tx.update(replace(cluster_of(tx), restore=after))
+        if before is not None and before.held - held:
+            for deployment in tx.active_deployments():  # their timeouts begin anew
+                tx.update(deployment)
 
     await writes(request).update_retrying(write)
     if after is None:

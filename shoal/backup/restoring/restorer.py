@@ -193,7 +193,9 @@ class Restorer:
             return ""
         manifest = await self._manifest(step.backup)
         if step.kind is StepKind.STACK:
-            await restore_stack(self._proxy, await self._state(manifest), step.name, self._report)
+            await restore_stack(
+                self._proxy, await self._state(manifest), step.name, self._report, manifest.id
+            )
             return ""
         if step.kind in (StepKind.EMPTY, StepKind.DUMP):
             await self._dumps.take(step, manifest, self._repository)

@@ -1,29 +1,74 @@
 """A stack gets its definitions back through the API, which checks and audits them like any others."""
 
-import json
-from collections.abc import Callable
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
+from cluster.api.deployments import Progress, Release, WantedService, WantedStack
 from cluster.api.spec_json import spec_json
+from cluster.engine_json import Json
+from cluster.errors import Conflict, ErrorCode, NotFound, ShoalError
 from cluster.objects import Config, Network, Secret, Service
+from cluster.objects.deployment import StepAction
+from cluster.spec import ServiceSpec
 from cluster.values.logins import bound
+from manager.deployments.releases import services_of
+from manager.deployments.safe_defaults import is_safe
 from manager.orchestrator.rollout import as_good
 from manager.store import View
 from manager.store.tables import references, stack_of
 from manager.versions.payloads import OF
 from shoal.backup.node import Manager
+from shoal.earlier.restored_services import write_services
 
 _PATHS: dict[Any, str] = {Network: "/networks", Secret: "/secrets", Config: "/configs"}
+_POLL_SECONDS = 0.1
 
 
-async def restore_stack(proxy: Manager, state: View, stack: str, report: Callable[[str], None]) -> None:
+async def restore_stack(
+    proxy: Manager, state: View, stack: str, report: Callable[[str], None], backup: str = "without id"
+) -> None:
     """Give the stack's services the specs in `state`, and create what they lack. Raises ShoalError.
 
-    Networks, secrets and configs that exist stay as they are.
+    Networks, secrets and configs that exist stay as they are. It returns when the services are written, as
+    they may start only afterwards; the release goes on until they are ready.
     """
-    services = [service for service in state.all(Service) if stack_of(service) == stack]
+    services = services_of(state, stack)
+    ids = await _restore_objects(proxy, state, stack, services, report)
+    present = {each["Spec"]["Name"]: each for each in await proxy.call("GET", "/services")}
+    wanted = WantedStack(
+        services=[_wanted(each, present.get(each.spec.name), ids) for each in services],
+        defaults="safe" if is_safe(services) else "plain",
+        subject=f"restored from backup {backup}",
+        backup=backup,
+    )
+    path = f"/shoal/stacks/{stack}/deployments"
+    try:
+        release = msgspec.convert(await proxy.call("POST", path, spec_json(wanted)), Release)
+    except ShoalError as error:
+        if error.error_code != ErrorCode.NOT_FINALIZED and error.status != NotFound.status:
+            raise
+        await write_services(proxy, wanted.services, present, report)
+        return
+    while release.active and any(step.progress is Progress.PENDING for step in release.steps):
+        await asyncio.sleep(_POLL_SECONDS)
+        release = msgspec.convert(await proxy.call("GET", f"{path}/{release.number}"), Release)
+    for step in (each for each in release.steps if each.action != StepAction.KEEP):
+        if step.progress in (Progress.PENDING, Progress.FAILED):
+            raise Conflict(step.error or f"release {release.number} has ended early: {release.message}")
+        report(f"{step.action}d {step.kind} {step.name}")
+
+
+async def _restore_objects(
+    proxy: Manager, state: View, stack: str, services: Sequence[Service], report: Callable[[str], None]
+) -> dict[str, str]:
+    """Create the missing networks, secrets and configs, and return the present ids by those in `state`.
+
+    They are no steps of the release, as they may be another stack's, or older versions of a secret.
+    """
     used = {id for each in services for id in references(each.spec.task_template, each.spec.networks or ())}
     ids: dict[str, str] = {}
     for kind, path in _PATHS.items():
@@ -42,23 +87,30 @@ async def restore_stack(proxy: Manager, state: View, stack: str, report: Callabl
             elif kind is not Network:
                 report(f"{old.kind} {name} was replaced since the backup, and keeps its present content")
             ids[old.id] = present[name]
-    running = {each["Spec"]["Name"]: each for each in await proxy.call("GET", "/services")}
-    for service in services:
-        name, now = service.spec.name, running.get(service.spec.name)
-        if now is not None and now["ID"] == service.id and now["Version"]["Index"] == service.version:
-            continue
-        good = as_good(service, service.last_good) if service.last_good else service
-        spec = service.last_good.spec if service.last_good else service.spec
-        login = bound(good.login, spec.task_template.image)
-        text = json.dumps(spec_json(replace(spec, name=name)))
-        for old_id, new_id in ids.items():
-            text = text.replace(f'"{old_id}"', f'"{new_id}"')
-        wanted = json.loads(text)
-        if now is not None and now["Spec"] == wanted:
-            continue
-        path = (
-            f"/services/{now['ID']}/update?version={now['Version']['Index']}" if now else "/services/create"
-        )
-        headers = {"X-Registry-Auth": login} if login else {}
-        await proxy.ask("POST", path, wanted, headers=headers)
-        report(f"{'updated' if now else 'created'} service {name}")
+    return ids
+
+
+def _wanted(service: Service, present: Json | None, ids: Mapping[str, str]) -> WantedService:
+    """Return a service as the backup has it; without its canary, unless that still runs.
+
+    It waits for no other step, as none of them can start yet. Its labels keep the order of the start.
+    """
+    if present and (present["ID"], present["Version"]["Index"]) == (service.id, service.version):
+        return WantedService(spec=service.spec, depends_on="")
+    good = as_good(service, service.last_good) if service.last_good else service
+    spec = replace(service.last_good.spec if service.last_good else service.spec, name=service.spec.name)
+    login = bound(good.login, spec.task_template.image)
+    return WantedService(spec=_with_ids(spec, ids), depends_on="", registry_auth=login)
+
+
+def _with_ids(spec: ServiceSpec, ids: Mapping[str, str]) -> ServiceSpec:
+    """Return a spec that refers to the present networks, secrets and configs."""
+
+    def mapped(items: Any, field: str) -> Any:
+        return items and [replace(each, **{field: ids.get(id := getattr(each, field), id)}) for each in items]
+
+    template = replace(spec.task_template, networks=mapped(spec.task_template.networks, "target"))
+    if (container := template.container_spec) is not None:
+        secrets, configs = mapped(container.secrets, "secret_id"), mapped(container.configs, "config_id")
+        template = replace(template, container_spec=replace(container, secrets=secrets, configs=configs))
+    return replace(spec, task_template=template, networks=mapped(spec.networks, "target"))

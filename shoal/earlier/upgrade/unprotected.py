@@ -17,6 +17,8 @@ BOOKKEEPING = {
     "AuditRecord": "*",
     "BackupRun": "*",
     "Cluster": "acme_state format heartbeat_fixed restore",
+    "Deployment": "*",
+    "DeploymentStep": "*",
     "Node": "description status",
     "ReplicatedVolume": (
         "address ahead converted_from delay errors failovers hostname in_use left_behind lost_at "

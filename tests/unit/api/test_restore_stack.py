@@ -4,8 +4,9 @@ from typing import Any, cast
 
 import pytest
 
+from cluster.errors import ERROR_CODE
 from shoal.backup.restoring.stack import restore_stack
-from shoal.daemon.manager.proxy import ManagerProxy
+from shoal.daemon.manager.proxy import ManagerProxy, remote_error
 from tests.unit.api.manager import Api
 
 
@@ -17,7 +18,8 @@ class Proxy:
 
     async def call(self, method: str, path: str, body: Any = None, headers: Any = None) -> Any:
         response = await self._client.request(method, path, json=body, headers=headers)
-        assert response.ok, await response.text()
+        if not response.ok:
+            raise remote_error(response.status, await response.read(), response.headers.get(ERROR_CODE))
         return await response.json()
 
     ask = call

@@ -70,6 +70,7 @@ class Live:
         self.api, self.clock, self.store = api, clock, api.manager.store
         self.starts: Counter[tuple[str, str]] = Counter()
         self.each_tick: Callable[[], object] = lambda: None
+        self.generation = 0
         self._began: dict[str, int] = {}
         self._running: list[asyncio.Task[None]] = []
 
@@ -84,7 +85,7 @@ class Live:
         controllers = [
             *(Allocator(store, clock, rng), Orchestrator(store, clock, rng), StartOrder(store, clock)),
             *(Scheduler(store, clock), Reaper(store, clock), VersionCollector(store, clock)),
-            Deployer(store, clock, rng),
+            Deployer(store, clock, rng, lambda: self.generation),
         ]
         self._running = [asyncio.create_task(each.run()) for each in controllers]
 

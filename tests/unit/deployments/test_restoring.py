@@ -1,0 +1,146 @@
+"""A stack's restore is a release, and a deployment from before a cluster's recovery does not go on."""
+
+from typing import Any
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from cluster.errors import ShoalError
+from cluster.objects import Deployment, Network, Secret, Service
+from cluster.objects.formats import Format
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from manager.store import View
+from shoal.backup.restoring.stack import restore_stack
+from tests.unit.api.test_restore_stack import Proxy
+from tests.unit.deployments.live import PATH, Live, migration, service
+
+RECORD = "/shoal/backup/restore/record"
+AFTER_MIGRATION = {"DependsOn": "migrate:service_completed_successfully"}
+
+
+async def hold(live: Live, *names: str) -> None:
+    step = RestoreStep(kind=StepKind.STACK, name="shop", services=tuple(f"shop_{name}" for name in names))
+    record = Restore(subject="stack shop", backup="b1", run="r", steps=(step,))
+    await live.api.ok("POST", RECORD, {"expected": "", "restore": msgspec.to_builtins(record)})
+
+
+async def let_go(live: Live) -> None:
+    await live.api.ok("POST", RECORD, {"expected": "r"})
+
+
+async def restore(live: Live, state: View) -> list[str]:
+    lines: list[str] = []
+    proxy: Any = Proxy(live.api)
+    async with live.ticking():
+        await restore_stack(proxy, state, "shop", lines.append, "b1")
+    return lines
+
+
+def specs(view: View) -> dict[str, Any]:
+    return {each.spec.name: each.spec for each in view.all(Service)}
+
+
+@pytest.mark.parametrize("defaults", ["safe", "plain"])
+async def test_a_restore_writes_the_backups_specs_while_they_are_held(live: Live, defaults: str) -> None:
+    await live.deploy(migration(), service("web", port=80, **AFTER_MIGRATION), Defaults=defaults)
+    backup = live.view
+    web = service("web", "v2", port=80, **AFTER_MIGRATION)
+    await live.deploy(migration("v2"), web, service("added"), Defaults="safe")
+    await hold(live, "migrate", "web", "added")
+
+    assert await restore(live, backup) == ["updated service shop_migrate", "updated service shop_web"]
+    assert specs(live.view) == specs(backup) | {"shop_added": live.service("added").spec}
+    await live.clock.advance(3600 * 10**9)
+    await live.run(1)
+    release = await live.api.ok("GET", f"{PATH}/3")
+    assert (release["Status"], release["Subject"]) == ("running", "restored from backup b1")
+    assert (release["RollsBack"], live.images()) == (False, {})
+    assert "shoal restore status" in release["Steps"][-1]["Message"]
+
+    await let_go(live)
+    assert (await live.ended(release))["Status"] == "deployed"
+    assert live.images() == {"web": {"v1"}, "added": {"v1"}}
+    assert live.starts["migrate", "v1"] == 2
+
+
+@pytest.mark.parametrize("format", [Format.THIRD, Format.FOURTH])
+async def test_a_removed_stack_comes_back_with_new_ids_and_its_own_texts(live: Live, format: Format) -> None:
+    file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o444}
+    web = service(
+        "web",
+        Container={"Secrets": [{"SecretName": "shop_key", "File": file}]},
+        Template={"Networks": [{"Target": "shop_net"}]},
+    )
+    objects = {"Networks": [{"Name": "shop_net"}], "Secrets": [{"Name": "shop_key", "Data": "b25l"}]}
+    await live.deploy(web, **objects)
+    web["Spec"]["Labels"] = {"note": (old_id := live.view.by_name(Network, "shop_net").id)}
+    await live.deploy(web, **objects)
+    backup = live.view
+    await live.api.ok("DELETE", "/services/shop_web")
+    await live.run(5)
+    for path in ("/networks/shop_net", "/secrets/shop_key"):
+        await live.api.ok("DELETE", path)
+    await live.store.update(lambda tx: tx.update(replace(tx.cluster(), format=format.value)))
+
+    lines = await restore(live, backup)
+
+    assert lines == ["created network shop_net", "created secret shop_key", "created service shop_web"]
+    spec = live.service("web").spec
+    assert spec.task_template.networks[0].target == live.view.by_name(Network, "shop_net").id != old_id
+    assert spec.task_template.container_spec.secrets[0].secret_id == live.view.by_name(Secret, "shop_key").id
+    assert spec.labels == specs(backup)["shop_web"].labels
+    assert live.view.count(Deployment) == (3 if format is Format.FOURTH else 2)
+
+
+async def test_a_restore_takes_the_place_of_a_deployment_and_gives_way_to_the_next(live: Live) -> None:
+    await live.deploy(migration(), service("web", **AFTER_MIGRATION))
+    backup = live.view
+    await live.post(service("web", "slow", port=80))
+    await live.run(1)
+    await restore(live, backup)
+    assert live.starts["migrate", "v1"] == 1, "a job that is as it was does not run again"
+    await live.deploy(service("web", "v3"))
+    statuses = [each["Status"] for each in (await live.api.ok("GET", PATH))["Releases"]]
+    assert (statuses[0], statuses[2], live.images()) == ("deployed", "superseded", {"web": {"v3"}})
+
+
+async def test_a_restore_that_is_refused_says_why_and_changes_no_service(live: Live) -> None:
+    await live.deploy(service("web", port=80), service("worker"))
+    backup = live.view
+    await live.deploy(service("web", port=81), service("worker", "v2"))
+    await live.api.service("other", EndpointSpec={"Ports": [{"TargetPort": 80, "PublishedPort": 80}]})
+    before = specs(live.view)
+    with pytest.raises(ShoalError, match=r"service shop_web: .*80"):
+        await restore(live, backup)
+    assert specs(live.view) == before
+
+
+async def test_only_an_admin_posts_a_restore(live: Live) -> None:
+    ann = {"X-Shoal-Caller": '{"name": "ann", "role": 2, "stacks": ["shop"]}'}
+    status, _ = await live.api("POST", PATH, {"Services": [service("web")], "Backup": "b1"}, **ann)
+    assert status == 403
+
+
+async def test_no_deployment_is_timed_out_while_a_restore_holds_its_service(live: Live) -> None:
+    await live.deploy(service("web", port=80))
+    await hold(live, "web")
+    release = await live.post(service("web", "v2", port=80), Timeout=20)
+    await live.run(30)
+    await let_go(live)
+    assert ((await live.ended(release))["Status"], live.images()) == ("deployed", {"web": {"v2"}})
+
+
+async def test_a_deployment_from_before_a_recovery_runs_no_migration(live: Live) -> None:
+    await live.deploy(migration(), service("web", **AFTER_MIGRATION))
+    await live.depose()
+    release = await live.post(migration("v2"), service("web", "v2", **AFTER_MIGRATION))
+    live.generation = 1
+    await live.store.update(lambda tx: tx.update(replace(tx.cluster(), generation=1)))
+    await live.elect()
+    ended = await live.ended(release)
+    assert (ended["Status"], "cluster was recovered" in ended["Message"]) == ("failed", True)
+    assert (live.starts["migrate", "v2"], live.images()) == (0, {"web": {"v1"}})
+    assert (await live.deploy(migration("v2"), service("web", "v2", **AFTER_MIGRATION)))[
+        "Status"
+    ] == "deployed"
