@@ -50,11 +50,11 @@ def last_good(releases: Sequence[Deployment]) -> Deployment | None:
     """Return the release to which a rollback goes, from a stack's history.
 
     That is the newest good one, or the one before if nothing has come after it. A rollback stands in the
-    place of the release that it brought back, so the next one goes further.
+    place of the release that it brought back, so the next one goes further once it has ended.
     """
-    ended = [each for each in releases if not each.status.active]
-    present = highest = ended[0].number if ended else 0
-    for each in ended:
+    counted = [each for each in releases if not (each.status.active and each.restores)]
+    present = highest = counted[0].number if counted else 0
+    for each in counted:
         good = each.status is DeploymentStatus.DEPLOYED
         if each.number <= highest:
             if good and each.number != present:

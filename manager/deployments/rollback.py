@@ -61,6 +61,9 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
         f"job {name} has run in release {number}: what it did to the data stays, and it does not run again"
         for name, number in sorted(ran.items())
     ]
+    mounts = (mount for each in wanted.services for mount in each.spec.task_template.mounts)
+    if any(mount.type != "tmpfs" and not mount.read_only for mount in mounts):
+        irreversible.append("the data in volumes stays as it is now")
     return Rollback(release, steps, wanted, irreversible)
 
 

@@ -18,6 +18,7 @@ from shoal.version import version_option
 _COMMANDS = {
     "audit": ("commands.access.audit", "Show the audit log: who changed what."),
     "backup": ("commands.backups.backup", "Manage scheduled backups."),
+    "cancel": ("commands.stacks.releases", "Cancel the running deployment of a stack."),
     "certificate": ("commands.networks.certificate", "Manage the HTTPS certificates of services."),
     "cluster": ("commands.cluster.cluster", "Check the managers, and back up their state."),
     "completion": ("commands.completion", "Print a shell's completion script."),
@@ -43,8 +44,9 @@ _COMMANDS = {
     "ps": ("commands.engine.system", "List the containers on this node."),
     "quota": ("commands.access.quota", "Manage resource quotas of stacks."),
     "release": ("commands.services.release", "Manage canary deployments and rolling updates."),
+    "releases": ("commands.stacks.releases", "List the releases of a stack: its deployments."),
     "restore": ("commands.restore", "Restore volumes, stacks, the managers or the cluster."),
-    "rollback": ("commands.stacks.rollback", "Roll back services to an earlier revision."),
+    "rollback": ("commands.stacks.rollback", "Roll back a stack to its last good release, or to a version."),
     "run": ("commands.tasks.run", "Run a one-off command with the settings of a service."),
     "secret": ("commands.payloads", "Manage secrets: passwords, keys and the like for services."),
     "service": ("commands.services.service", "Manage services: containers that the cluster keeps running."),

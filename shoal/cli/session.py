@@ -32,7 +32,7 @@ _OF_THE_CLUSTER = frozenset(
         *("cluster backup", "cluster finalize", "swarm ca", "swarm join-token", "swarm unlock-key"),
         *("swarm update", "volume acknowledge", "volume export", "volume failover", "volume import"),
         *("volume inspect", "volume ls", "volume repair", "volume resize", "volume restore"),
-        *("volume verify", "restore set-aside"),
+        *("volume verify", "restore set-aside", "cancel", "releases"),
     }
 )
 """Any manager may answer these commands. Every other one is about the node that the user has named."""

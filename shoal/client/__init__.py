@@ -10,7 +10,20 @@ if TYPE_CHECKING:
     from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
     from shoal.client.api import Client
     from shoal.client.engine.errors import Closed, Denied, EngineError, RolloutFailed, TimedOut, Unreachable
-    from shoal.client.objects import Event, ExecResult, LogLine, Problem, Service, Stack, Task, Volume
+    from shoal.client.objects import (
+        DeploymentFailed,
+        Event,
+        ExecResult,
+        LogLine,
+        Plan,
+        Problem,
+        Release,
+        Service,
+        Stack,
+        Step,
+        Task,
+        Volume,
+    )
     from shoal.client.streams import Stream
 
 __all__ = [
@@ -18,17 +31,21 @@ __all__ = [
     "Closed",
     "Conflict",
     "Denied",
+    "DeploymentFailed",
     "EngineError",
     "Event",
     "ExecResult",
     "InvalidArgument",
     "LogLine",
     "NotFound",
+    "Plan",
     "Problem",
+    "Release",
     "RolloutFailed",
     "Service",
     "ShoalError",
     "Stack",
+    "Step",
     "Stream",
     "Task",
     "TimedOut",
@@ -40,7 +57,7 @@ __all__ = [
 if not TYPE_CHECKING:  # else a misspelt name would pass the type check
 
     def __getattr__(name: str) -> object:
-        homes = "cluster.errors shoal.client.engine.errors shoal.client.api"
+        homes = "cluster.errors shoal.client.engine.errors shoal.client.objects shoal.client.api"
         for module in map(import_module, homes.split() if name in __all__ else ()):
             if name in vars(module):
                 return vars(module)[name]

@@ -4,12 +4,12 @@ What only some calls need is imported by them, so that scripts and lists start q
 """
 
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from datetime import datetime
 from itertools import groupby, starmap, zip_longest
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 from weakref import WeakSet
 
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
@@ -19,9 +19,23 @@ from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.endpoint import choose, connect, on_a_node, tls_is_asked_for
 from shoal.client.engine.errors import StaleVersion, log_warning
 from shoal.client.engine.requests import Engine, Json, json_lines, segment
-from shoal.client.objects import Event, ExecResult, LogLine, Problem, Service, Stack, Task, Volume
+from shoal.client.objects import (
+    Event,
+    ExecResult,
+    LogLine,
+    Plan,
+    Problem,
+    Release,
+    Service,
+    Stack,
+    Task,
+    Volume,
+)
 from shoal.client.stacks.namespace import NAMESPACE, Namespace
 from shoal.client.streams import Stream, log_lines, log_source
+
+if TYPE_CHECKING:
+    from shoal.client.stacks.releases import StackReleases
 
 Filters = Mapping[str, str | Sequence[str]]
 """These are the filters of the Engine API, as in `{"label": "tier=web"}`."""
@@ -200,6 +214,56 @@ class Client:
         from shoal.client.stacks.remove import remove
 
         remove(self.engine, Namespace(name), lambda line: None, wait=wait)
+
+    def plan_stack(
+        self, name: str, wanted: Json, *, resolve_image: bool = True, registry_auth: bool = False
+    ) -> Plan:
+        """Return what `deploy_stack` would do."""
+        return self._releases(name).plan(wanted, resolve_image, registry_auth)
+
+    def deploy_stack(
+        self, name: str, wanted: Json, *, resolve_image: bool = True, registry_auth: bool = False
+    ) -> Release:
+        """Start to deploy the API's WantedStack; the options are those of `create_service`.
+
+        Returns at once, and the cluster carries it out. Raises Conflict during another deployment.
+        """
+        return self._releases(name).deploy(wanted, resolve_image, registry_auth)
+
+    def plan_rollback(self, name: str, release: int | None = None) -> Plan:
+        """Return what `roll_back_stack` would do."""
+        return self._releases(name).plan_rollback(release)
+
+    def roll_back_stack(
+        self, name: str, release: int | None = None, *, allow_empty_volumes: bool = False
+    ) -> Release:
+        """Start to return a stack to a release, by default the last good one. Returns at once."""
+        return self._releases(name).roll_back(release, allow_empty_volumes)
+
+    def releases(self, name: str) -> list[Release]:
+        """Return a stack's releases without their steps, the newest first."""
+        return self._releases(name).listed()
+
+    def release(self, name: str, number: int) -> Release:
+        """Return a stack's release with its steps. Raises NotFound."""
+        return self._releases(name).inspect(number)
+
+    def follow_release(self, release: Release) -> Iterator[Release]:
+        """Yield a release now and whenever it has changed; the last one has ended."""
+        return self._releases(release.stack).follow(release)
+
+    def wait_for_release(self, release: Release, *, timeout: float | None = None) -> Release:
+        """Return a release when it is deployed, or its canary waits. Raises DeploymentFailed or TimedOut."""
+        return self._releases(release.stack).wait(release, timeout)
+
+    def cancel_release(self, release: Release) -> Release:
+        """Ask for the end of a deployment, and return at once. Raises Conflict if it has ended."""
+        return self._releases(release.stack).cancel(release)
+
+    def _releases(self, name: str) -> "StackReleases":
+        from shoal.client.stacks.releases import StackReleases
+
+        return StackReleases(self.engine, Namespace(name).name)
 
     def tasks(self, filters: Filters | None = None) -> list[Task]:
         """Return the tasks, with those that have ended: `{"service": "web", "desired-state": "running"}`."""

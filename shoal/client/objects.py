@@ -5,6 +5,7 @@ from typing import Any, Final, NamedTuple
 
 from cluster.errors import ShoalError
 from cluster.values.stack_label import STACK
+from shoal.client.engine.errors import RolloutFailed
 from shoal.client.engine.requests import Json
 
 
@@ -100,6 +101,75 @@ class Event(_Answer):
     def time(self) -> datetime:
         """Return when it happened."""
         return datetime.fromtimestamp(self.json["timeNano"] / 1e9, UTC)
+
+
+class Release(_Answer):
+    """A release is one deployment of a stack. While it is `active`, its `status` is not the last."""
+
+    stack: Final[str] = _at("Stack")
+    number: Final[int] = _at("Number")
+    status: Final[str] = _at("Status")
+    active: Final[bool] = _at("Active", default=False)
+    unchanged: Final[bool] = _at("Unchanged", default=False)
+    message: Final[str] = _at("Message", default="")
+    user: Final[str] = _at("User", default="")
+    commit: Final[str] = _at("Commit", default="")
+    subject: Final[str] = _at("Subject", default="")
+    restores: Final[int] = _at("Restores", default=0)
+
+    @property
+    def time(self) -> datetime:
+        """Return when it began."""
+        return datetime.fromisoformat(self.json["CreatedAt"])
+
+    @property
+    def steps(self) -> tuple["Step", ...]:
+        """Return its steps, in their order. A list of releases has none."""
+        return tuple(map(Step, self.json["Steps"]))
+
+
+class Step(_Answer):
+    """A deployment does `action` to one object. `message` says what it waits for."""
+
+    kind: Final[str] = _at("Kind")
+    name: Final[str] = _at("Name")
+    action: Final[str] = _at("Action")
+    progress: Final[str] = _at("Progress")
+    message: Final[str] = _at("Message", default="")
+    error: Final[str] = _at("Error", default="")
+
+
+class Plan(_Answer):
+    """A plan's `lines` tell people what would change; there are none if nothing would."""
+
+    revision: Final[str] = _at("Revision")
+    lines: Final[tuple[str, ...]] = _at("Lines")
+    warnings: Final[tuple[str, ...]] = _at("Warnings")
+    irreversible: Final[tuple[str, ...]] = _at("Irreversible")
+
+    @property
+    def steps(self) -> tuple[Step, ...]:
+        """Return the steps, in their order."""
+        return tuple(map(Step, self.json["Steps"]))
+
+    @property
+    def refusals(self) -> tuple[str, ...]:
+        """Return why the deployment would be refused."""
+        return tuple(each["Message"] for each in (*self.json["Refusals"], *self.json["EmptyVolumes"]))
+
+
+class DeploymentFailed(RolloutFailed):
+    """A deployment has ended, and the stack does not run as it was wanted. `release` says how."""
+
+    def __init__(self, release: Release) -> None:
+        super().__init__(
+            f"release {release.number} of stack {release.stack}: {release.status}: {release.message}"
+        )
+        self.release = release
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Let the error pass between processes."""
+        return type(self), (self.release,)
 
 
 class Problem(NamedTuple):

@@ -6,12 +6,13 @@ import { make } from "./elements.js";
 import { History } from "./history.js";
 import { Certificates, Rollouts, Volumes } from "./lists.js";
 import { Paths } from "./paths.js";
+import { AllReleases, Releases } from "./releases.js";
 import { abilities } from "./rules.js";
 import { Terminal } from "./terminal.js";
 import { Changes, Events, Node, Nodes, Overview, Service, Stacks } from "./views.js";
 
 const SECONDS = 3;
-const VIEWS = { "": Overview, nodes: Nodes, node: Node, service: Service, stacks: Stacks, rollouts: Rollouts, volumes: Volumes, certificates: Certificates, paths: Paths, events: Events, changes: Changes, history: History, terminal: Terminal };
+const VIEWS = { "": Overview, nodes: Nodes, node: Node, service: Service, stacks: Stacks, releases: AllReleases, release: Releases, rollouts: Rollouts, volumes: Volumes, certificates: Certificates, paths: Paths, events: Events, changes: Changes, history: History, terminal: Terminal };
 
 const main = document.getElementById("main");
 const standing = document.getElementById("standing");

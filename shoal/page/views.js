@@ -6,6 +6,7 @@ import { ago, badge, make, patch, percent, size, Table } from "./elements.js";
 import { Graphs } from "./graphs.js";
 import { historyOf } from "./history.js";
 import { picture } from "./picture.js";
+import { releasesOf } from "./releases.js";
 import { named } from "./rules.js";
 
 const link = (kind, id, text) => make("a", { href: `#/${kind}/${encodeURIComponent(id)}` }, text);
@@ -250,7 +251,7 @@ export class Stacks {
     const now = JSON.stringify(found.Services.map((row) => [row.ID, row.Running, row.Desired, row.Networks, row.Ports]));
     if (now === this.drawn) return;
     this.drawn = now;
-    const heading = (name) => (name ? [make("h2", {}, name), historyOf("stack", name, `History of ${name}`)] : [make("h2", {}, "In no stack")]);
+    const heading = (name) => (name ? [make("h2", {}, name), releasesOf(name), " ", historyOf("stack", name, `History of ${name}`)] : [make("h2", {}, "In no stack")]);
     const parts = [...stacks].sort().flatMap(([name, services]) => [...heading(name), picture(services)]);
     this.element.replaceChildren(make("h1", {}, "Network map"), ...parts);
   }

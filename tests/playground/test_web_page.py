@@ -11,8 +11,10 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
 from cluster.extensions.canary import CANARY
+from shoal.client import Client, Release
 from tests.support.browser import at_loopback, browser, browser_program
 from tests.support.cluster import Cluster, eventually
+from tests.support.shoal_command import shoal
 
 pytestmark = [
     pytest.mark.playground,
@@ -99,6 +101,7 @@ def test_by_keyboard_and_on_a_phone(cluster: Cluster, page: tuple[Chrome, str]) 
     for view, words in {
         "nodes": "host3",
         "stacks": "web 1/1",
+        "releases": "The last releases of each stack",
         "events": "service web: create",
         "changes": "create",
         "volumes": "shoal backup setup",
@@ -161,6 +164,41 @@ def test_who_changed_a_service_and_what_differs_now(cluster: Cluster, page: tupl
     driver.get(f"{address}#/stacks")
     follow(driver, "History of shop")
     eventually("the stack's history", lambda: "update service painter" in text(driver, "tbody"))
+    assert not [line for line in driver.get_log("browser") if line["level"] == "SEVERE"]
+
+
+def test_releases_and_the_way_back(cluster: Cluster, page: tuple[Chrome, str]) -> None:
+    driver, address = page
+    subject = "<img src=x onerror=alert(1)>"
+    container = {"Image": "busybox", "Command": ["sleep", "1000"], "StopSignal": "SIGKILL"}
+    spec = {"Name": "site_web", "TaskTemplate": {"ContainerSpec": container}}
+
+    def deploy(commit: str, **more: object) -> Release:
+        wanted = {
+            "Services": [{"Spec": spec | more}],
+            "Commit": commit * 40,
+            "Subject": subject,
+            "Timeout": 3600,
+        }
+        return client.deploy_stack("site", wanted, resolve_image=False)
+
+    with Client(cluster.playground.host("host1").docker_host) as client:
+        for commit in "ab":
+            client.wait_for_release(
+                deploy(commit, Mode={"Replicated": {"Replicas": 0}}, Labels={"of": commit})
+            )
+        driver.get(f"{address}#/releases")
+        eventually("the releases are listed", lambda: f"aaaaaaa {subject} deployed" in text(driver, "tbody"))
+        follow(driver, "site")
+        way_back = "shoal rollback --stack site returns to release 1."
+        eventually("the way back is named", lambda: way_back in text(driver, "main"))
+        nowhere = {"ContainerSpec": container, "Placement": {"Constraints": ["node.labels.disk==none"]}}
+        deploy("c", Mode={"Replicated": {"Replicas": 1}}, TaskTemplate=nowhere)
+        eventually("the progress is shown", lambda: "Release 3: running" in text(driver, "main"))
+        assert "Release 3 is cancelled" in shoal(cluster, "cancel", "--stack", "site")
+        assert "back at release 1" in shoal(cluster, "rollback", "--stack", "site", "--yes")
+        assert client.service("site_web").json["Spec"]["Labels"]["of"] == "a"
+    eventually("the rollback is listed", lambda: "deployed, rollback to 1" in text(driver, "main"))
     assert not [line for line in driver.get_log("browser") if line["level"] == "SEVERE"]
 
 

@@ -8,10 +8,12 @@ from typing import TypeVar
 from cluster.api.deployments import Preview, Release, Releases, WantedRelease, WantedStack
 from cluster.api.spec_json import spec_json
 from cluster.errors import ErrorCode, NotFound, ShoalError, Unavailable
-from shoal.client.engine.requests import Engine
+from shoal.client.engine.requests import Engine, Json
 from shoal.client.typed import changed, typed
 
 T = TypeVar("T")
+Wanted = WantedStack | WantedRelease | Json
+"""JSON is a WantedStack that the managers alone judge."""
 Tell = Callable[[str], None]
 SILENCE_SECONDS = 60.0
 """The cluster may fail to answer for so long, as at a change of leader."""
@@ -31,21 +33,18 @@ def releases(engine: Engine, stack: str) -> Releases | None:
         raise
 
 
-def preview(
-    engine: Engine, stack: str, wanted: WantedStack | WantedRelease, *, simulate: bool = False
-) -> Preview:
+def preview(engine: Engine, stack: str, wanted: Wanted, *, simulate: bool = False) -> Preview:
     """Return the plan of a deployment or a rollback. `simulate` asks for its `outcome`, too."""
     return typed(_send(engine, stack, wanted, {"dry-run": True, "simulate": simulate}), Preview)
 
 
-def post(
-    engine: Engine, stack: str, wanted: WantedStack | WantedRelease, tell: Tell = lambda line: None
-) -> Release:
+def post(engine: Engine, stack: str, wanted: Wanted, tell: Tell = lambda line: None) -> Release:
     """Start a deployment or a rollback, and return its release at once.
 
     The request gets an id, and is repeated if its answer is lost; `tell` hears of that.
     """
-    request = changed(wanted, id=wanted.id or secrets.token_hex(16))
+    id = secrets.token_hex(16)
+    request = {"ID": id, **wanted} if isinstance(wanted, dict) else changed(wanted, id=wanted.id or id)
     return typed(_patiently(lambda: _send(engine, stack, request, {}), tell), Release)
 
 
@@ -83,8 +82,8 @@ def _path(stack: str) -> str:
     return f"/shoal/stacks/{stack}/deployments"
 
 
-def _send(engine: Engine, stack: str, wanted: WantedStack | WantedRelease, query: dict[str, bool]) -> object:
-    path = _path(stack) if isinstance(wanted, WantedStack) else f"/shoal/stacks/{stack}/rollback"
+def _send(engine: Engine, stack: str, wanted: Wanted, query: dict[str, bool]) -> object:
+    path = f"/shoal/stacks/{stack}/rollback" if isinstance(wanted, WantedRelease) else _path(stack)
     return engine.request("POST", path, query=query, body=spec_json(wanted), timeout=_PLAN_SECONDS)
 
 

@@ -27,7 +27,10 @@ _COLUMNS = Columns.of("Name State Since Canary Promoted LastGood OnTrial Changes
 
 @click.group(cls=Group)
 def release() -> None:
-    """Manage canary deployments and rolling updates: list, promote, abort."""
+    """Manage canary deployments and rolling updates: list, promote, abort.
+
+    For the releases of a stack, see `shoal releases`.
+    """
 
 
 @release.command(name="ls")

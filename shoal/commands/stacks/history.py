@@ -93,6 +93,10 @@ def history(
     if not revisions and service and not (since or until):
         raise NotFound(f"no version of a service {service} is kept: `shoal history` lists all that are")
     show_list("json" if as_json else TABLE, _COLUMNS, [_row(each) for each in revisions], revisions)
+    if stack and not as_json:
+        eprint(
+            f"`shoal releases --stack {stack}` has one row for each deployment, with its commit and result."
+        )
 
 
 def _row(revision: Revision) -> Record:

@@ -1,19 +1,22 @@
-"""`shoal rollback` returns services to an earlier revision."""
+"""`shoal rollback` returns a stack to an earlier release, or services to an earlier revision."""
 
 import math
-import sys
 from typing import TypedDict
 
 import click
 
 from cluster.earlier_messages import notable
 from cluster.errors import InvalidArgument, ShoalError
-from shoal.cli.forms import flag, one
+from shoal.cli.forms import Count, flag, one
 from shoal.cli.output import eprint, print_line
 from shoal.cli.progress import wait_for_services
 from shoal.cli.seconds import SECONDS
-from shoal.cli.session import Session, pass_session
+from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.commands.stacks.history import Revision, clock_time, differences, point
+from shoal.commands.stacks.releases import confirm, roll_back, stack_option
+
+_SHORTEST_SECONDS, _LONGEST_SECONDS = 0.001, 366 * 86400
+"""The API takes these timeouts; its 0 means the default."""
 
 
 class _Plan(Revision, total=False):
@@ -30,17 +33,19 @@ class _Done(TypedDict):
 
 @click.command()
 @click.argument("service", required=False)
-@one("--to", "A version that `shoal history` shows, or a time", point, required=True)
-@one("--stack", "Roll back a stack, with its former and current services")
-@flag("--all everything", "Roll back everything that you may change")
+@one("--to", "A version that `shoal history` shows, or a time", point)
+@stack_option
+@flag("--all everything", "Roll back everything that you may change; needs --to")
 @flag("-y --yes", "Don't ask for confirmation")
 @flag("--dry-run", "Only show what would happen")
-@flag("--wait", "Wait until all services have converged")
-@one("--timeout", "How long --wait may take; no limit by default", SECONDS)
+@flag("--wait", "Wait until all services have converged, as a release always does")
+@one("--timeout", "How long --wait may take (no limit), or each wait of a release (10m)", SECONDS)
+@one("--release", "A number that `shoal releases` shows (default: the last good one)", Count(1))
+@empty_volumes_option
 @pass_session
 def rollback(
     session: Session,
-    to: str,
+    to: str | None,
     service: str | None,
     stack: str | None,
     everything: bool,
@@ -48,13 +53,26 @@ def rollback(
     dry_run: bool,
     wait: bool,
     timeout: float | None,
-) -> None:
-    """Roll back SERVICE, a stack, or everything to an earlier version or time.
+    release: int | None = None,
+) -> int:
+    """Return the stack of this folder's project to its last good release. Shows the plan, and asks.
 
-    Shows what that would do, and asks. Services are updated as at any other time, and removed ones come back.
-    Running services do not wait for steps, and a step runs only if it changes.
-    Volumes keep their data. For times, see `shoal history --help`.
+    That is a deployment without migrations, and exits as `shoal deploy` does. Volumes keep their data.
+
+    With --to, SERVICE, a --stack or --all go back to an earlier version or time (see `shoal history --help`).
+    Services are updated as at any other time, and removed ones come back. Running services do not wait for
+    steps, and a step runs only if it changes.
     """
+    if to is None:
+        if service is not None or everything:
+            raise InvalidArgument(
+                "SERVICE and --all need --to, with a version or time that `shoal history` shows. "
+                "A stack goes back without it: `shoal rollback [--stack NAME] [--release N]`"
+            )
+        seconds = 0 if timeout is None else min(max(timeout, _SHORTEST_SECONDS), _LONGEST_SECONDS)
+        return roll_back(session, stack, release or 0, yes=yes, dry_run=dry_run, timeout=seconds)
+    if release:
+        raise InvalidArgument("--release does not go with --to")
     if sum(map(bool, (service, stack, everything))) != 1:
         raise InvalidArgument("say what to roll back: SERVICE, --stack NAME or --all")
     if timeout is not None and not wait:
@@ -76,7 +94,7 @@ def rollback(
     for line in (*planned.get("Steps", ()), *failed):
         print_line(f"  {line}")
     if dry_run:
-        return
+        return 0
     services = (
         _confirmed(session, {**wanted, "To": str(planned["Version"])}, yes) if planned["Changes"] else {}
     )
@@ -86,14 +104,12 @@ def rollback(
         wait_for_services(
             session.engine, services, quiet=False, timeout=math.inf if timeout is None else timeout
         )
+    return 0
 
 
 def _confirmed(session: Session, wanted: dict[str, object], yes: bool) -> dict[str, str]:
     """Ask unless `yes`, roll back, and return the ids of the changed services by name."""
-    if not yes:
-        if not sys.stdin.isatty():
-            raise InvalidArgument("nothing was changed: nobody can be asked here, so say --yes")
-        click.confirm("Do it?", abort=True)
+    confirm(yes)
     done: _Done = session.engine.post("/shoal/rollback", wanted)
     eprint(f"done; `--to {done['Undo']}` undoes it")
     return done["Services"]

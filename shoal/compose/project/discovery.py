@@ -3,7 +3,7 @@
 import os
 import re
 import unicodedata
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -22,6 +22,7 @@ OVERRIDES = (
     "docker-compose.override.yaml",
 )
 PROJECT_NAME = "COMPOSE_PROJECT_NAME"
+ReadEnv = Callable[[Path, Mapping[str, str], Remarks, Mapping[str, str]], dict[str, str]]
 
 
 @dataclass(frozen=True)
@@ -45,14 +46,19 @@ def absolute(folder: Path, path: str) -> Path:
 
 
 def discover(
-    folder: Path, files: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str], remarks: Remarks
+    folder: Path,
+    files: Sequence[str],
+    env_files: Sequence[str],
+    environ: Mapping[str, str],
+    remarks: Remarks,
+    read: ReadEnv = read_env,
 ) -> Discovered:
     """Find the project for a command that is run in a folder. Raises InvalidArgument."""
     paths = [absolute(folder, each) for each in files]
     named = [absolute(folder, each) for each in env_files or listed(environ.get("COMPOSE_ENV_FILES", ""))]
     usual = not named and not yes_or_no(environ.get("COMPOSE_DISABLE_ENV_FILE", ""))
     first = paths[0].parent if paths else absolute(folder, ".")
-    variables = with_env_files(environ, dot_env(first) if usual else named, remarks)
+    variables = with_env_files(environ, dot_env(first) if usual else named, remarks, read)
     if not paths:
         separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
         paths = [
@@ -60,7 +66,7 @@ def discover(
         ]
     paths = paths or _usual_files(first, remarks)
     if usual and paths[0].parent != first:
-        variables = with_env_files(variables, dot_env(paths[0].parent), remarks)
+        variables = with_env_files(variables, dot_env(paths[0].parent), remarks, read)
     return Discovered(paths, variables, named)
 
 
@@ -74,11 +80,13 @@ def dot_env(folder: Path) -> list[Path]:
     return [path] if (path := folder / ".env").is_file() else []
 
 
-def with_env_files(variables: Mapping[str, str], paths: Sequence[Path], remarks: Remarks) -> dict[str, str]:
+def with_env_files(
+    variables: Mapping[str, str], paths: Sequence[Path], remarks: Remarks, read: ReadEnv = read_env
+) -> dict[str, str]:
     """Return the variables with those that the files add; a later file wins. Raises InvalidArgument."""
     added: dict[str, str] = {}
     for path in paths:
-        added |= read_env(path, variables, remarks, added)
+        added |= read(path, variables, remarks, added)
     return {**added, **variables}
 
 
@@ -105,9 +113,12 @@ def project_name(given: str | None, discovered: Discovered) -> str:
             if (node := root.items.get("name")) is not None and isinstance(node.value, str):
                 with placed(node):
                     name = substitute(node.value, discovered.variables, lambda name: None) or name
-    composed = unicodedata.normalize("NFC", name or discovered.folder.name)  # macOS may store accents apart
+    return usable_name(name or discovered.folder.name)
+
+
+def usable_name(name: str) -> str:
+    """Return a name with only the characters that Compose keeps. Raises InvalidArgument."""
+    composed = unicodedata.normalize("NFC", name)  # macOS may store accents apart
     if plain := re.sub("[^a-z0-9_-]", "", composed.lower()).strip("_-"):
         return plain
-    raise InvalidArgument(
-        f"{name or discovered.folder.name!r} gives no name for a stack: write `name:` in the file"
-    )
+    raise InvalidArgument(f"{name!r} gives no name for a stack: write `name:` in the file")

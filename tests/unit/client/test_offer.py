@@ -22,7 +22,8 @@ def test_the_page_lists_the_offered_names_and_their_fields() -> None:
     listed = {name.strip("`"): text for name, text in table("name")}
     assert sorted(listed) == shoal.client.__all__
     for name, text in listed.items():
-        if (offered := getattr(shoal.client, name)).__module__ == "shoal.client.objects":
+        offered = getattr(shoal.client, name)
+        if offered.__module__ == "shoal.client.objects" and not issubclass(offered, Exception):
             members = {*vars(offered), *(() if issubclass(offered, tuple) else ["json"])}
             assert set(re.findall(r"`(\w+)`", text)) == {each for each in members if each[0] != "_"}
 

@@ -1,0 +1,234 @@
+"""`shoal releases` lists a stack's deployments, `shoal cancel` ends one, and a rollback returns to one."""
+
+import os
+import sys
+from pathlib import Path
+
+import click
+import msgspec
+
+from cluster.api.deployments import Release, Releases, WantedRelease
+from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
+from cluster.values.records import Record
+from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
+from shoal.cli.formats import Columns, format_option, json_option, show_list
+from shoal.cli.forms import Count, flag, one, options
+from shoal.cli.output import eprint, print_json, print_line, table
+from shoal.cli.session import Session, pass_session
+from shoal.client.engine.requests import Engine
+from shoal.client.stacks import deployments
+from shoal.client.stacks.namespace import Namespace
+from shoal.deploy.following import follow, print_failure
+from shoal.deploy.result import Result, Status
+
+_COLUMNS = Columns.of("Release Time User Commit Subject Result", Message="MESSAGE")
+_COMMIT_WIDTH, _SUBJECT_WIDTH = 7, 36
+
+stack_option = options(
+    one("-p --stack --project-name stack", "The stack (default: that of the project in this folder)")
+)
+
+
+@click.command()
+@click.argument("number", type=Count(1), required=False)
+@stack_option
+@format_option
+@json_option
+@pass_session
+def releases(session: Session, number: int | None, stack: str | None, form: str, as_json: bool) -> None:
+    """List the releases of a stack, the newest first, or show the steps of release NUMBER.
+
+    Each deployment is a release. `shoal rollback` returns to the last good one.
+    """
+    name, form = _stack(stack), "json" if as_json else form
+    listed = _listed(session.engine, name)
+    if number is None:
+        if not listed.releases:
+            if not listed.exists:
+                raise NotFound(_without_releases(name, listed))
+            eprint(_without_releases(name, listed))
+        show_list(form, _COLUMNS, list(map(_row, listed.releases)), msgspec.to_builtins(listed.releases))
+        return
+    release = deployments.inspect(session.engine, name, number)
+    if form == "json":
+        print_json(msgspec.to_builtins(release))
+        return
+    show_list(form, _COLUMNS, [_row(release)], None)
+    if form == "table":
+        _print_details(release)
+
+
+def _row(release: Release) -> Record:
+    subject = release.subject
+    commit, dash, mark = release.commit.partition("-")
+    return Record(
+        {
+            "Release": str(release.number),
+            "Time": f"{release.created_at[:19]}Z",
+            "User": release.user,
+            "Commit": commit[:_COMMIT_WIDTH] + dash + mark,
+            "Subject": f"{subject[: _SUBJECT_WIDTH - 1]}…" if len(subject) > _SUBJECT_WIDTH else subject,
+            "Result": release.status + (f", rollback to {release.restores}" if release.restores else ""),
+            "Message": release.message,
+        }
+    )
+
+
+def _print_details(release: Release) -> None:
+    if lines := [*release.message.splitlines(), *(f"warning: {each}" for each in release.warnings)]:
+        print_line("", *lines)
+    if release.steps:
+        print_line("")
+        table(
+            ["STEP", "ACTION", "PROGRESS", "MESSAGE"],
+            [[f"{s.kind} {s.name}", s.action, s.progress, s.error or s.message] for s in release.steps],
+        )
+
+
+@click.command()
+@stack_option
+@flag("-d --detach", "Don't wait for its end")
+@pass_session
+def cancel(session: Session, stack: str | None, detach: bool) -> int:
+    """Cancel the deployment of a stack, and wait until it has ended.
+
+    A stack with the safe defaults is rolled back; another stays as far as it has got. A migration that runs
+    is left to end. Exits with 1 if no deployment runs, or the way back fails.
+    """
+    engine, name = session.engine, _stack(stack)
+    running = next((each for each in _listed(engine, name).releases if each.active), None)
+    if running is None:
+        raise Conflict(f"stack {name} is not being deployed. `shoal rollback` returns to an earlier release")
+    release = deployments.cancel(engine, name, running.number)
+    if detach:
+        return 0
+    result = Result()
+    ended = follow(engine, release, result)
+    if ended.status not in ("cancelled", "rolled-back"):
+        result.error = result.error or f"release {ended.number} was deployed before it could be cancelled"
+        print_failure(result)
+        return 1
+    print_line(*result.error.splitlines())
+    return 0
+
+
+def roll_back(
+    session: Session, stack: str | None, number: int, *, yes: bool, dry_run: bool, timeout: float
+) -> int:
+    """Return a stack to a release, by default the last good one. Returns `shoal deploy`'s exit code."""
+    engine, name = session.engine, _stack(stack)
+    listed = _listed(engine, name)
+    if not listed.releases:
+        raise NotFound(_without_releases(name, listed))
+    last = listed.releases[0]
+    _check_free(last)
+    if not (number := number or listed.rollback_to):
+        raise Conflict(
+            f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no good release "
+            f"before that. `shoal releases --stack {name}` lists them, and --release N takes any that ran"
+        )
+    wanted = WantedRelease(
+        release=number,
+        timeout=timeout,
+        supersede=last.active,
+        allow_empty_volumes=session.allow_empty_volumes,
+    )
+    plan = deployments.preview(engine, name, wanted)
+    same = all(step.action in ("keep", "pull") for step in plan.steps) and not (plan.refusals or last.active)
+    # Where the site is down, it may help to write a service again as it is: its paused update goes on.
+    if same and all(
+        e.running or not e.wanted for e in deployments.inspect(engine, name, last.number).serving
+    ):
+        _print_runs_already(listed, number)
+        return 0
+    target = next((_row(each) for each in listed.releases if each.number == number), None)
+    about = " ".join(filter(None, (str(target[key]) for key in ("Time", "Commit", "Subject") if target)))
+    print_line(
+        f"Stack {name} goes back to release {number} ({about}):", *(f"  {each}" for each in plan.lines)
+    )
+    if last.active:
+        print_line(f"Release {last.number} is still being deployed, and would be ended.")
+    print_line(*(f"Not undone: {each}." for each in plan.irreversible))
+    for warning in plan.warnings:
+        eprint(f"warning: {warning}")
+    if refusals := [*plan.refusals, *(() if wanted.allow_empty_volumes else plan.empty_volumes)]:
+        hint = [] if plan.refusals else [HOW_TO_CONFIRM]
+        raise ShoalError("\n".join([*(each.message for each in refusals), *hint, "Nothing was changed"]))
+    if dry_run:
+        return 0
+    confirm(yes)
+    return _followed(engine, name, msgspec.structs.replace(wanted, revision=plan.revision))
+
+
+def _check_free(last: Release) -> None:
+    """Raise Conflict during a deployment, unless that is one which nothing else would take back."""
+    if last.active and (last.rolls_back or last.restores or last.status != "running"):
+        back = last.restores or last.status == "rolling-back"
+        raise Conflict(
+            f"stack {last.stack} is being {'rolled back' if back else 'deployed'}, as release {last.number}. "
+            + ("Wait for that" if back else f"`shoal cancel --stack {last.stack}` takes that back")
+        )
+
+
+def _print_runs_already(listed: Releases, number: int) -> None:
+    last = listed.releases[0]
+    since = f" (release {last.number}: {_row(last)['Result']})" if last.number != number else ""
+    print_line(f"Stack {last.stack} runs release {number} already{since}. Nothing was changed.")
+    target = next(each.restores or each.number for each in listed.releases if each.number == number)
+    if older := [
+        each.number for each in listed.releases if each.number < target and each.status == "deployed"
+    ]:
+        print_line(f"`shoal rollback --stack {last.stack} --release {older[0]}` goes further back.")
+
+
+def _followed(engine: Engine, stack: str, wanted: WantedRelease) -> int:
+    result = Result()
+    try:
+        ended = follow(engine, deployments.post(engine, stack, wanted, eprint), result)
+    except KeyboardInterrupt:
+        eprint(f"interrupted: a rollback that has begun goes on. `shoal releases --stack {stack}` shows it")
+        return Status.INTERRUPTED.exit_code
+    if result.status in (Status.DEPLOYED, Status.UNCHANGED):
+        print_line(f"Stack {stack} is back at release {wanted.release}, as release {ended.number}.")
+    print_failure(result)
+    return result.status.exit_code
+
+
+def confirm(yes: bool) -> None:
+    """Ask unless `yes`. Raises Abort, or InvalidArgument without a terminal."""
+    if not yes:
+        if not sys.stdin.isatty():
+            raise InvalidArgument("nothing was changed: nobody can be asked here, so say --yes")
+        click.confirm("Do it?", abort=True)
+
+
+def _stack(given: str | None) -> str:
+    if given is None:
+        from shoal.compose.project.stack_name import stack_name
+
+        try:
+            given = stack_name(Path.cwd(), os.environ)
+        except InvalidArgument as error:
+            raise InvalidArgument(
+                f"say which stack, with --stack NAME. This folder does not tell:\n{error}"
+            ) from None
+    return Namespace(given).name
+
+
+def _listed(engine: Engine, stack: str) -> Releases:
+    if (listed := deployments.releases(engine, stack)) is None:
+        raise Conflict(f"this cluster keeps no releases until its upgrade is finalized. {_by_version(stack)}")
+    return listed
+
+
+def _without_releases(stack: str, listed: Releases) -> str:
+    if not listed.exists:
+        return f"there is no stack {stack}, and no release of it. `shoal stack ls` lists the stacks"
+    return f"stack {stack} has no releases yet: its next deployment is the first. {_by_version(stack)}"
+
+
+def _by_version(stack: str) -> str:
+    return (
+        f"`shoal history --stack {stack}` lists its versions, and "
+        f"`shoal rollback --stack {stack} --to VERSION` returns to one"
+    )
