@@ -75,7 +75,11 @@ def _row(release: Release) -> Record:
 
 
 def _print_details(release: Release) -> None:
-    if lines := [*release.message.splitlines(), *(f"warning: {each}" for each in release.warnings)]:
+    failures = (
+        f"A task of {each.name} failed: {each.task_error}" for each in release.steps if each.task_error
+    )
+    warnings = (f"warning: {each}" for each in release.warnings)
+    if lines := "\n".join([release.message, *failures, *warnings]).strip().splitlines():
         print_line("", *lines)
     if release.steps:
         print_line("")
