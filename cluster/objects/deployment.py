@@ -186,7 +186,7 @@ class DeploymentStep(StoreObject, frozen=True):
     config: ConfigSpec | None = None
     """Secrets and configs have their data here only until they are written."""
     holds: tuple[str, ...] = ()
-    """These versions of secrets and configs are kept for a way back."""
+    """These cluster images, and versions of secrets and configs, are kept for a way back."""
 
     service: ServiceSpec | None = None
     """The spec is in its stored form, with ids."""
@@ -208,6 +208,8 @@ class DeploymentStep(StoreObject, frozen=True):
     moving: tuple[str, ...] = ()
     """These host names and ports go from or to the services of the ids `partners`."""
     partners: tuple[str, ...] = ()
+    needed_by: tuple[str, ...] = ()
+    """The services of the steps with these ids wait for the image, whose whole name is `object_id`."""
 
     @property
     def changed(self) -> bool:

@@ -137,6 +137,7 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     bounded_log: bool = False  # the cluster's `bounded_logs`, when it was made
     ran_on: str = ""  # where the task that it replaces ran: that node takes it even with a full disk
     not_replaced: bool = False  # it was stopped without a successor; read `has_no_successor`
+    pulls_for: str = ""  # it only gets its image, for this step of a deployment, and is no service's task
 
     @property
     def has_no_successor(self) -> bool:

@@ -11,14 +11,14 @@ from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState
 from manager.controller.plan import Plan
 from manager.deployments.payloads import without_content
-from manager.deployments.releases import LISTED, RESTORABLE, held, services_of
+from manager.deployments.releases import LISTED, RESTORABLE, held, needs_of, services_of
 from manager.deployments.services import interference
 from manager.deployments.survey import forward
 from manager.deployments.writes import SetStatus, Trim
 from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.plan import Delete
 from manager.orchestrator.snapshot import group
 from manager.store import View
-from manager.versions.payloads import used_by
 
 WATCHED = 600 * SECOND
 """A crash loop that begins so soon after a deployment is that release's."""
@@ -73,6 +73,8 @@ def trim(view: View, releases: Sequence[Deployment], now: int) -> Plan:
             continue
         is_kept = release.id in kept
         for step in view.steps_of(release.id):
+            for task in view.pulls_for(step.id):
+                plan.do(Delete(task))
             if gone or (index >= RESTORABLE and not is_kept):
                 plan.do(Trim(step))
             elif (small := replace(without_content(step), holds=_used(step) if is_kept else ())) != step:
@@ -84,5 +86,5 @@ def trim(view: View, releases: Sequence[Deployment], now: int) -> Plan:
 
 def _used(step: DeploymentStep) -> tuple[str, ...]:
     """Return what a step holds for its own release, and not for the one before."""
-    own = used_by(step.service) if step.service and step.holds else {step.object_id}
+    own = needs_of(step.service) if step.service and step.holds else {step.object_id}
     return tuple(id for id in step.holds if id in own)

@@ -9,6 +9,7 @@ from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, Step
 from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState, UpdateState
 from manager.controller.plan import Plan
+from manager.deployments import pulls
 from manager.deployments.context import Context, Standing
 from manager.deployments.services import interference
 from manager.deployments.survey import Survey, backward, forward
@@ -73,13 +74,15 @@ def _go_on(plan: Plan, view: View, context: Context, term: Term) -> None:
         return
     failed = survey.having(Progress.FAILED)
     reasons = _told(step.error for step in failed)
+    pulling = (step for step in waiting if step.object_kind is StepKind.IMAGE)
+    asked = [each for step in pulling for each in pulls.requests(view, context, step)]
     if deployment.rolls_back and any(_turns_back(view, step) for step in failed):
         _end(plan, context, DeploymentStatus.ROLLING_BACK, reasons)
     elif any(_stops_all(view, step) for step in failed):
         _end(plan, context, DeploymentStatus.FAILED, reasons)
-    elif survey.due:
-        for step in survey.due:
-            plan.do(Write(context, step))
+    elif survey.due or asked:
+        for change in (*(Write(context, step) for step in survey.due), *asked):
+            plan.do(change)
     elif waiting or pending or (not deployment.rolls_back and _is_returning(view, failed)):
         return
     elif failed:
@@ -165,7 +168,8 @@ def _turns_back(view: View, step: DeploymentStep) -> bool:
 
 def _stops_all(view: View, step: DeploymentStep) -> bool:
     """Return whether a step was refused or overtaken. After other failures, the rest goes on."""
-    return (step.changed and not step.since) or _is_overtaken(view, step)
+    refused = step.object_kind is StepKind.IMAGE or (step.changed and not step.since)
+    return refused or _is_overtaken(view, step)
 
 
 def _is_overtaken(view: View, step: DeploymentStep) -> bool:

@@ -15,7 +15,7 @@ from cluster.rbac import STACK, Caller
 from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
-from manager.deployments import networks, payloads, service_drafts, volumes
+from manager.deployments import networks, payloads, pulls, service_drafts, volumes
 from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
 from manager.deployments.members import Member, first_members, members, runs_once
@@ -96,6 +96,8 @@ class Planner:
         yield from self._followers({each.id for each in left_out})
         yield from self._remove(left_out, None, Stage.CLEAN_UP)
         self._link_partners()
+        if images := pulls.drafts(context, self.steps):
+            self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
 
     def _own(self, spec: _Spec) -> _Spec:
         """Return the spec with the stack's label. Raises InvalidArgument."""

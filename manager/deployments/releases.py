@@ -5,9 +5,12 @@ from collections.abc import Sequence
 
 from cluster.extensions.autoscaling import PREFIX as AUTOSCALING
 from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects.cluster_image import images_of
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
+from cluster.spec import ServiceSpec
 from manager.store import View
 from manager.store.tables import stack_of
+from manager.versions.payloads import used_by
 
 LISTED = 50
 """A stack keeps so many releases in its list."""
@@ -66,9 +69,14 @@ def last_good(releases: Sequence[Deployment]) -> Deployment | None:
     return None
 
 
+def needs_of(spec: ServiceSpec) -> set[str]:
+    """Return the ids of the secrets, configs and cluster images that a release holds for a service."""
+    return used_by(spec) | images_of(spec.task_template)
+
+
 def held(releases: Sequence[Deployment]) -> set[str]:
-    """Return the ids of the releases whose secrets and configs are kept: the active one, the newest good one,
-    and the one to which a rollback from there goes."""
+    """Return the ids of the releases whose secrets, configs and images are kept: the active one, the newest
+    good one, and the one to which a rollback from there goes."""
     good = [each for each in releases if each.status is DeploymentStatus.DEPLOYED]
     since = [each for each in releases if good and each.number <= good[0].number]
     kept = (

@@ -19,6 +19,7 @@ from manager.admission.revisions import with_credential
 from manager.deployments import restarts
 from manager.deployments.context import Context
 from manager.deployments.members import Member, runs_once
+from manager.deployments.releases import needs_of
 from manager.deployments.safe_defaults import with_safe_defaults
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.jobs.job_outcome import silent_hosts
@@ -26,7 +27,6 @@ from manager.orchestrator.readiness import CRASH, readiness
 from manager.orchestrator.snapshot import update_paused
 from manager.rbac.scoped import unscoped, with_references
 from manager.store import Transaction, View
-from manager.versions.payloads import used_by
 
 
 def draft(tx: Transaction, context: Context, member: Member, old: Service | None) -> DeploymentStep:
@@ -99,7 +99,7 @@ def _step(view: View, context: Context, spec: ServiceSpec, old: Service | None) 
         object_id=old.id if old else new_id(context.rng),
         stage=Stage.UPDATE,
         service=spec,
-        holds=tuple(sorted(used_by(spec) | (used_by(old.spec) if old else set()))),
+        holds=tuple(sorted(needs_of(spec) | (needs_of(old.spec) if old else set()))),
     )
     if old is None:
         return step

@@ -4,7 +4,7 @@ from typing import Protocol
 
 from cluster.objects import DeploymentStep
 from cluster.objects.deployment import StepKind
-from manager.deployments import networks, payloads, services, volumes
+from manager.deployments import networks, payloads, pulls, services, volumes
 from manager.deployments.context import Context, Standing
 from manager.store import Transaction, View
 
@@ -26,6 +26,7 @@ class Kind(Protocol):
 
 
 _KINDS: dict[StepKind, Kind] = {
+    StepKind.IMAGE: pulls,
     StepKind.NETWORK: networks,
     StepKind.VOLUME: volumes,
     StepKind.SECRET: payloads,

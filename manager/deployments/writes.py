@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.objects import Deployment, DeploymentStep, Node, StoreObject
-from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
+from cluster.objects.deployment import DeploymentStatus, StepState
 from cluster.rbac import caller_in
 from cluster.values.task_output import with_quote
 from manager.controller.plan import Change
@@ -52,8 +52,7 @@ class Write(Change):
             else:
                 kind_of(step).apply(scoped(tx, caller), context, step)
                 check_changes(tx, caller, begin)
-            if step.object_kind is not StepKind.IMAGE:
-                record_changes(tx, caller, context.rng, begin)
+            record_changes(tx, caller, context.rng, begin)
             tx.update(replace(without_content(step), state=state, since=context.now, since_version=tx.index))
             if tx.size - size > MAX_BYTES:
                 raise InvalidArgument("its specification is too large for one write")

@@ -33,7 +33,7 @@ def served_by(service: Service) -> set[str]:
 
 
 def named(view: View) -> set[str]:
-    """Return the images that a service, a task, or a revision that keeps its images names."""
+    """Return the images that a service, a task, a release or a revision that keeps its images names."""
     return retention(view).kept.union(_in_use(view))
 
 
@@ -44,6 +44,7 @@ def _in_use(view: View) -> Iterator[str]:
             yield from images_of(spec.task_template) if spec is not None else ()
     for task in view.all(Task):
         yield from images_of(task.spec)
+    yield from (image.id for image in view.all(ClusterImage) if view.is_held(image.id))
 
 
 def unneeded(view: View, now: int) -> list[ClusterImage]:

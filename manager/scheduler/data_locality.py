@@ -53,6 +53,31 @@ def home(table: NodeTable, task: Task, needs: Requirements) -> Home | None:
     return None
 
 
+def image_home(table: NodeTable, task: Task, needs: Requirements) -> Home | None:
+    """Return the node that a task takes or waits for because a deployment has pulled its image there.
+
+    A slot whose task has stopped, and a job, take any such node, their own first. A task that starts beside
+    the old one stays on its node, unless that would keep replicas together.
+    """
+    nodes = [info for id in table.pulled.nodes(task) if (info := table.get(id)) is not None]
+    if not task.ran_on and task.job_iteration is None:
+        nodes = [info for info in nodes if _slots(info, task.service_id) == {task.slot}]
+    elif not task.ran_on and task.slot > len(nodes):  # a large job needs the other nodes, too
+        return None
+    nodes.sort(key=lambda info: (info.node.id != task.ran_on, info.active_by_service[task.service_id]))
+    for info in nodes:
+        if refusal(info, needs) is None:
+            return Home(info)
+        if refusal(_after_predecessors(info, task), needs) is None:
+            name = info.node.display_name
+            return Home(info, f"its image is on node {name}, where the task before it has yet to stop")
+    return None
+
+
+def _slots(info: NodeInfo, service_id: str) -> set[int]:
+    return {task.slot for task in info.tasks.values() if task.service_id == service_id}
+
+
 def _owner(table: NodeTable, task: Task) -> str:
     """Return the owner of a replicated volume that the task mounts by its plain name, or ""."""
     volumes = (table.replicated.get(name) for name in sorted(local_names(task))) if table.replicated else ()

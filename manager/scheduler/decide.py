@@ -17,7 +17,7 @@ from manager.constraint.enforcer import available
 from manager.scheduler import filters
 from manager.scheduler.affinity import group_home, where
 from manager.scheduler.bitmaps import Bits
-from manager.scheduler.data_locality import Home, home
+from manager.scheduler.data_locality import Home, home, image_home
 from manager.scheduler.filters import Requirements
 from manager.scheduler.fitting import Levels, fitting
 from manager.scheduler.index import NodeIndex
@@ -66,8 +66,10 @@ def decide(table: NodeTable, group: Sequence[Task], now: int) -> Decision:
         return Decision((), tuple(group), f"no suitable node ({reason})")
     if affinity(first.service_labels):
         return _together(table, group, needs, now)
-    if len(group) == 1 and (found_home := home(table, first, needs)) is not None:
-        return _at_home(first, found_home, needs)
+    if len(group) == 1 and (data := home(table, first, needs)) is not None:
+        return _at_home(first, data, needs, "the node has the data of its volumes")
+    if len(group) == 1 and (image := image_home(table, first, needs)) is not None:
+        return _at_home(first, image, needs, "the node has pulled its image")
     return _spread(table, group, needs, now)
 
 
@@ -125,13 +127,11 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
     return Decision(tuple(placements))
 
 
-def _at_home(task: Task, home: Home, needs: Requirements) -> Decision:
-    """Give a task the node with its data, or leave it waiting for that node."""
+def _at_home(task: Task, home: Home, needs: Requirements, reason: str) -> Decision:
+    """Give a task the node with its data or its image, or leave it waiting for that node."""
     if home.waits:
         return Decision((), (task,), f"no suitable node ({home.waits})")
-    return Decision(
-        (_Candidate(home.info, needs, 0).placement(task, "the node has the data of its volumes"),)
-    )
+    return Decision((_Candidate(home.info, needs, 0).placement(task, reason),))
 
 
 def _volume_errors(needs: Requirements, nodes: Iterable[NodeInfo]) -> set[str]:

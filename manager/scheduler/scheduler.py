@@ -216,14 +216,15 @@ class Scheduler(ControlLoop):
 
     def _decisions(self, tasks: Sequence[Task]) -> Iterable[Decision]:
         """Decide task groups one after the other, each seeing where the ones before went."""
-        groups: dict[Alike, list[Task]] = {}
+        groups: dict[tuple[Alike, str], list[Task]] = {}
         now = self.clock.monotonic()
         for task in tasks:
             if task.node_id:
                 yield from self._assumed(task, partial(confirm, self._table, task))
             else:
                 with self.retries.isolated(subject_of(task)):
-                    groups.setdefault(alike(task), []).append(task)
+                    alone = task.id if self._table.pulled.nodes(task) else ""
+                    groups.setdefault((alike(task), alone), []).append(task)
         for group in groups.values():
             yield from self._assumed(group[0], partial(decide, self._table, group, now))
 

@@ -24,6 +24,7 @@ from manager.scheduler.bitmaps import Bits
 from manager.scheduler.failures import Failures
 from manager.scheduler.index import NodeIndex
 from manager.scheduler.nodes import NodeInfo
+from manager.scheduler.pulled import Pulled
 from manager.scheduler.volumes import Volumes
 from manager.store import View
 
@@ -101,6 +102,7 @@ class NodeTable:
         """The tasks on nodes, by stack and affinity group, and by id."""
         self._members: dict[str, Member] = {}
         """The services that are in affinity groups, by id."""
+        self.pulled = Pulled()
         self._failures = Failures()
         self._index: NodeIndex | None = None
         self._changed: set[str] = set()
@@ -286,6 +288,9 @@ class NodeTable:
 
     def put_task(self, task: Task) -> bool:
         """Record a new or changed task. True when that freed something on a node."""
+        if task.pulls_for:  # it takes no room
+            self.pulled.note(task)
+            return False
         if not task.node_id or task.status.state.terminal or task.status.state < TaskState.ASSIGNED:
             return self.drop_task(task.id)
         info = self._nodes.get(task.node_id)
@@ -305,6 +310,7 @@ class NodeTable:
 
     def drop_task(self, task_id: str) -> bool:
         """Forget a task that ended or was removed. True when it held something."""
+        self.pulled.drop(task_id)
         self.volumes.drop_task(task_id)
         info = self._nodes.get(self._node_of_task.pop(task_id, ""))
         task = info.drop(task_id) if info is not None else None

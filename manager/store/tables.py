@@ -82,7 +82,7 @@ def _service_references(service: Service) -> Iterable[str]:
 def _task_service(task: Task) -> Iterable[str]:
     if task.one_off is not None:
         return (ONE_OFF,)
-    return (task.service_id,) if task.service_id else ()
+    return (owner,) if (owner := task.service_id or task.pulls_for) else ()
 
 
 def _task_references(task: Task) -> Iterable[str]:

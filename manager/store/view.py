@@ -91,6 +91,10 @@ class View:
         """Return the tasks of `shoal run`, which are not among their services' tasks."""
         return self._indexed(Task, SERVICE, ONE_OFF)
 
+    def pulls_for(self, step_id: str) -> Sequence[Task]:
+        """Return the tasks that get the image of a deployment's step onto nodes."""
+        return self._indexed(Task, SERVICE, step_id)
+
     def count_of_service(self, service_id: str) -> int:
         """Return how many tasks the service has, ended ones too."""
         return len(self.table(Task.kind).ids(SERVICE, service_id))
@@ -120,7 +124,7 @@ class View:
         return sorted(self._indexed(DeploymentStep, OWNER, deployment_id), key=lambda step: step.position)
 
     def is_held(self, id: str) -> bool:
-        """Return whether a deployment keeps this version of a secret or config for a way back."""
+        """Return whether a deployment keeps this image, or version of a secret or config, for a way back."""
         return len(self.table(DeploymentStep.kind).ids(REFERENCE, id)) > 0
 
     def cluster(self) -> Cluster | None:

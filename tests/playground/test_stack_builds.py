@@ -1,5 +1,6 @@
 """The builds of `shoal deploy`: what travels, which digest results, and what a team's build may do."""
 
+import base64
 import json
 import os
 from collections.abc import Iterator
@@ -8,8 +9,11 @@ from typing import Any
 
 import pytest
 
+from cluster.api.deployments import Release, WantedService, WantedStack
 from cluster.errors import ShoalError
+from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 from shoal.client.engine.requests import Engine
+from shoal.client.stacks import deployments
 from shoal.compose.builds import Build
 from shoal.deploy.building import build_images
 from tests.support.cluster import Cluster, Json, eventually, playground
@@ -153,6 +157,34 @@ def test_a_private_base_takes_the_clients_login_and_pull_sees_it_change(
     config.unlink()
     with pytest.raises(ShoalError, match=r"credentials|denied"):
         image(ann, "shop")
+
+
+def test_a_deployment_changes_nothing_before_its_image_is_pulled(
+    cluster: Cluster, ann: Engine, tmp_path: Path
+) -> None:
+    def deploy(tag: str, login: str) -> Release:
+        container = ContainerSpec(image=f"{LOCKED}/test/app:{tag}", command=["sleep", "infinity"], init=True)
+        spec = ServiceSpec(name="shop_app", task_template=TaskSpec(container_spec=container))
+        wanted = WantedStack(services=[WantedService(spec=spec, registry_auth=login)])
+        return list(deployments.follow(ann, deployments.post(ann, "shop", wanted, print)))[-1]
+
+    login = base64.urlsafe_b64encode(json.dumps({"username": USER, "password": PASSWORD}).encode()).decode()
+    for tag in "12":
+        name, folder = f"{OPEN}/test/app:{tag}", tmp_path / tag
+        folder.mkdir()
+        push(cluster.playground, build_image(folder, name, config=ImageConfig(cmd=(tag,))), name)
+    assert deploy("1", login).status == "deployed"
+    (first,) = cluster.tasks("shop_app")
+    failed = deploy("none", login)
+    assert failed.status == "failed"
+    assert "can't get the image of service shop_app" in failed.message
+    assert "manifest unknown" in failed.message
+    assert [(task["ID"], task["DesiredState"]) for task in cluster.tasks("shop_app")] == [
+        (first["ID"], "running")
+    ]
+    assert deploy("2", "").status == "deployed"
+    assert [task["NodeID"] for task in cluster.running("shop_app", 1)] == [first["NodeID"]]
+    ann.delete("/services/shop_app")
 
 
 def test_no_manager_undoes_a_refresh(cluster: Cluster, tmp_path: Path) -> None:

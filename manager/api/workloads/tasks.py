@@ -33,7 +33,7 @@ async def list_tasks(request: web.Request) -> web.Response:
     encoded = request.app[ENCODED]
 
     def made() -> bytes:
-        tasks: Iterable[Task] = [task for task in _candidates(view, filters) if not _past(view, task)]
+        tasks = [task for task in _candidates(view, filters) if not (task.pulls_for or _past(view, task))]
         if filters:
             tasks = [task for task in tasks if _listed(view, task, filters, desired, fresh)]
         return encoded.tasks(view, tasks)

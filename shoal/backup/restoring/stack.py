@@ -59,7 +59,8 @@ async def restore_stack(
     for step in (each for each in release.steps if each.action != StepAction.KEEP):
         if step.progress in (Progress.PENDING, Progress.FAILED):
             raise Conflict(step.error or f"release {release.number} has ended early: {release.message}")
-        report(f"{step.action}d {step.kind} {step.name}")
+        if step.action != StepAction.PULL:
+            report(f"{step.action}d {step.kind} {step.name}")
 
 
 async def _restore_objects(

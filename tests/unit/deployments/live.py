@@ -71,6 +71,8 @@ class Live:
         self.starts: Counter[tuple[str, str]] = Counter()
         self.each_tick: Callable[[], object] = lambda: None
         self.generation = 0
+        self.pull: Callable[[Task], TaskStatus | None] = lambda _: None
+        """A status from this overrules the one that a node reports of an image's pull."""
         self._began: dict[str, int] = {}
         self._running: list[asyncio.Task[None]] = []
 
@@ -160,6 +162,8 @@ class Live:
         image = task.spec.image
         if task.desired_state.stops:
             return TaskStatus(state=TaskState.SHUTDOWN)
+        if task.pulls_for and (status := self.pull(task)):
+            return status
         if "missing" in image:
             return TaskStatus(state=TaskState.REJECTED, error="no such image", reason=TaskReason.NO_IMAGE)
         if task.desired_state < TaskState.RUNNING:

@@ -110,6 +110,9 @@ class TaskExecutor:
         spec = task.spec.container_spec
         if spec is None:
             raise TaskRejected("the task has no container to run")
+        if task.pulls_for:
+            await self._task_images.get(task, spec.image)
+            return
         assigned, trace = task.status.timestamp, of_task(task.trace, task.id)
         self.tracer.past("assign", trace, assigned, self.clock.now(), {"shoal.node": task.node_id})
         access = await asyncio.to_thread(

@@ -1,0 +1,199 @@
+"""An image's step holds all others back until the nodes that will run the image have it.
+
+A node is asked by a task that only gets the image, and stays `ready` until the deployment has ended. So a
+pull has the rules of any task, disk cleanup spares the image, and the scheduler knows where it is.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import Progress
+from cluster.ids import new_id
+from cluster.objects import Deployment, DeploymentStep, Node, Service, Task, TaskStatus
+from cluster.objects.deployment import Stage, StepAction, StepKind, StepState
+from cluster.rbac import STACK
+from cluster.spec import ContainerSpec, Placement, ServiceSpec, TaskSpec
+from cluster.states import Availability, NodeState, TaskState
+from cluster.values.cluster_images import short
+from cluster.values.logins import bound
+from manager.admission.revisions import with_credential
+from manager.constraint import expression
+from manager.controller.plan import Change
+from manager.deployments.context import DONE, Context, Standing
+from manager.scheduler.filters import runs
+from manager.store import Transaction, View
+
+_MAX_REFUSALS = 10
+"""So many nodes that don't run the service are asked for an image, which may be loaded on only some."""
+_MAX_NAMED = 5
+
+
+def drafts(context: Context, steps: Sequence[DeploymentStep]) -> list[DeploymentStep]:
+    """Return a step for each image that the services of these steps get anew."""
+    deployment = context.deployment
+    if deployment.first or not (deployment.safe or deployment.restores):
+        return []
+    users: dict[str, list[str]] = {}
+    for step in steps:
+        if step.service is not None and step.changed:
+            had = _images(step.before.spec) if step.before else set()
+            for image in sorted(_images(step.service) - had):
+                users.setdefault(image, []).append(step.id)
+    return [
+        DeploymentStep(
+            id=new_id(context.rng),
+            deployment_id=deployment.id,
+            stack=deployment.stack,
+            object_kind=StepKind.IMAGE,
+            name=short(image),
+            action=StepAction.PULL,
+            object_id=image,
+            stage=Stage.PULL,
+            gate=True,
+            needed_by=tuple(ids),
+        )
+        for image, ids in users.items()
+    ]
+
+
+def _images(spec: ServiceSpec) -> set[str]:
+    """Return the images that a service runs or mounts, unless a template makes the name."""
+    mounted = (mount.source for mount in spec.task_template.mounts if mount.type == "image")
+    return {name for name in (spec.task_template.image, *mounted) if name and "{{" not in name}
+
+
+def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
+    """The nodes are asked from now on: see `requests`."""
+    return []
+
+
+class _Demand(NamedTuple):
+    """The service of the step `user` waits for these nodes, or lacks the image that `refused` was denied."""
+
+    user: DeploymentStep
+    nodes: list[Node]
+    refused: Task | None
+
+
+def _demands(view: View, step: DeploymentStep, pulls: dict[str, Task]) -> Iterator[_Demand]:
+    """Yield a demand for each service that is yet to be written. `pulls` are the step's tasks by node.
+
+    The nodes that run a service must get the image. Others stand in for those that may not go on running it,
+    and one does if none runs it.
+    """
+    refused = {id: task for id, task in pulls.items() if task.status.state is TaskState.REJECTED}
+    over = {id for id, task in pulls.items() if task.status.state.terminal or task.desired_state.stops}
+    for user in (view.get(DeploymentStep, id) for id in step.needed_by):
+        if user is None or user.service is None or user.state is not StepState.PENDING:
+            continue
+        tasks = view.tasks_of_service(user.object_id)
+        present = {t.node_id for t in tasks if not (t.desired_state.stops or t.status.state.terminal)} - {""}
+        eligible = _eligible(view, user.service)
+        staying = [node for node in eligible if node.id in present]
+        failed = [refused[node.id] for node in staying if node.id in refused]
+        nodes = [node for node in staying if node.id not in over]
+        others = [node for node in eligible if node.id not in present]
+        denied = [refused[node.id] for node in others if node.id in refused]
+        fresh = (n for n in others if n.id not in over and (n.id in pulls or len(denied) < _MAX_REFUSALS))
+        lacking = max(1, len(present)) - len(nodes)
+        nodes += sorted(fresh, key=lambda node: (node.id not in pulls, node.description.disk_full))[:lacking]
+        yield _Demand(user, nodes, next(iter(failed or ([] if nodes else denied)), None))
+
+
+def _eligible(view: View, spec: ServiceSpec) -> list[Node]:
+    """Return the nodes that may run a service, and can be asked. To a new leader, all are `unknown`."""
+    placement = spec.task_template.placement or Placement()
+    constraints = expression.parse(placement.constraints or ())
+    return [
+        node
+        for node in view.all(Node)
+        if node.status.state is not NodeState.DOWN
+        and node.spec.availability is Availability.ACTIVE
+        and not node.description.stopping
+        and Deployment.kind in node.description.engine.knows
+        and expression.matches(constraints, node)
+        and runs(node.description.platform, placement.platforms or ())
+    ]
+
+
+def _pulls(view: View, step: DeploymentStep) -> dict[str, Task]:
+    return {task.node_id: task for task in view.pulls_for(step.id)}
+
+
+def standing(view: View, step: DeploymentStep, now: int) -> Standing:
+    """Return which nodes are still pulling the image, or why one can't."""
+    deployment = view.get(Deployment, step.deployment_id)
+    if step.state is StepState.PENDING or deployment is None or not deployment.status.active:
+        return DONE
+    pulls, busy = _pulls(view, step), set[str]()
+    have = {id for id, task in pulls.items() if task.status.state is TaskState.READY}
+    for user, nodes, refused in _demands(view, step, pulls):
+        if refused is not None:
+            node = view.get(Node, refused.node_id)
+            where = node.display_name if node else refused.node_id
+            text = f"{where} can't get the image of service {user.name}: {refused.status.error}"
+            return Standing(Progress.FAILED, text)
+        busy.update(node.display_name for node in nodes if node.id not in have)
+    if not busy:
+        return DONE
+    more = f" and {len(busy) - _MAX_NAMED} more" if len(busy) > _MAX_NAMED else ""
+    return Standing(Progress.RUNNING, f"is being pulled by {', '.join(sorted(busy)[:_MAX_NAMED])}{more}")
+
+
+@dataclass(frozen=True)
+class Ask(Change):
+    """This change gives a node the task to get a step's image."""
+
+    task: Task
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """Return whether the node was asked since."""
+        return any(each.node_id == self.task.node_id for each in tx.pulls_for(self.task.pulls_for))
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        tx.create(self.task)
+
+    def __str__(self) -> str:
+        return f"pull {self.task.spec.image} on node {self.task.node_id}"
+
+
+def requests(view: View, context: Context, step: DeploymentStep) -> Iterator[Ask]:
+    """Yield a request for each node that an applied step waits for, and has not asked yet."""
+    pulls = _pulls(view, step)
+    for user, nodes, _ in _demands(view, step, pulls):
+        for node in nodes:
+            if node.id not in pulls:
+                pulls[node.id] = Task(
+                    id=new_id(context.rng),
+                    pulls_for=step.id,
+                    service_name=user.name,
+                    service_labels={STACK: step.stack},
+                    node_id=node.id,
+                    spec=TaskSpec(container_spec=ContainerSpec(image=step.object_id)),
+                    registry_auth=_login(view, user),
+                    desired_state=TaskState.READY,
+                    status=TaskStatus(state=TaskState.ASSIGNED, timestamp=context.now),
+                    created_because=f"release {context.deployment.number} needs its image on this node",
+                )
+                yield Ask(pulls[node.id])
+
+
+def _login(view: View, user: DeploymentStep) -> str:
+    """Return the login that the service's tasks will have, which serves only for its own registry."""
+    assert user.service is not None
+    old = view.get(Service, user.object_id) or Service(id=user.object_id, spec=user.service)
+    login = with_credential(replace(old, spec=user.service), old, user.registry_auth).login
+    return bound(login, user.service.task_template.image)
+
+
+def needs_undo(view: View, step: DeploymentStep) -> bool:
+    """An image stays until disk cleanup takes it. The tasks go when the deployment has ended."""
+    return False
+
+
+def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
+    """An image stays."""
