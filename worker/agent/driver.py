@@ -191,7 +191,7 @@ class TaskDriver:
             self._set(TaskState.STARTING, "starting")
         elif self.status.state < TaskState.STARTING:
             # Prepared again from the beginning: what is there may be half, or may lack its secrets.
-            self.status = replace(self.status, state=TaskState.ACCEPTED)
+            self.status = replace(self.status, state=TaskState.PREPARING)
 
     async def _prepare(self) -> None:
         self._set(TaskState.PREPARING, "preparing")

@@ -374,6 +374,19 @@ async def test_what_had_not_started_before_a_restart_is_prepared_anew(
     await asyncio.wait((told.running,))
 
 
+@pytest.mark.parametrize("state", [TaskState.PREPARING, TaskState.READY])
+async def test_what_was_prepared_before_a_restart_is_removed_before_its_task_ends(state: TaskState) -> None:
+    """Its sandbox has addresses and ports, which go to other tasks then."""
+    told = Story(state)
+    told.desire(TaskState.SHUTDOWN)
+    told.begin()
+    await told.until(TaskState.SHUTDOWN)
+    assert told.executor.calls == ["stop t", "remove t"]
+    assert told.running is not None
+    told.running.cancel()
+    await asyncio.wait((told.running,))
+
+
 def writer(id: str, others: list[TaskDriver], one_off: OneOff | None = None) -> Story:
     """A task that writes to the volume `data`, beside the others."""
     told, mounts = Story(), [Mount(type="volume", source="data", target="/data")]
