@@ -1,15 +1,20 @@
 """A client posts a stack as it is wanted, and follows the deployment by these messages."""
 
 from enum import StrEnum
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 
-SAFE, PLAIN = "safe", "plain"
+SAFE: Final = "safe"
+PLAIN: Final = "plain"
+MAX_OBJECTS = 10_000
+MAX_BYTES = 4 << 20
+"""The managers take no larger request."""
+MAX_TIMEOUT_SECONDS = 366 * 86400
 _Short = Annotated[str, msgspec.Meta(max_length=200)]
-_Seconds = Annotated[float, msgspec.Meta(ge=0, le=366 * 86400)]
+_Seconds = Annotated[float, msgspec.Meta(ge=0, le=MAX_TIMEOUT_SECONDS)]
 
 
 class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -22,6 +27,7 @@ class WantedService(_Message, frozen=True, forbid_unknown_fields=True):
     `DependsOn` is written as the label `shoal.depends-on`, which it overrules. A `Migration` completes before
     the services are updated; a job that another waits for is one anyway. If it is stored with the spec
     `Written`, it keeps that. `StartsAgain`: a service whose tasks have all ended is restarted.
+    `Recreate`: its tasks are replaced even if nothing changes.
     """
 
     spec: ServiceSpec
@@ -30,6 +36,7 @@ class WantedService(_Message, frozen=True, forbid_unknown_fields=True):
     written: ServiceSpec | None = None
     starts_again: bool = False
     registry_auth: str = ""
+    recreate: bool = False
 
 
 class Request(_Message, frozen=True, forbid_unknown_fields=True):
@@ -51,6 +58,8 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     ones, and another keeps what it has. `AsDocker` resumes paused updates, restarts no failed service, and
     waits for a crashing one, as `stack deploy` does. `Backup` is for an admin's restore from the backup of
     that id: it takes the place of any deployment, writes the specs as they are, and is never rolled back.
+    With `Partial`, the stack's other services stay as they are and belong to the release, so that a rollback
+    to it gives the whole stack.
     """
 
     services: list[WantedService] = []
@@ -65,6 +74,12 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     commit: _Short = ""
     subject: _Short = ""
     backup: _Short = ""
+    partial: bool = False
+
+    @property
+    def objects(self) -> int:
+        """Return how many objects are wanted."""
+        return sum(map(len, (self.services, self.networks, self.volumes, self.secrets, self.configs)))
 
 
 class WantedRelease(Request, frozen=True, forbid_unknown_fields=True):
@@ -99,7 +114,8 @@ class ChangeReport(_Message, frozen=True):
 
 
 class StepReport(_Message, frozen=True):
-    """`Message` says what a step waits for. `Error` says why it has failed, also once it is undone."""
+    """`Message` says what a step waits for. `Error` says why it has failed, also once it is undone.
+    `Written`: its turn has come, and its write, if it has one, was not refused."""
 
     kind: str
     name: str
@@ -115,6 +131,7 @@ class StepReport(_Message, frozen=True):
     migration: bool = False
     follows: bool = False
     changes: list[ChangeReport] = []
+    written: bool = False
 
 
 class Serving(_Message, frozen=True):
@@ -174,7 +191,8 @@ class Preview(_Message, frozen=True):
     """A deployment would take these steps, which `Lines` tell people.
 
     It would be refused for any of `Refusals`, and for `EmptyVolumes` unless they are allowed. `Outcome` is as
-    from POST /shoal/plan. `Irreversible` says what a rollback can't undo.
+    from POST /shoal/plan. `Irreversible` says what a rollback can't undo. `Running` is the number of
+    a release under way that wants the same, or 0.
     """
 
     revision: str
@@ -187,3 +205,4 @@ class Preview(_Message, frozen=True):
     restores: int = 0
     irreversible: list[str] = []
     outcome: dict[str, Any] | None = None
+    running: int = 0

@@ -200,6 +200,8 @@ class DeploymentStep(StoreObject, frozen=True):
     """The deployment goes on if this migration fails."""
     follows: bool = False
     """The service is not in the files, and only gets the new secrets and configs that it uses."""
+    recorded: bool = False
+    """The service is left alone by a partial deployment, and only noted for a rollback to this release."""
     one_way: bool = False
     """It is not undone: a job would run again."""
     was_ready: bool = False

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from cluster.api.deployments import Refusal, WantedStack
+from cluster.api.deployments import Refusal, WantedService, WantedStack
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
 from cluster.objects import Config, DeploymentStep, Secret, Service
@@ -52,7 +52,11 @@ class Planner:
         self._stack = context.deployment.stack
         self._present = {each.spec.name: each for each in services_of(view, self._stack)}
         self._released = released_steps(view, self._stack)
-        self._members = members([replace(each, spec=self._own(each.spec)) for each in wanted.services])
+        own = [replace(each, spec=self._own(each.spec)) for each in wanted.services]
+        others = self._present.keys() - {each.spec.name for each in own} if wanted.partial else set()
+        every = members([*own, *(WantedService(spec=self._present[name].spec) for name in sorted(others))])
+        self._members = [each for each in every if each.name not in others]
+        self._recorded = [each for each in every if each.name in others]
         self._written = {} if earlier else {each.spec.name: each.spec for each in wanted.services}
         self._givers = {
             claim: old
@@ -71,7 +75,7 @@ class Planner:
         names = first_members(self._members, new)
         first = [each for each in self._members if each.name in names]
         rest = [each for each in self._members if each.name not in names]
-        kept = {*wanted.spare, *(each.name for each in self._members)}
+        kept = {*wanted.spare, *(each.name for each in (*self._members, *self._recorded))}
         left_out = [each for name, each in self._present.items() if wanted.prune and name not in kept]
 
         yield from self._remove(left_out, first, Stage.CLEAR)
@@ -89,11 +93,13 @@ class Planner:
             )
         if self.refusals:  # the services would only repeat them
             return
+        yield from self._record_services()
         yield from self._services(first, Stage.MIGRATE)
         yield from self._remove(left_out, rest if context.deployment.safe else None, Stage.PRUNE, rest)
         yield from self._payloads(Stage.ROTATE, lambda *_: True)
         yield from self._services(rest, Stage.UPDATE)
         yield from self._followers({each.id for each in left_out})
+        yield from self._record_payloads()
         yield from self._remove(left_out, None, Stage.CLEAN_UP)
         self._link_partners()
         if images := pulls.drafts(context, self.steps):
@@ -173,6 +179,26 @@ class Planner:
                 old, fields = None, {**fields, "one_way": True}
             draft = partial(service_drafts.draft, context=context, member=member, old=old)
             yield from self._add("service", member.name, draft, **fields)
+
+    def _record_services(self) -> Iterator[None]:
+        for member in self._recorded:
+            old, released = self._present[member.name], self._released.get((StepKind.SERVICE, member.name))
+            draft = partial(
+                service_drafts.draft_record, context=self._context, member=member, old=old, released=released
+            )
+            yield from self._add("service", member.name, draft)
+
+    def _record_payloads(self) -> Iterator[None]:
+        """Note the content of the stack's secrets and configs that only the recorded services use."""
+        used = {name for each in self._recorded for name in _payload_names(each.wanted.spec)}
+        for kind, name in sorted(used - {(step.object_kind, step.name) for step in self.steps}):
+            newest: Secret | Config | None = self.view.by_name(payloads.class_of(kind), name)
+            if newest is not None and (newest.spec.labels or {}).get(STACK) == self._stack:
+                now = DeploymentStep(id="", object_kind=kind, name=name, object_id=newest.id)
+                draft = partial(
+                    payloads.draft_earlier, context=self._context, earlier=now, stage=Stage.ROTATE
+                )
+                yield from self._add(kind, name, draft)
 
     def _stored(self, name: str) -> Service | None:
         """Return a service as it was before the deployment, if it is still there."""

@@ -95,7 +95,7 @@ def released_steps(view: View, stack: str) -> dict[tuple[StepKind, str], Deploym
         back = release.status in (DeploymentStatus.ROLLED_BACK, DeploymentStatus.ROLLING_BACK)
         for step in reversed(view.steps_of(release.id)):
             stays = step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since > 0)
-            if stays and not step.follows and (step.one_way or not back):
+            if stays and not (step.follows or step.recorded) and (step.one_way or not back):
                 steps.setdefault((step.object_kind, step.name), step)
         if release.first:
             break

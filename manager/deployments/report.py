@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import ChangeReport, Progress, Release, Serving, StepReport
 from cluster.objects import Deployment, DeploymentStep, Service
-from cluster.objects.deployment import DeploymentStatus
+from cluster.objects.deployment import DeploymentStatus, StepState
 from cluster.values.timestamps import rfc3339
 from manager.deployments.context import Standing
 from manager.deployments.releases import newest, services_of
@@ -73,6 +73,7 @@ def step_report(step: DeploymentStep, standing: Standing) -> StepReport:
         image=step.service.task_template.image if step.service else "",
         migration=step.migration,
         follows=step.follows,
+        written=step.since > 0 or (not step.changed and step.state is not StepState.PENDING),
         changes=[
             ChangeReport(field=c.field, how=c.how, key=c.key, old=c.old, new=c.new, by_hand=c.by_hand)
             for c in step.changes

@@ -72,6 +72,22 @@ def _completed(
     return _restarted(tx, context, member, spec, old)
 
 
+def draft_record(
+    tx: Transaction, context: Context, member: Member, old: Service, released: DeploymentStep | None
+) -> DeploymentStep:
+    """Return the step that notes a service as it is. `released` is the last step that wrote it."""
+    targets = (each.target for each in old.spec.task_template.networks or ())
+    return replace(
+        _step(tx, context, old.spec, old),
+        state=StepState.APPLIED,
+        recorded=True,
+        waits=member.waits,
+        one_way=member.migration or runs_once(old.spec),
+        network_names={id: each.spec.name for id in targets if (each := unscoped(tx).get(Network, id))},
+        keeps_scale=released is not None and released.keeps_scale,
+    )
+
+
 def draft_follower(tx: Transaction, context: Context, old: Service, spec: ServiceSpec) -> DeploymentStep:
     """Return the step of a service outside the files, which gets new secrets and configs with `spec`."""
     return replace(_step(tx, context, spec, old), follows=True, one_way=runs_once(spec))
@@ -169,7 +185,12 @@ def _restarted(
     else:
         again = member.wanted.starts_again and restarts.has_ended(view, old)
         again |= not context.deployment.as_docker and restarts.lacks_tasks(view, old, context.now)
-    again = again or bool(unseen) or restarts.follows_run(view, old, member.dependencies)
+    again = (
+        again
+        or member.wanted.recreate
+        or bool(unseen)
+        or restarts.follows_run(view, old, member.dependencies)
+    )
     return restarts.forced(spec) if again else spec
 
 

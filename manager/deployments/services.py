@@ -106,6 +106,8 @@ def _is_back(service: Service) -> bool:
 
 def standing(view: View, step: DeploymentStep, now: int) -> Standing:
     """Return how far the service is."""
+    if step.recorded:
+        return DONE
     if step.state is StepState.UNDONE:
         return _undone(view, step, now)
     if changed := interference(view, step):

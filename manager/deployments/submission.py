@@ -8,7 +8,7 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
-from cluster.api.deployments import PLAIN, SAFE, Progress, Refusal, WantedStack
+from cluster.api.deployments import MAX_OBJECTS, PLAIN, SAFE, Progress, Refusal, WantedStack
 from cluster.cancellation import whole
 from cluster.errors import Conflict, ErrorCode, InvalidArgument, NotFound, Unavailable
 from cluster.ids import new_id
@@ -27,7 +27,6 @@ from manager.planning.volumes import emptied
 from manager.store import Store, Transaction, View
 from manager.store.format import check_allows
 
-MAX_OBJECTS = 10_000
 _MAX_TOLD = 100
 
 
@@ -58,9 +57,8 @@ async def plan(
     check_allows(view, DEPLOYMENTS)
     if wanted.backup:
         caller.require(UserRole.ADMIN)
-    count = len([*wanted.services, *wanted.networks, *wanted.volumes, *wanted.secrets, *wanted.configs])
-    if count > MAX_OBJECTS:
-        raise InvalidArgument(f"the stack has {count} objects; the limit is {MAX_OBJECTS}")
+    if wanted.objects > MAX_OBJECTS:
+        raise InvalidArgument(f"the stack has {wanted.objects} objects; the limit is {MAX_OBJECTS}")
     present, last, cluster = services_of(view, stack), newest(view, stack), view.cluster()
     deployment = Deployment(
         id=new_id(rng),

@@ -27,6 +27,12 @@ class _Seconds(click.ParamType[float]):
 SECONDS = _Seconds()
 
 
+def is_given(name: str) -> bool:
+    """Return whether the user has given the running command this option."""
+    source = click.get_current_context().get_parameter_source(name)
+    return source is not click.core.ParameterSource.DEFAULT
+
+
 def wait_option(name: str, help: str, default: str) -> Option:
     """Declare an option for a time to wait, whose default the help shows."""
     return one(name, help, SECONDS, default=default, show_default=True)

@@ -8,12 +8,11 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TypedDict
 
 from cluster.api.spec_json import spec_json
-from cluster.spec import ContainerSpec
 from shoal.client.answers import ContainerJson, ObjectJson, ServiceJson, SpecJson
 from shoal.client.engine.requests import Engine, EngineError
 from shoal.client.stacks.state import Present, find, name_of
 from shoal.compose.sections.payloads import Payload
-from shoal.compose.sections.services import Service
+from shoal.compose.sections.services import Service, payloads_of
 from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import ComposeError
 
@@ -51,14 +50,14 @@ class Contents:
 
     def write(self, service: Service | None = None) -> None:
         """Give the secrets and configs their content: all, or those that a service uses."""
-        wanted = self._payloads.keys() if service is None else _used(service)
+        wanted = self._payloads.keys() if service is None else payloads_of(service)
         due = (key for key in self._payloads if key in wanted and key not in self._ids)
         old = {key: id for key in due if (id := self._present(key))}
         for (key, id), made in zip(old.items(), self._versions(old) if old else (), strict=True):
             self._ids[key] = made["ID"]
             if made["ID"] != id:
                 self.rolled.update(made["Services"])
-                own = (each.spec.name for each in self._stack.services if key in _used(each))
+                own = (each.spec.name for each in self._stack.services if key in payloads_of(each))
                 users = ", ".join(sorted({*own, *made["Services"]}))
                 self._tell(
                     f"{' '.join(key)}: version {made['Version']}" + (f", for {users}" if users else "")
@@ -66,7 +65,7 @@ class Contents:
 
     def is_written(self, service: Service) -> bool:
         """Return whether all that a service uses has its content."""
-        return _used(service) <= self._ids.keys()
+        return payloads_of(service) <= self._ids.keys()
 
     def ids(self, kind: str) -> dict[str, str]:
         """Return the ids of the secrets, or of the configs, that have their content, by name."""
@@ -121,12 +120,6 @@ def with_ids(spec: SpecJson, secrets: Mapping[str, str], configs: Mapping[str, s
     for config in container.get("Configs", ()):
         config["ConfigID"] = configs[config["ConfigName"]]
     return spec
-
-
-def _used(service: Service) -> set[_Key]:
-    container = service.spec.task_template.container_spec or ContainerSpec()
-    secrets = {("secret", each.secret_name) for each in container.secrets or ()}
-    return secrets | {("config", each.config_name) for each in container.configs or ()}
 
 
 def _users(services: Sequence[ServiceJson], key: _Key, id: str) -> str:

@@ -120,6 +120,7 @@ class Run(Preparation):
 
     def _roll_out(self, stack: Stack, changes: bool) -> None:
         result = self._result
+        self.stage = "writing"
         again(self._lease.check)
         if changes or not again(lambda: self._is_settled(stack)):
             anew = self._choices.take_over or not self._services()

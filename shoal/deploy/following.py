@@ -7,9 +7,12 @@ from contextlib import suppress
 from cluster.api.deployments import Progress, Release, StepReport
 from cluster.errors import ShoalError
 from shoal.cli.output import eprint, eprint_lines
+from shoal.client.answers import ObjectJson
 from shoal.client.engine.requests import Engine
 from shoal.client.observing import log_tail
 from shoal.client.stacks import deployments
+from shoal.compose.sections.services import payloads_of
+from shoal.compose.stack import Stack
 from shoal.deploy.result import Failure, Result, Status
 
 _WAIT_SECONDS = 1.0
@@ -58,9 +61,37 @@ def print_failure(result: Result) -> None:
     if result.error:
         eprint_lines(result.error if result.status is Status.CANARY else f"shoal: {result.error}")
     for failure in result.failures:
-        where = f" on {failure.node}" if failure.node else ""
-        line = f"A task of {failure.service} failed{where}: {failure.error}"
-        eprint_lines("\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line)
+        eprint_lines(failure_text(failure))
+
+
+def failure_text(failure: Failure) -> str:
+    """Return the lines on a failed task."""
+    where = f" on {failure.node}" if failure.node else ""
+    line = f"A task of {failure.service} failed{where}: {failure.error}"
+    return "\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line
+
+
+def stack_lines(engine: Engine, stack: Stack) -> Callable[[StepReport], str]:
+    """Return a `line_of` that knows the stack's files."""
+    own = {each.spec.name for each in stack.services}
+
+    def line_of(step: StepReport) -> str:
+        if step.kind == "service" and step.action == "remove":
+            why = "to be created in another mode" if step.name in own else "the file no longer has it"
+            return f"{written_line(step)}, {why}"
+        if step.kind in ("secret", "config") and step.action == "update":
+            with suppress(ShoalError):
+                stored: ObjectJson = engine.get(f"/{step.kind}s/{step.id}")
+                version = (stored["Spec"].get("Labels") or {}).get("shoal.version", "1")
+                users = sorted(
+                    each.spec.name for each in stack.services if (step.kind, step.name) in payloads_of(each)
+                )
+                return f"{step.kind} {step.name}: version {version}" + (
+                    f", for {', '.join(users)}" if users else ""
+                )
+        return written_line(step)
+
+    return line_of
 
 
 def written_line(step: StepReport) -> str:
@@ -74,6 +105,7 @@ class News:
     def __init__(self, line_of: Callable[[StepReport], str] = written_line) -> None:
         self._line_of = line_of
         self._told: set[tuple[int, str]] = set()
+        self._written: set[int] = set()
         self._waits: dict[int, tuple[str, float]] = {}
         """The step of each position has waited for this reason since this time."""
 
@@ -88,7 +120,8 @@ class News:
         waiting = []
         for position, step in enumerate(release.steps):
             subject = f"{step.kind} {step.name}"
-            if step.progress not in (Progress.PENDING, Progress.FAILED) or step.task:
+            if step.written and position not in self._written:
+                self._written.add(position)
                 yield position, self._line_of(step)
             if step.progress is Progress.SKIPPED:
                 yield position, f"{step.message}; the deployment goes on without it"
@@ -121,10 +154,11 @@ def _ending(engine: Engine, release: Release) -> Iterator[str]:
         return
     services = [step for step in release.steps if step.kind == "service" and step.action != "keep"]
     left = any(
-        step.progress not in (Progress.PENDING, Progress.UNDONE) and not step.migration for step in services
+        step.written and step.progress is not Progress.UNDONE and not step.migration for step in services
     )
     if release.rolls_back and not left:
-        yield f"Release {release.number} is {release.status.replace('-', ' ')}: the services are as before."
+        ended = "has failed" if release.status == "failed" else f"is {release.status.replace('-', ' ')}"
+        yield f"Release {release.number} {ended}: the services are as before."
     if down := [each.service for each in release.serving if each.wanted and not each.running]:
         yield f"The site is DOWN: no task of {', '.join(down)} takes traffic."
     elif serving := [each for each in release.serving if each.wanted][:_MAX_WAITS]:

@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from cluster.errors import Conflict
 from cluster.values.cluster_images import is_cluster_image
@@ -53,6 +54,21 @@ def origin_of(folder: Path) -> Origin:
         marks += [_mark("remote", name) for name in names]
         marks += [_mark("commit", f"{root}/{inside}") for root in roots]
     return Origin(tuple(marks), (f"the repository {names[0]}" if names else place)[:300])
+
+
+class Commit(NamedTuple):
+    """A Git commit has a subject, and a short name that ends in `-dirty` if tracked files differ."""
+
+    name: str = ""
+    subject: str = ""
+
+
+def commit_of(folder: Path) -> Commit:
+    """Return the commit that a folder has checked out; an empty one outside Git."""
+    if not (lines := _git(folder, "log", "-1", "--no-show-signature", "--format=%h%n%s")):
+        return Commit()
+    dirty = _git(folder, "--no-optional-locks", "status", "--porcelain", "--untracked-files=no", "--", ".")
+    return Commit(lines[0] + "-dirty" * bool(dirty), " ".join(lines[1:])[:200])
 
 
 def repository_of(url: str) -> str:

@@ -23,6 +23,7 @@ from shoal.client.engine.requests import Engine
 from shoal.client.observing import list_services
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
+from shoal.compose.project.building import UNBUILT
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.bases import base_changes
@@ -38,6 +39,7 @@ from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.refusals import check_hidden, check_losses, check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result, Status
+from shoal.deploy.selection import builds_for, part_of
 from shoal.stack.failovers import failover_warnings
 from shoal.stack.images import ALWAYS, NEVER
 from shoal.stack.secret_commands import with_values
@@ -59,6 +61,11 @@ class Choices:
     allow_empty_volumes: bool
     resolve: str
     timeout: float
+    has_timeout: bool = False
+    services: tuple[str, ...] = ()
+    force_recreate: bool = False
+    detach: bool = False
+    allow_unset_variables: bool = False
 
 
 class Preparation:
@@ -86,12 +93,26 @@ class Preparation:
         self._planned: list[SpecJson] = []
         self._warned: list[str] = []
         self._prunes = choices.prune or project.removes_orphans
+        self._part: set[str] | None = None
+        self.stage = "building"
+        """An interruption is explained by this: building, asking, writing, posting or following."""
 
     def _outline(self) -> Stack:
         """Return the stack before its images exist: mistakes in the files show before a build takes time."""
+        stack = self._stack({})
+        self._part = self._chosen(stack)
+        stack = stack if self._part is None else part_of(stack, self._part)
+        return with_values(stack, self._project.folder, allowed=self._choices.allow_commands)
+
+    def _chosen(self, stack: Stack) -> set[str] | None:
+        """Return the services that are deployed; None for all."""
+        return None
+
+    def _stack(self, images: dict[str, str]) -> Stack:
         project = self._project
-        stack = project.stack({key: reference_of(project.name, key, _NOT_BUILT) for key in project.builds})
-        return with_values(stack, project.folder, allowed=self._choices.allow_commands)
+        unbuilt = {key: reference_of(project.name, key, _NOT_BUILT) for key in project.builds}
+        stack = project.stack(unbuilt | images)
+        return stack if self._part is None else part_of(stack, self._part)
 
     @contextmanager
     def _leased(self) -> Iterator[None]:
@@ -105,15 +126,17 @@ class Preparation:
     def _build(self, outline: Stack) -> Stack:
         """Make sure that the stack is this project's, and return it with its images."""
         project = self._project
-        wanted = {each.name: "" if each.name in project.builds else each.image for each in outline.services}
+        whole = outline if self._part is None else project.stack(dict.fromkeys(project.builds, UNBUILT))
+        wanted = {each.name: "" if each.name in project.builds else each.image for each in whole.services}
         wanted |= dict.fromkeys(project.inactive, "")
         if not self._choices.take_over:
             again(lambda: self._record.check(wanted, self._services()))
-        if not project.builds:
+        builds = project.builds if self._part is None else builds_for(project.builds, self._part)
+        if not builds:
             return outline
-        images = again(lambda: build_images(self._engine, project.name, project.builds, eprint, self._listed))
+        images = again(lambda: build_images(self._engine, project.name, builds, eprint, self._listed))
         self._result.warnings += again(lambda: missing_copies(self._engine, images.values()))
-        return replace(project.stack(images), secrets=outline.secrets)
+        return replace(self._stack(images), secrets=outline.secrets)
 
     def _listed(self, services: str, listing: Listing) -> None:
         for warning in taken_secrets(services, listing, self._project.private_files):
@@ -178,6 +201,7 @@ class Preparation:
     def _confirm(self, question: str = "Deploy?") -> None:
         if not sys.stdin.isatty():
             raise InvalidArgument("nothing was changed: there is no terminal to ask at, so add --yes")
+        self.stage = "asking"
         if not click.confirm(question, err=True):
             raise Conflict("nothing was changed")
 

@@ -1,6 +1,6 @@
 """Asks a manager for the plan of a change, and prints it."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 
 import click
@@ -30,12 +30,17 @@ resolve_option = partial(
 def plan_of(engine: Engine, proposal: ProposalJson) -> PlanJson:
     """Return the managers' plan of a proposal."""
     answer: PlanJson = engine.post("/shoal/plan", proposal)
-    removed = {each["Name"] for each in answer.get("Services", ()) if each["Action"] == "remove"}
-    for spec in proposal.get("Services", ()) if removed else ():
-        if spec["Name"] in removed and is_job({"Spec": spec}):
-            again = f"{spec['Name']} is created anew as a job, so it runs again even if it has completed."
-            answer = with_lines(answer, [*plan_lines(answer), line_of(again)])
-    return answer
+    jobs = (spec["Name"] for spec in proposal.get("Services", ()) if is_job({"Spec": spec}))
+    return with_reruns(answer, jobs)
+
+
+def with_reruns(plan: PlanJson, jobs: Iterable[str]) -> PlanJson:
+    """Return the plan with a line for each of these wanted jobs whose service it removes first."""
+    removed = {each["Name"] for each in plan.get("Services", ()) if each["Action"] == "remove"}
+    for name in filter(removed.__contains__, jobs) if removed else ():
+        again = f"{name} is created anew as a job, so it runs again even if it has completed."
+        plan = with_lines(plan, [*plan_lines(plan), line_of(again)])
+    return plan
 
 
 def plan_lines(plan: PlanJson) -> list[LineJson]:

@@ -76,7 +76,9 @@ async def _deploy(
         access.store, access.clock, access.rng, view, stack, caller(request), wanted, *earlier
     )
     if dry_run:
-        return answer(await _preview(request, planned, back.irreversible if back else []))
+        preview = await _preview(request, planned, back.irreversible if back else [])
+        same = submission.known(view, stack, wanted)
+        return answer(replace(preview, running=same.number if same else 0))
     submission.check(planned)
     now = access.clock.now()
     if running := submission.unchanged(planned, now):

@@ -3,30 +3,51 @@
 import os
 import traceback
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
 import msgspec
 
-from cluster.errors import InvalidArgument, ShoalError
+from cluster.api.deployments import PLAIN, SAFE
+from cluster.errors import Conflict, InvalidArgument, ShoalError
 from shoal.cli.forms import flag, many, one
 from shoal.cli.output import eprint, eprint_lines, print_json, print_line
-from shoal.cli.seconds import wait_option
+from shoal.cli.seconds import is_given, wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
-from shoal.client_side.run import Choices, Run
-from shoal.compose.project.loading import load_project
+from shoal.client.stacks import deployments
+from shoal.client_side.run import Run
+from shoal.compose.project.loading import Project, load_project
 from shoal.deploy.addresses import address_lines
+from shoal.deploy.blanked import FLAG as ALLOW_UNSET
+from shoal.deploy.following import print_failure
 from shoal.deploy.identity import FLAG as TAKE_OVER
+from shoal.deploy.preparation import Choices, Preparation, again
+from shoal.deploy.releasing import Releasing, is_safe
 from shoal.deploy.result import Result, Status
+from shoal.deploy.wanted import TooLarge, check_plain
 from shoal.stack.images import CHANGED
 from shoal.stack.planning import resolve_option
 from shoal.stack.secret_commands import commands_option
 
-_INTERRUPTED = (
-    "interrupted: a build is cancelled, what is deployed stays, and a migration or update that has begun "
-    "goes on. The same command resumes"
+_INTERRUPTED = {
+    "building": "interrupted: a build is cancelled, and nothing was deployed",
+    "asking": "interrupted: nothing was deployed",
+    "posting": "interrupted: the deployment may have begun. The same command follows it, or begins it",
+    "following": (
+        "interrupted: the deployment goes on in the cluster. The same command follows it again, and "
+        "`shoal cancel --stack {stack}` ends it"
+    ),
+    "writing": (
+        "interrupted: what is deployed stays, and a migration or update that has begun goes on. The same "
+        "command resumes"
+    ),
+}
+_NEEDS_RELEASES = (
+    "needs releases, which this cluster or stack does not have: leave it out, or upgrade all managers and "
+    "run `shoal cluster finalize`"
 )
 
 
@@ -46,6 +67,7 @@ class _Command(click.Command):
 
 
 @click.command(cls=_Command)
+@click.argument("services", metavar="[SERVICE…]", nargs=-1)
 @many("-f --file files", "A Compose file")
 @one("-p --project-name name", "The stack's name (default: the file's, or its folder's)")
 @many("--profile profiles", "Also deploy this profile, * for all")
@@ -55,6 +77,9 @@ class _Command(click.Command):
 @flag("--json as_json", "Print only the result on standard output, as JSON")
 @flag("--prune --remove-orphans", "Remove services that the files no longer have")
 @flag(TAKE_OVER, "Go on although the stack seems to be another project")
+@flag("--force-recreate", "Replace the tasks of services that have not changed, too")
+@flag("-d --detach", "Return as soon as the cluster has the deployment")
+@flag(ALLOW_UNSET, "Go on although a variable that is not set blanks a running value")
 @resolve_option(default=CHANGED)
 @wait_option("--timeout", "How long to wait for each dependency, and for the rollout", "10m")
 @empty_volumes_option
@@ -72,12 +97,16 @@ def deploy(
 ) -> int:
     """Build and deploy the Compose project in this folder, and wait until it runs.
 
-    The command may be broken off and run again. It exits with 1 after a failure, 2 for a mistake in the
+    With SERVICE, only these are deployed, with their migrations and missing dependencies. The deployment goes
+    on in the cluster if the command is broken off. It exits with 1 after a failure, 2 for a mistake in the
     command or the files, 3 after a rollback, and 4 when a canary waits for its promotion.
     """
-    choices = Choices(allow_empty_volumes=session.allow_empty_volumes, **chosen)
+    choices = Choices(
+        allow_empty_volumes=session.allow_empty_volumes, has_timeout=is_given("timeout"), **chosen
+    )
     result, show = Result(), eprint if as_json else print_line
     warned: set[str] = set()
+    run: Preparation | None = None
 
     def warn(message: str) -> None:
         warned.add(message)
@@ -86,14 +115,31 @@ def deploy(
     try:
         with exit_on_signals():
             session.engine.get("/nodes")  # a wrong address, or an engine without a cluster, is not retried
-            project = load_project(
-                Path.cwd(), files, name=name, profiles=profiles, env_files=env_files, environ=os.environ
+            load = partial(
+                load_project,
+                Path.cwd(),
+                files,
+                name=name,
+                profiles=profiles,
+                env_files=env_files,
+                environ=os.environ,
             )
+            project = load()
             result.stack = project.name
-            Run(session.engine, project, choices, result, show, warn).deploy()
+            if releases := again(lambda: deployments.releases(session.engine, project.name)):
+                read = load(safe=True) if is_safe(project, releases) else project
+                try:
+                    (run := Releasing(session.engine, read, choices, result, show, warn, releases)).deploy()
+                except TooLarge as error:
+                    check_plain(error, safe=releases.safe and project.defaults != PLAIN)
+                    releases = None
+            if releases is None:
+                _check_client_side(project, choices)
+                (run := Run(session.engine, project, choices, result, show, warn)).deploy()
         code = result.status.exit_code
     except (KeyboardInterrupt, click.Abort, SystemExit):
-        result.status, result.error = Status.INTERRUPTED, _INTERRUPTED
+        result.status = Status.INTERRUPTED
+        result.error = _INTERRUPTED[run.stage if run else "building"].format(stack=result.stack)
         code = result.status.exit_code
     except ShoalError as error:
         result.status, result.error = Status.FAILED, str(error)
@@ -112,17 +158,28 @@ def deploy(
     return code
 
 
+def _check_client_side(project: Project, choices: Choices) -> None:
+    """Raise Conflict for what only the leader can carry out."""
+    asked = {
+        "shoal deploy SERVICE": bool(choices.services),
+        "--force-recreate": choices.force_recreate,
+        "--detach": choices.detach,
+        "x-shoal: {defaults: safe}": project.defaults == SAFE,
+    }
+    if name := next(filter(asked.__getitem__, asked), ""):
+        raise Conflict(f"`{name}` {_NEEDS_RELEASES}")
+
+
 def _report(result: Result, show: Callable[[str], None], warned: set[str]) -> None:
     if result.status in (Status.DEPLOYED, Status.UNCHANGED):
         show(f"Stack {result.stack} is {'deployed' if result.status is Status.DEPLOYED else 'up to date'}.")
+    if result.status is Status.STARTED:
+        show(f"Stack {result.stack} is being deployed. The same command without --detach follows that.")
     for line in address_lines(result.addresses):
         show(line)
+    if result.release and result.status in (Status.DEPLOYED, Status.UNCHANGED, Status.STARTED):
+        show(f"Release {result.release}.")
     for warning in result.warnings:
         if warning not in warned:
             eprint(f"warning: {warning}")
-    if result.error:
-        eprint_lines(result.error if result.status is Status.CANARY else f"shoal: {result.error}")
-    for failure in result.failures:
-        where = f" on {failure.node}" if failure.node else ""
-        line = f"A task of {failure.service} failed{where}: {failure.error}"
-        eprint_lines("\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line)
+    print_failure(result)

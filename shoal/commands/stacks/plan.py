@@ -6,9 +6,8 @@ import click
 
 from shoal.cli.forms import flag
 from shoal.cli.session import Session, empty_volumes_option, format_option, pass_session
-from shoal.client_side.planning import show_stack
 from shoal.commands.services.service import service
-from shoal.commands.stacks.stack import files_option, profile_option, read_stack
+from shoal.commands.stacks.stack import files_option, profile_option, read_stack, show_preview
 from shoal.stack.images import NEVER
 from shoal.stack.planning import resolve_option
 from shoal.stack.secret_commands import commands_option
@@ -53,4 +52,6 @@ def plan_stack(
     form: str,
 ) -> None:
     """Preview `shoal stack deploy`."""
-    show_stack(session, read_stack(session, files, arguments, profiles, allow_commands), prune, form, resolve)
+    show_preview(
+        session, read_stack(session, files, arguments, profiles, allow_commands), prune, form, resolve
+    )

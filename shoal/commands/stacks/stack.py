@@ -10,30 +10,31 @@ import click
 from cluster.errors import InvalidArgument
 from shoal.cli.forms import Group, flag, many
 from shoal.cli.output import eprint, print_data, print_line, print_warnings
-from shoal.cli.progress import wait_for_services
-from shoal.cli.seconds import wait_option
+from shoal.cli.seconds import is_given, wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.engine.credentials import Credentials
 from shoal.client.observing import list_services
-from shoal.client.probation import Probation
+from shoal.client.stacks import deployments
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.remove import remove
 from shoal.client.stacks.state import name_of
-from shoal.client_side.deploy import Deployment, Options
-from shoal.client_side.interference import check_untouched
+from shoal.client_side.deploy import Options
 from shoal.client_side.planning import show_stack
+from shoal.client_side.stack_deploy import deploy_from_client
 from shoal.commands.listing import lists
 from shoal.compose.compose_file import read_files, without_collector
 from shoal.compose.profiles import with_profiles
 from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import Remarks
 from shoal.compose.syntax.yaml_text import yaml_text
+from shoal.deploy.as_docker import StackDeployment
+from shoal.deploy.wanted import TooLarge, check_plain, timeout_of
 from shoal.earlier.compose.comparison import read
-from shoal.earlier.new_reading import confirm, new_reading_option
+from shoal.earlier.new_reading import confirm, new_reading_option, risks
 from shoal.earlier.older_managers import warn_of_ignored_options
 from shoal.stack.failovers import failover_warnings
-from shoal.stack.images import ALWAYS
-from shoal.stack.planning import resolve_option
+from shoal.stack.images import ALWAYS, NEVER
+from shoal.stack.planning import resolve_option, show_plan
 from shoal.stack.secret_commands import commands_option, with_values
 from shoal.stack.stack import examine, load
 
@@ -88,6 +89,36 @@ def read_stack(
     return with_values(loaded, source.folder, allowed=allow_commands)
 
 
+def _stored(
+    session: Session, loaded: Stack, options: Options, has_timeout: bool = False
+) -> StackDeployment | None:
+    """Return the deployment for the leader to carry out; None where the client has to."""
+    if (releases := deployments.releases(session.engine, loaded.namespace.name)) is None:
+        return None
+    try:
+        return StackDeployment(
+            session.engine,
+            loaded,
+            releases,
+            prune=options.prune,
+            resolve=options.resolve,
+            allow_empty_volumes=session.allow_empty_volumes,
+            login=options.auth,
+            timeout=timeout_of(options.timeout if has_timeout else None),
+        )
+    except TooLarge as error:
+        check_plain(error, safe=releases.safe)
+        return None
+
+
+def show_preview(session: Session, loaded: Stack, prune: bool, form: str, resolve: str = NEVER) -> None:
+    """Print what deploying the stack would do."""
+    if (stored := _stored(session, loaded, Options(prune=prune, resolve=resolve))) is None:
+        show_stack(session, loaded, prune, form, resolve)
+    else:
+        show_plan(session, stored.plan(), form, risks(session.engine, loaded))
+
+
 @stack.command()
 @click.argument("arguments", metavar="[FILE…] NAME", nargs=-1, required=True)
 @files_option
@@ -126,32 +157,34 @@ def deploy(
     """
     loaded = read_stack(session, files, arguments, profiles, allow_commands)
     if dry_run:
-        show_stack(session, loaded, prune, "table")
+        show_preview(session, loaded, prune, "table")
         return
     confirm(session.engine, loaded, allow_new_reading)
     warn_of_ignored_options(
         session.engine, {key for each in loaded.services for key in each.spec.labels or ()}
     )
-    credentials = Credentials.usual()
     options = Options(
         prune=prune,
         resolve=resolve,
-        auth=credentials.header if with_registry_auth else lambda image: "",
+        auth=Credentials.usual().header if with_registry_auth else lambda image: "",
         timeout=timeout,
         allow_empty_volumes=session.allow_empty_volumes,
         read_back=wait or not detach,
         tell=(lambda line: None) if quiet else print_line,
         warn=lambda line: eprint(f"warning: {line}"),
     )
-    deployment = Deployment(session.engine, loaded, options)
     try:
-        deployment.run()
+        if (stored := _stored(session, loaded, options, is_given("timeout"))) is None:
+            deploy_from_client(session.engine, loaded, options, quiet=quiet)
+            return
+        release = stored.write(options.tell)
         if wait or not detach:
-            awaited, unproven = deployment.awaited, Probation(session.engine).lasts
-            wait_for_services(session.engine, awaited, quiet=quiet, timeout=timeout, unproven=unproven)
-            check_untouched(session.engine, loaded.namespace, deployment.written)
+            try:
+                stored.wait(release, (lambda line: None) if quiet else eprint)
+            except KeyboardInterrupt:
+                eprint("the cluster goes on with it; `shoal service ps` shows how far it is")
     except KeyboardInterrupt:
-        eprint("interrupted: what is deployed stays, and a step that runs goes on. The same command resumes")
+        eprint("interrupted: what is deployed stays, and what has begun goes on. The same command resumes")
         raise
     finally:
         print_warnings(*failover_warnings(session.engine, loaded))  # last, where it is read

@@ -24,6 +24,7 @@ from shoal.compose.project.origin import origin, path, shown
 from shoal.compose.project.service import ServiceReader, refused
 from shoal.compose.project.translation import Translation
 from shoal.compose.project.tree import Trees
+from shoal.compose.project.unset import Gap, gaps
 from shoal.compose.sections import payloads
 from shoal.compose.sections.service_section import IGNORED
 from shoal.compose.stack import Stack, check
@@ -57,6 +58,8 @@ class Project:
     """These are the env files and the secrets' source files, which belong in no image."""
     defaults: str = ""
     """The files ask for these under `x-shoal.defaults`: safe or plain. Empty if they don't say."""
+    gaps: tuple[Gap, ...] = field(default=(), repr=False)
+    """Variables that are not set count as empty at these places."""
 
     @property
     def removes_orphans(self) -> bool:
@@ -142,6 +145,7 @@ def load_project(
         warnings,
         sources,
         defaults,
+        tuple(gaps(root, remarks.incomplete)),
     )
     try:
         project.stack(dict.fromkeys(builds, UNBUILT))

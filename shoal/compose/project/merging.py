@@ -7,6 +7,7 @@ from collections.abc import Callable, Hashable, Iterator
 
 from shoal.compose.sections import mounts
 from shoal.compose.syntax import reading
+from shoal.compose.syntax.interpolation import Filled
 from shoal.compose.syntax.node import ComposeError, Node, Override, Reset
 from shoal.compose.syntax.reading import X_SHOAL
 
@@ -64,8 +65,7 @@ def _long(node: Node, path: Path) -> Node:
     if not isinstance(value, list) or not all(isinstance(item.value, str) for item in value):
         return node
     if path in _PAIRS:
-        parts = ((item, *str(item.value).partition("=")) for item in value)
-        return node.of({name: item.of(text if equals else None) for item, name, equals, text in parts})
+        return node.of(dict(map(_pair, value)))
     if key == ("networks",):
         return node.of({str(item.value): item.of(None) for item in value})
     if key == ("depends_on",):
@@ -74,6 +74,13 @@ def _long(node: Node, path: Path) -> Node:
             {str(item.value): item.of({k: item.child(k, v) for k, v in usual.items()}) for item in value}
         )
     return node
+
+
+def _pair(item: Node) -> tuple[str, Node]:
+    name, equals, text = str(item.value).partition("=")
+    if isinstance(item.value, Filled):
+        text = Filled.of(text, item.value.written.removeprefix(f"{name}="))
+    return name, item.of(text if equals else None)
 
 
 def _hosts(name: str, item: Node) -> Iterator[Node]:

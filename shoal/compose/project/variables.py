@@ -112,12 +112,15 @@ def parse_env(
             if (key := _KEY.match(text, at)) is None:
                 raise InvalidArgument("this sets no variable: write NAME=VALUE, without blanks in the name")
             if not key[2]:
-                variables |= {key[1]: values[key[1]]} if key[1] in values else {}
+                if key[1] in values:
+                    variables[key[1]] = values[key[1]]
+                else:
+                    remarks.incomplete[key[1]] = key[1]
                 at = key.end()
                 continue
             if (given := _VALUE.match(text, key.end())) is None:
                 raise InvalidArgument(f"the quote after {key[1]} has no end")
-            variables[key[1]] = _env_value(given, values, remarks)
+            variables[key[1]] = _env_value(key[1], given, values, remarks)
             at = given.end()
         except InvalidArgument as error:
             line = text.count("\n", 0, at) + 1
@@ -125,12 +128,16 @@ def parse_env(
     return variables
 
 
-def _env_value(given: re.Match[str], values: Mapping[str, str], remarks: Remarks) -> str:
+def _env_value(key: str, given: re.Match[str], values: Mapping[str, str], remarks: Remarks) -> str:
+    def unset(name: str) -> None:
+        remarks.tell(_unset(name))
+        remarks.incomplete[key] = name
+
     double, single, plain = given.groups()
     if single is not None:
         return re.sub(r"\\(.)", lambda escape: "'" if escape[1] == "'" else escape[0], single)
     text = plain.partition(" #")[0].rstrip() if double is None else _ESCAPE.sub(_unescaped, double)
-    return substitute(text, values, lambda name: remarks.tell(_unset(name)))
+    return substitute(text, values, unset)
 
 
 def _unescaped(escape: re.Match[str]) -> str:

@@ -75,6 +75,13 @@ class Service:
         return replace(self, spec=msgspec.structs.replace(self.spec, labels=labels))
 
 
+def payloads_of(service: Service) -> set[tuple[str, str]]:
+    """Return the kinds and names of the secrets and configs that a service mounts."""
+    container = service.spec.task_template.container_spec or ContainerSpec()
+    secrets = {("secret", each.secret_name) for each in container.secrets or ()}
+    return secrets | {("config", each.config_name) for each in container.configs or ()}
+
+
 def spec(name: str, given: LongService, stack: LongFile, namespace: Namespace) -> ServiceSpec:
     """Return the spec of a service; `stack` is the whole file, which it refers to. Raises InvalidArgument."""
     given = extensions.with_secret_names(given, stack.get("secrets", {}), namespace)

@@ -111,6 +111,8 @@ class Remarks:
 
     mistakes: list[ComposeError] = field(default_factory=list)
     warnings: dict[str, None] = field(default_factory=dict)
+    incomplete: dict[str, str] = field(default_factory=dict)
+    """Each of these variables of an env file needs that one, which is not set."""
 
     def tell(self, warning: str) -> None:
         """Remember a warning; the same one is told once."""

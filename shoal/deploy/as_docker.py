@@ -1,0 +1,114 @@
+"""`shoal stack deploy` and `shoal plan stack` want a stack as docker would deploy it."""
+
+from collections.abc import Callable
+from typing import cast
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import PLAIN, Preview, Progress, Release, Releases, StepReport, WantedStack
+from cluster.errors import ErrorCode, ShoalError
+from shoal.cli.output import eprint, print_warnings
+from shoal.client.answers import PlanJson, ServiceJson
+from shoal.client.engine.requests import Engine
+from shoal.client.observing import list_services
+from shoal.client.pinning import pin
+from shoal.client.stacks import deployments
+from shoal.client.stacks.state import name_of
+from shoal.compose.stack import Stack
+from shoal.deploy.following import failure_text, follow, stack_lines
+from shoal.deploy.result import Result, Status
+from shoal.deploy.wanted import check_preview, wanted_stack
+from shoal.stack.planning import with_reruns
+
+
+class StackDeployment:
+    """This is the deployment of a stack that has these releases. Raises TooLarge."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        stack: Stack,
+        releases: Releases,
+        *,
+        prune: bool,
+        resolve: str,
+        allow_empty_volumes: bool,
+        login: Callable[[str], str] = lambda image: "",
+        timeout: float = 0,
+    ) -> None:
+        self._engine, self._stack, self._name = engine, stack, stack.namespace.name
+        self._newest = max((each.number for each in releases.releases), default=0)
+        deployed = list_services(engine, stack.namespace.filter) if releases.exists else []
+        own = {each.spec.name for each in stack.services}
+        self._left_out: list[ServiceJson] = [
+            each for each in deployed if not prune and name_of(each) not in own
+        ]
+        self._wanted: WantedStack = replace(
+            wanted_stack(engine, stack, deployed, resolve, pin, login),
+            prune=prune,
+            defaults="" if releases.exists else PLAIN,
+            as_docker=True,
+            supersede=True,
+            timeout=timeout,
+            allow_empty_volumes=allow_empty_volumes,
+        )
+
+    def plan(self) -> PlanJson:
+        """Return where the tasks would run. Raises InvalidArgument."""
+        outcome = cast("PlanJson", self._preview(simulate=True).outcome)
+        return with_reruns(outcome, [each.spec.name for each in self._stack.services if each.is_step])
+
+    def _preview(self, *, simulate: bool = False) -> Preview:
+        preview = deployments.preview(self._engine, self._name, self._wanted, simulate=simulate)
+        check_preview(self._engine, self._stack, preview, self._left_out)
+        return preview
+
+    def write(self, tell: Callable[[str], None]) -> Release:
+        """Post the deployment, and follow it until all is written. Raises ShoalError."""
+        if self._wanted.allow_empty_volumes:
+            print_warnings(*(each.message for each in self._preview().empty_volumes))
+        try:
+            release = deployments.post(self._engine, self._name, self._wanted, eprint)
+        except ShoalError as error:
+            if error.error_code == ErrorCode.DEPLOYMENT_REFUSED:
+                self._preview()  # it names file and line
+            raise
+        told = "\n".join(self._stack.warnings)
+        print_warnings(*(each for each in release.warnings if each.partition(": ")[2] not in told))
+        joined = release.number <= self._newest  # an earlier command has begun the same
+        earlier = {(step.kind, step.name) for step in release.steps if joined and step.written}
+        written = stack_lines(self._engine, self._stack)
+
+        def line_of(step: StepReport) -> str:
+            if step.action != "keep" and (step.kind, step.name) not in earlier:
+                return written(step)
+            return f"service {step.name}: unchanged" if step.kind == "service" and step.image else ""
+
+        return self._follow(release, tell, _is_written, line_of)
+
+    def wait(self, release: Release, tell: Callable[[str], None]) -> None:
+        """Follow the release to its end. Raises ShoalError unless it is deployed."""
+        self._follow(release, tell, lambda now: False, lambda step: "")
+        tell("done")
+
+    def _follow(
+        self,
+        release: Release,
+        tell: Callable[[str], None],
+        until: Callable[[Release], bool],
+        line_of: Callable[[StepReport], str],
+    ) -> Release:
+        result = Result()
+        release = follow(self._engine, release, result, tell, until=until, line_of=line_of)
+        if result.status not in (Status.DEPLOYED, Status.UNCHANGED) and not until(release):
+            raise ShoalError("\n".join([result.error, *map(failure_text, result.failures)]))
+        return release
+
+
+def _is_written(release: Release) -> bool:
+    """Return whether each step is written and none is taken back, and the migrations are over."""
+    return release.status != "rolling-back" and all(
+        step.progress in (Progress.DONE, Progress.SKIPPED)
+        or (step.written and not step.migration and step.progress not in (Progress.UNDOING, Progress.UNDONE))
+        for step in release.steps
+    )

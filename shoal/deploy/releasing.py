@@ -1,0 +1,242 @@
+"""One run of `shoal deploy` makes a release: it builds, plans, asks, posts the deployment and follows it."""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from typing import cast
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import PLAIN, SAFE, Preview, Progress, Release, Releases, StepReport, WantedStack
+from cluster.api.spec_json import spec_json
+from cluster.errors import Conflict
+from shoal.cli.output import eprint
+from shoal.client.answers import PlanJson, ServiceJson
+from shoal.client.engine.requests import Engine
+from shoal.client.stacks import deployments
+from shoal.client.stacks.state import name_of
+from shoal.compose.project.loading import Project
+from shoal.compose.stack import Stack
+from shoal.deploy.blanked import ADVICE, blanked
+from shoal.deploy.following import follow, stack_lines
+from shoal.deploy.identity import commit_of
+from shoal.deploy.preparation import NOTHING, Choices, Preparation, again
+from shoal.deploy.progress import explained
+from shoal.deploy.result import Planned, Result, Status
+from shoal.deploy.selection import selected
+from shoal.deploy.wanted import check_preview, timeout_of, wanted_stack
+from shoal.stack.live_runs import is_in_progress, live_tasks
+
+_OPT_IN = (
+    "this stack keeps its earlier defaults: for updates without an outage and a rollback of the whole stack, "
+    "write `x-shoal: {defaults: safe}` at the top of the file"
+)
+_MAX_UNPLACED = 10
+
+
+def is_safe(project: Project, releases: Releases) -> bool:
+    """Return whether the project's stack gets the safe defaults."""
+    return project.defaults == SAFE or (project.defaults != PLAIN and (releases.safe or not releases.exists))
+
+
+class Releasing(Preparation):
+    """A run fills in `result`, and prints its plan with `show`. Progress goes to standard error."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        project: Project,
+        choices: Choices,
+        result: Result,
+        show: Callable[[str], None],
+        warn: Callable[[str], None],
+        releases: Releases,
+    ) -> None:
+        super().__init__(engine, project, choices, result, show, warn)
+        self._safe = is_safe(project, releases)
+        self._held = ExitStack()
+        self._commit = commit_of(project.folder)
+        self._prunes &= not choices.services
+
+    def deploy(self) -> None:
+        """Deploy. Raises ShoalError if it ends before the deployment, or the cluster can't be asked."""
+        choices, result = self._choices, self._result
+        outline = self._outline()
+        with self._held:
+            if not choices.dry_run:
+                self._held.enter_context(self._leased())
+            built = self._keep_secrets(self._build(outline))
+            stack, wanted, preview = self._preview(built)
+            if not choices.dry_run and preview.running:
+                eprint(f"release {preview.running} deploys the same, and is under way: following it")
+                self._note_services(preview)
+                self._follow(stack, self._inspect(preview.running), changes=True)
+                return
+            if not choices.dry_run and self._make_way():
+                stack, wanted, preview = self._preview(built)
+            changes = self._plan(stack, wanted, preview)
+            if choices.dry_run:
+                result.status = Status.PLANNED
+                return
+            if changes:
+                self._ask("Deploy?")
+            self._follow(stack, self._post(replace(wanted, revision=preview.revision)), changes=changes)
+
+    def _chosen(self, stack: Stack) -> set[str] | None:
+        if not self._choices.services:
+            return None
+        present = set(map(name_of, self._services()))
+        if running := self._running():  # so that the same command wants the same again
+            present -= {step.name for step in running.steps if step.action == "create"}
+        return selected(stack, self._choices.services, present, self._project.inactive)
+
+    def _spared(self, stack: Stack, deployed: list[ServiceJson]) -> set[str]:
+        if self._choices.services:
+            return set(map(name_of, deployed)) - {each.spec.name for each in stack.services}
+        return super()._spared(stack, deployed)
+
+    def _ask(self, question: str) -> None:
+        if not self._choices.yes:
+            self._held.close()  # a question that nobody answers holds up nobody
+            self._confirm(question)
+            self._held.enter_context(self._leased())
+
+    # --- the plan -----------------------------------------------------------------------------------------
+
+    def _preview(self, built: Stack) -> tuple[Stack, WantedStack, Preview]:
+        """Return the stack with its images' volumes, its request and its plan. Raises what is refused."""
+        choices, project, registries = self._choices, self._project, self._registries
+        stack, deployed = self._keep_volumes(built), self._services()
+        named = choices.services or [each.name for each in stack.services if not each.is_step]
+        recreated = named if choices.force_recreate else ()
+        wanted = again(
+            lambda: wanted_stack(
+                self._engine, stack, deployed, choices.resolve, registries.pin, registries.login, recreated
+            )
+        )
+        wanted = replace(
+            wanted,
+            prune=self._prunes,
+            spare=list(map(self._namespace.scope, project.inactive)),
+            partial=bool(choices.services),
+            defaults=SAFE if self._safe else PLAIN,
+            commit=self._commit.name,
+            subject=self._commit.subject,
+            timeout=timeout_of(choices.timeout if choices.has_timeout else None),
+            allow_empty_volumes=choices.allow_empty_volumes,
+            supersede=True,
+        )
+        with explained("the managers are making the plan", eprint):
+            preview = again(lambda: deployments.preview(self._engine, project.name, wanted, simulate=True))
+        kept = {*self._spared(stack, deployed), *(each.spec.name for each in stack.services)}
+        left_out = [each for each in deployed if name_of(each) not in kept and not self._prunes]
+        check_preview(self._engine, stack, preview, left_out)
+        return stack, wanted, preview
+
+    def _plan(self, stack: Stack, wanted: WantedStack, preview: Preview) -> bool:
+        """Show the plan, and return whether it changes anything. Raises Conflict if it would lose data."""
+        result, deployed, outcome = self._result, self._services(), cast("PlanJson", preview.outcome)
+        changes = any(step.action not in ("keep", "pull") for step in preview.steps)
+        self._note_services(preview)
+        result.plan = [*(preview.lines if changes else [NOTHING]), *_obstacles(outcome)]
+        result.plan += again(lambda: list(self._stopped_runs(preview, deployed)))
+        if not self._safe and not self._project.defaults:
+            result.plan.append(f"Note: {_OPT_IN}.")
+        self._present(stack, deployed, [spec_json(each.spec) for each in wanted.services], outcome)
+        if blanks := list(dict.fromkeys(blanked(self._project.gaps, stack, preview.steps))):
+            if not self._choices.allow_unset_variables:
+                raise Conflict("\n".join([*blanks, ADVICE]))
+            result.warnings += blanks
+            for warning in blanks:
+                self._warn(warning)
+        self._check_data(stack, deployed, outcome)
+        return changes
+
+    def _note_services(self, preview: Preview) -> None:
+        steps = [step for step in preview.steps if step.kind == "service"]
+        self._result.services = [Planned(step.name, _action(step), step.image) for step in steps]
+
+    def _stopped_runs(self, preview: Preview, deployed: list[ServiceJson]) -> Iterator[str]:
+        changed = {step.name for step in preview.steps if step.kind == "service" and step.action != "keep"}
+        for each in deployed:
+            if name_of(each) in changed and is_in_progress(live_tasks(self._engine, each)):
+                yield (
+                    f"Service {name_of(each)}: its run in progress would be stopped, unless it ends within "
+                    "its stop grace period."
+                )
+
+    # --- the deployment -----------------------------------------------------------------------------------
+
+    def _inspect(self, number: int) -> Release:
+        return again(lambda: deployments.inspect(self._engine, self._project.name, number))
+
+    def _running(self) -> Release | None:
+        listed = again(lambda: deployments.releases(self._engine, self._project.name))
+        newest = listed.releases[0] if listed and listed.releases else None
+        return self._inspect(newest.number) if newest and newest.active else None
+
+    def _make_way(self) -> bool:
+        """End a deployment that can't be superseded, and return whether there was one. As this command has
+        the lease, no other `shoal deploy` follows it."""
+        running = self._running()
+        if running is None or (running.status == "running" and not running.rolls_back):
+            return False
+        name = f"release {running.number}" + (f" by {running.user}" if running.user else "")
+        if running.status == "running":
+            eprint(f"{name} is still being deployed, with other files, and no `shoal deploy` follows it")
+            self._ask("Cancel it, and roll it back?")
+            running = self._inspect(running.number)
+            if _migrates(running):
+                eprint(f"waiting for the migration of {name}")
+                running = follow(
+                    self._engine, running, Result(), until=lambda now: not _migrates(now), line_of=_no_line
+                )
+            with suppress(Conflict):  # it has ended meanwhile
+                again(lambda: deployments.cancel(self._engine, running.stack, running.number))
+        eprint(f"waiting for {name} to end")
+        follow(self._engine, running, Result(), line_of=_no_line)
+        return True
+
+    def _post(self, wanted: WantedStack) -> Release:
+        again(self._lease.check)
+        anew = self._choices.take_over or not self._services()
+        with self._lease.fencing(), explained("the managers are storing the deployment", eprint):
+            again(lambda: self._write_record(anew=anew))
+            self.stage = "posting"
+            return deployments.post(self._engine, self._project.name, wanted, eprint)
+
+    def _follow(self, stack: Stack, release: Release, *, changes: bool) -> None:
+        result, detach = self._result, self._choices.detach
+        self.stage = "following"
+        follow(
+            self._engine, release, result, until=lambda now: detach, line_of=stack_lines(self._engine, stack)
+        )
+        if result.status is Status.DEPLOYED and not changes:
+            result.status = Status.UNCHANGED
+        self._conclude(stack, changes)
+
+
+def _no_line(step: StepReport) -> str:
+    return ""
+
+
+def _action(step: StepReport) -> str:
+    return "update" if step.action == "replace" else step.action
+
+
+def _migrates(release: Release) -> bool:
+    return release.active and any(
+        step.migration and step.progress is Progress.RUNNING for step in release.steps
+    )
+
+
+def _obstacles(outcome: PlanJson) -> list[str]:
+    """Return what the simulation adds to a plan: tasks that fit nowhere, quotas and warnings."""
+    unplaced = dict.fromkeys(
+        f"Warning: a task of {service['Name']} would find no node: {each['Reason']}."
+        for service in outcome["Services"]
+        if service["Action"] != "keep"
+        for each in service["Unplaced"]
+        if not each["Waits"]
+    )
+    rest = [line["Text"] for line in outcome["Lines"] if line["Topic"] == "other"]
+    return [*list(unplaced)[:_MAX_UNPLACED], *rest[len(outcome["Objects"]) :]]

@@ -1,0 +1,57 @@
+"""`shoal deploy SERVICE…` takes a part of the project. Pure."""
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+
+from cluster.errors import InvalidArgument
+from shoal.compose.builds import Build
+from shoal.compose.sections.services import payloads_of
+from shoal.compose.stack import Stack
+
+
+def selected(
+    stack: Stack, names: Sequence[str], present: Collection[str], inactive: Collection[str]
+) -> set[str]:
+    """Return these services, with their migrations and those dependencies that are not `present` by their
+    full names. Raises InvalidArgument."""
+    services = {each.name: each for each in stack.services}
+    for name in names:
+        if name in inactive:
+            raise InvalidArgument(f"no profile of service {name} is active: add --profile")
+        if name not in services:
+            raise InvalidArgument(f"the project has no service {name!r}, only {', '.join(sorted(services))}")
+    chosen = set(names)
+    for service in reversed(stack.services):
+        needed = (services[name] for name in service.depends_on if service.name in chosen)
+        chosen.update([each.name for each in needed if each.is_step or each.spec.name not in present])
+    return chosen
+
+
+def part_of(stack: Stack, chosen: Collection[str]) -> Stack:
+    """Return the stack with only these services, and with the networks, secrets and configs that they use."""
+    services = tuple(each for each in stack.services if each.name in chosen)
+    networks, used = set[str](), set[str]()
+    for service in services:
+        networks.update(each.target for each in service.spec.task_template.networks or ())
+        used.update(name for _, name in payloads_of(service))
+        for value in (service.spec.labels or {}).values():  # an option may name a secret
+            used.update(
+                name for each in re.split(r"[\s,=]+", value) for name in (each, stack.namespace.scope(each))
+            )
+    return replace(
+        stack,
+        services=services,
+        networks={name: spec for name, spec in stack.networks.items() if name in networks},
+        secrets=tuple(each for each in stack.secrets if each.name in used),
+        configs=tuple(each for each in stack.configs if each.name in used),
+    )
+
+
+def builds_for(builds: Mapping[str, Build], chosen: Collection[str]) -> dict[str, Build]:
+    """Return the builds of these services, and those whose images they build on."""
+    needed = [key for key in builds if key in chosen]
+    for key in needed:  # it grows meanwhile
+        sources = builds[key].additional_contexts.values()
+        needed += [other for other in builds if f"service:{other}" in sources and other not in needed]
+    return {key: build for key, build in builds.items() if key in needed}

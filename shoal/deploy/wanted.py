@@ -1,0 +1,118 @@
+"""A stack from Compose files becomes the request for a deployment, and its refusals get file and line."""
+
+from collections.abc import Callable, Collection, Sequence
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import (
+    MAX_BYTES,
+    MAX_OBJECTS,
+    MAX_TIMEOUT_SECONDS,
+    Preview,
+    WantedService,
+    WantedStack,
+)
+from cluster.api.spec_json import spec_json
+from cluster.errors import Conflict, InvalidArgument, ShoalError
+from cluster.spec import ConfigSpec, SecretSpec, ServiceSpec
+from cluster.validation.handover import claims
+from shoal.cli.output import print_warnings
+from shoal.client.answers import ServiceJson, SpecJson
+from shoal.client.engine.requests import Engine, json_body
+from shoal.client.stacks.state import find, name_of
+from shoal.client.typed import spec_of, typed
+from shoal.compose.sections.services import Service
+from shoal.compose.stack import Stack
+from shoal.compose.syntax.node import ComposeError
+from shoal.stack.images import Pin, set_image
+from shoal.stack.refusals import check_networks, check_refusals
+
+_SPARE_BYTES = 64 << 10
+"""The request's other fields fit in here."""
+
+
+class TooLarge(ShoalError):
+    """A stack does not fit into one request, so only the client can deploy it."""
+
+
+def wanted_stack(
+    engine: Engine,
+    stack: Stack,
+    deployed: Sequence[ServiceJson],
+    resolve: str,
+    pin: Pin,
+    login: Callable[[str], str],
+    recreated: Collection[str] = (),
+) -> WantedStack:
+    """Return the stack with its images pinned. `login` gives an image's X-Registry-Auth. Raises TooLarge."""
+    present = {name_of(each): each for each in deployed}
+
+    def wanted(service: Service) -> WantedService:
+        given: SpecJson = spec_json(service.spec)
+        set_image(engine, service, given, present.get(service.spec.name), login(service.image), resolve, pin)
+        spec, written = typed(given, ServiceSpec), service.written
+        if written is not None:
+            template = replace(spec.task_template, restart_policy=written.task_template.restart_policy)
+            written = replace(written, task_template=template)
+        return WantedService(
+            spec=spec,
+            depends_on=",".join(map(str, service.depends_on.values())),
+            migration=service.is_step,
+            written=written,
+            starts_again=service.starts_again,
+            registry_auth=login(service.image),
+            recreate=service.name in recreated,
+        )
+
+    request = WantedStack(
+        services=list(map(wanted, stack.services)),
+        networks=[spec for _, spec in sorted(stack.networks.items())],
+        volumes=list(stack.volumes),
+        secrets=[each.spec for each in stack.secrets if isinstance(each.spec, SecretSpec)],
+        configs=[each.spec for each in stack.configs if isinstance(each.spec, ConfigSpec)],
+    )
+    if request.objects > MAX_OBJECTS or len(json_body(spec_json(request))) > MAX_BYTES - _SPARE_BYTES:
+        raise TooLarge(
+            f"stack {stack.namespace.name} has more than {MAX_OBJECTS} objects or {MAX_BYTES >> 20} MiB, "
+            "which is too large for a release"
+        )
+    return request
+
+
+def check_plain(error: TooLarge, *, safe: bool) -> None:
+    """Warn that the client deploys a large stack. Raises Conflict if that would end its safe defaults."""
+    if safe:
+        raise Conflict(
+            f"{error}. Nothing was changed: make its largest secrets and configs external, or deploy it "
+            "without releases by `shoal deploy` with `x-shoal: {defaults: plain}`"
+        )
+    print_warnings(f"{error}: it is deployed from here, without a release and without the safe defaults")
+
+
+def timeout_of(seconds: float | None) -> float:
+    """Return the request's `Timeout` for --timeout, which is None if it was not given."""
+    return 0 if seconds is None else min(max(seconds, 0.001), MAX_TIMEOUT_SECONDS)
+
+
+def check_preview(
+    engine: Engine, stack: Stack, preview: Preview, left_out: Sequence[ServiceJson] = ()
+) -> None:
+    """Raise InvalidArgument for a plan's refusals. The services `left_out` would go with --prune."""
+    if not preview.refusals:
+        return
+    check_networks(engine, stack)
+    for kind, payloads in (("secret", stack.secrets), ("config", stack.configs)):
+        for each in payloads:
+            if each.spec is None and find(engine, kind, each.name) is None:
+                raise ComposeError(
+                    each.node, f"{kind} {each.name!r} is declared as external, but could not be found"
+                )
+    holders = {claim: name_of(each) for each in left_out for claim in claims(spec_of(each))}
+    wanted = {each.spec.name: claims(each.spec) for each in stack.services}
+    refusals = []
+    for refusal in preview.refusals:
+        names = ", ".join(sorted({holders[each] for each in wanted.get(refusal.name, ()) if each in holders}))
+        advice = f". {names} is not in the files: --prune removes it" if names else ""
+        refusals.append(replace(refusal, message=refusal.message + advice))
+    check_refusals(stack, refusals)
+    raise InvalidArgument("\n".join(f"{each.kind} {each.name}: {each.message}" for each in refusals))
