@@ -95,7 +95,7 @@ def test_an_unchanged_folder_fails_and_leaves_the_pause(fake: FakeEngine, tmp_pa
     assert fake.asked("POST", "/configs/create")[0].headers["X-Shoal-Lease"].startswith("s/")
 
 
-@pytest.mark.parametrize("words", ["--json --timeout xx", "--bogus --json", "--json extra"])
+@pytest.mark.parametrize("words", ["--json --timeout xx", "--bogus --json", "--json --file"])
 def test_a_mistake_in_the_command_has_its_object(words: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit, match="2"):
         main(["deploy", *words.split()])
