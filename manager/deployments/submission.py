@@ -115,7 +115,7 @@ def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:
 def check_free(view: View, stack: str, wanted: WantedStack) -> None:
     """Raise Conflict if another deployment is in the way, or the stack is not what the plan was made for."""
     last = newest(view, stack)
-    if last is not None and not wanted.backup and _is_in_the_way(last, supersede=wanted.supersede):
+    if last is not None and not wanted.backup and is_in_the_way(last, supersede=wanted.supersede):
         by = f" by {last.user}" if last.user else ""
         raise Conflict(
             f"stack {stack} is being deployed{by}, as release {last.number}. Wait for that, or end it with "
@@ -128,7 +128,8 @@ def check_free(view: View, stack: str, wanted: WantedStack) -> None:
         )
 
 
-def _is_in_the_way(last: Deployment, *, supersede: bool) -> bool:
+def is_in_the_way(last: Deployment, *, supersede: bool) -> bool:
+    """Return whether a stack's newest deployment keeps another from beginning."""
     gives_way = last.status is DeploymentStatus.RUNNING and not last.rolls_back
     return last.status.active and not (gives_way and (supersede or last.backup))
 
@@ -175,7 +176,7 @@ def record_reversion(tx: Transaction, id: str, stack: str, version: int, user: s
     It ends a running deployment that gives way. A stack without releases gets none.
     """
     releases = history(tx, stack)
-    if not releases or _is_in_the_way(releases[0], supersede=True):
+    if not releases or is_in_the_way(releases[0], supersede=True):
         return
     then = next((each for each in releases if each.created_version <= version), None)
     reverted = then is not None and then.status is DeploymentStatus.REVERTED

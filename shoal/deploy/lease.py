@@ -133,9 +133,8 @@ class Lease:
     def _ask(self, *, renewal: bool) -> _State:
         asked = self._clock()
         revision = self._revision if asked - self._renewed >= DURATION_SECONDS else ""
-        state: _State = self._engine.post(
-            self._path, {**self._body, "Renewal": renewal, "Revision": revision}
-        )
+        body = {**self._body, "Renewal": renewal, "Revision": revision}
+        state: _State = self._engine.post(self._path, body, posts=True)
         if state["Granted"] and (asked >= self._renewed or self._clock() < self._renewed):
             self._renewed, self._revision = asked, state.get("Revision", "")
         return state

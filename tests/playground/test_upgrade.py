@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from cluster.values.version import shoal_version_in
 from shoal.cli.main import main
 from shoal.tools.upgrade.machine import Checked
 from tests.support import released_state, ssh
@@ -30,6 +31,7 @@ COUNT = (
     "trap exit TERM; touch /data/log; n=$(wc -l </data/log); "
     "while :; do n=$((n+1)); echo $n >>/data/log; sleep 0.1; done"
 )
+DEPLOYMENTS = "/shoal/stacks/late/deployments"
 MOUNT = "type=volume,source=numbers,target=/data,volume-driver=shoal,volume-opt=every=5s"
 
 
@@ -69,13 +71,13 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     with mock.patch("shoal.tools.upgrade.machine.check", return_value=Checked()):  # these hosts have no sshd
         status, said = typed(old, capfd, "upgrade", "--dry-run", str(wheel))
     assert status == 0, said
+    assert "shoal cluster finalize" in said.splitlines()[-1]
     if old.release == THIRD:
-        assert ("Different afterwards" in said, "finalize" in said) == (False, False), said
+        assert not re.search("service (working|nonsense):", said), said
         return
     assert "service working: label shoal.allow=80=web did nothing" in said
     assert ("shoal.container.privileged=true did nothing" in said) == (old.release == FIRST)
     assert "service nonsense: label shoal.failover.after" in said
-    assert "shoal cluster finalize" in said.splitlines()[-1]
 
 
 def check_way_back(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder: Path) -> None:
@@ -90,6 +92,60 @@ def check_way_back(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
         assert named - {"replicated volume copied"} == services, said  # it has a lease, or soon will
     else:
         assert named == {"channel chat"}, said
+
+
+def check_reminders(old: MixedCluster, capfd: pytest.CaptureFixture[str]) -> None:
+    """Check that a cluster which is not finalized says so, and is healthy all the same."""
+    eventually("it is healthy", lambda: typed(old, capfd, "cluster", "health")[0] == 0)
+    for line in ("cluster health", "top"):
+        assert "from Shoal 0.2.0 is not finalized" in " ".join(typed(old, capfd, *line.split())[1].split())
+    assert old.curl("host1", "POST", DEPLOYMENTS, {})[0] == 400
+
+
+def check_the_release_beside_deployments(old: MixedCluster, folder: Path) -> None:
+    """Check a worker and the client of the last release in a finalized cluster."""
+    old.docker("node", "demote", "host3")
+    old.wait_ready(2)
+    old.upgraded_mark("host3").unlink()
+    old.playground.restart_daemon("host3")
+    old.close()
+
+    def is_back() -> bool:
+        node = old.nodes()["host3"]
+        version = shoal_version_in(node["Description"]["Engine"]["EngineVersion"])
+        return (version, node["Status"]["State"]) == (VERSIONS[THIRD], "ready")
+
+    eventually("the worker runs the release", is_back)
+    refused = attempt(old, "node", "promote", "host3")
+    assert "host3 runs Shoal 0.2.0, which can't be a manager" in refused.stderr
+
+    def post(place: str) -> str:
+        task = {
+            "ContainerSpec": {"Image": "busybox", "Args": ["sleep", "1d"], "Init": True},
+            "Placement": {"Constraints": [f"node.hostname=={place}"]},
+        }
+        wanted = {"Services": [{"Spec": {"Name": "late_one", "TaskTemplate": task}}]}
+        status, release = old.curl("host1", "POST", DEPLOYMENTS, wanted)
+        assert status == 201, release
+        return f"{DEPLOYMENTS}/{release['Number']}"
+
+    def await_status(path: str, status: str) -> None:
+        eventually(f"it is {status}", lambda: old.curl("host1", "GET", path)[1]["Status"] == status, 90)
+
+    await_status(post("host3"), "deployed")
+    assert old.curl("host1", "GET", DEPLOYMENTS)[1]["Safe"]
+    (file := folder / "compose.yml").write_text(
+        "services: {one: {image: busybox, init: true, command: sleep 2d}}"
+    )
+    deploy = ("deploy", "-f", str(file), "-p", "late", "--yes", "--take-over", "--resolve-image", "never")
+    waiting = post("nowhere")
+    with pytest.raises(AssertionError, match="stack late is being deployed by release 2"):
+        old.old_shoal(*deploy)
+    old.curl("host1", "POST", f"{waiting}/cancel")
+    await_status(waiting, "cancelled")
+    old.old_shoal(*deploy)
+    assert old.running("late_one", 1)[0]["Spec"]["ContainerSpec"]["Args"] == ["sleep", "2d"]
+    assert not old.curl("host1", "GET", DEPLOYMENTS)[1]["Safe"], "that client writes no defaults"
 
 
 def test_an_upgrade_from_a_release(
@@ -117,6 +173,8 @@ def test_an_upgrade_from_a_release(
             old.update(service, "--label-rm", "note")
         if old.release != FIRST:
             check_way_back(old, capfd, tmp_path)
+        if old.release == THIRD:
+            check_reminders(old, capfd)
         follower = next(each for each in MANAGERS if each != leader(old, "host1"))
         restart(old.downgrade, follower)
         restart(old.upgrade, follower)
@@ -139,6 +197,9 @@ def test_an_upgrade_from_a_release(
         known = (f"{FIRST}/manager/rpc/server.py", "ClientConnectionResetError")
         tracebacks = [line for line in log.splitlines() if "Traceback" in line]
         assert [line for line in tracebacks if not all(words in line for words in known)] == []
+
+    if old.release == THIRD:
+        check_the_release_beside_deployments(old, tmp_path)
 
     for host in MANAGERS[1:]:
         old.playground.stop_daemon(host)

@@ -7,7 +7,7 @@ import msgspec
 from aiohttp import web
 
 from cluster.api.documented import Query, documented
-from cluster.api.request import body
+from cluster.api.request import body, flag
 from cluster.errors import Forbidden, InvalidArgument
 from cluster.objects import Service
 from cluster.rbac import STACK, UserRole
@@ -17,6 +17,8 @@ from manager.api.answer import answer
 from manager.api.caller import caller
 from manager.api.reads import read
 from manager.controller.stack_leases import Lease
+from manager.deployments.releases import newest
+from manager.deployments.submission import is_in_the_way
 from manager.explain.addresses import Addresses, addresses
 from manager.store import View
 
@@ -65,18 +67,26 @@ def stack_in(request: web.Request, role: UserRole) -> str:
     return stack
 
 
-@documented(body=_Wanted, returns=LeaseState)
+@documented(
+    Query("posts", "The client posts a deployment, and does not write the services itself", bool),
+    body=_Wanted,
+    returns=LeaseState,
+)
 async def take_lease(request: web.Request) -> web.Response:
     """Take or renew the lease for deploying a stack.
 
     It ends 10 seconds after its last renewal. Writes need none, but one with `X-Shoal-Lease: STACK/ID` is
     made only while that lease is in force. A lease that has ended is not renewed if somebody has deployed
     since (`Overtaken`). A new leader grants only renewals for its first seconds, and answers others with
-    neither `Granted` nor `Held`.
+    neither `Granted` nor `Held`. Without `posts`, a deployment that would be rolled back holds the lease.
     """
     stack, access = stack_in(request, UserRole.DEPLOYER), request.app[ACCESS]
     wanted, user = await body(request, _Wanted), caller(request).name
     await access.confirmed()  # a leader that is cut off grants nothing
+    last = newest(access.store.view(), stack)
+    if last and is_in_the_way(last, supersede=True) and not wanted.renewal and not flag(request, "posts"):
+        age = abs(access.clock.now() - last.created_at) / SECOND
+        return answer(LeaseState(False, True, last.user, f"release {last.number}", age))
     now = access.clock.monotonic()
     asked = Lease(wanted.id, user, wanted.holder, now, now)
     revision = _revision(access.store.view(), stack)

@@ -11,7 +11,7 @@ import click
 
 from cluster.errors import ShoalError
 from cluster.objects import AnyObject, StoreObject
-from cluster.objects.formats import Format
+from cluster.objects.formats import NEWEST_FORMAT, Format
 from cluster.spec import ServiceSpec
 from cluster.values.version import shoal_version_in
 from shoal.cli.forms import flag, one
@@ -91,7 +91,8 @@ def upgrade(
             ]
     if warning := successor_warning(engine, plan.machines, target, status):
         notes = [warning, *notes]
-    way_back = [] if back or status.get("Finalized") else [_WAY_BACK]
+    # The managers that answer may be too old to know that there is a newer format.
+    way_back = [] if back or status.get("Format", 0) >= (target or NEWEST_FORMAT) else [_WAY_BACK]
     if dry_run:
         rows = [[each.name, each.address, each.role, each.trouble or "well"] for each in plan.machines]
         table(["HOSTNAME", "ADDRESS", "ROLE", "STATE"], rows)

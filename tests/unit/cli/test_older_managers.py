@@ -63,6 +63,18 @@ def test_an_upgrade_from_the_first_release_tells_what_differs_and_leaves_finaliz
     assert {call.method for call in engine.calls} == {"GET"}
 
 
+@pytest.mark.parametrize(("stored", "reminded"), [(3, True), (4, False)])
+def test_an_upgrade_to_a_newer_format_reminds_of_finalizing(
+    wheel, engine, run, monkeypatch, stored, reminded
+):
+    nodes = [{"ID": "n1", "Format": stored}]
+    status = {"Format": stored, "Newest": stored, "Finalized": True, "OlderManagers": ["host1"]}
+    engine.on("GET", FORMAT, status | {"Nodes": nodes})
+    monkeypatch.setattr(machine, "check", lambda *_: machine.Checked(4))
+    done = run("upgrade", "--dry-run", wheel)
+    assert (done.status, "shoal cluster finalize" in done.out) == (0, reminded)
+
+
 def test_a_dry_run_names_the_settings_that_are_in_the_way(
     wheel: str, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:

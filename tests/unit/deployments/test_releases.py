@@ -131,3 +131,15 @@ async def test_a_rollback_by_version_ends_the_deployment_of_a_plain_stack(live: 
     reverted, ended, _ = (await listed(live))[0]
     assert (reverted, ended in ("superseded", "failed")) == ("reverted", True)  # it may see the change first
     assert live.images() == {"web": {"v1"}}
+
+
+async def test_a_client_that_writes_the_services_itself_gets_no_lease_beside_a_deployment(live: Live) -> None:
+    lease = "/shoal/stacks/shop/lease"
+    await live.deploy(service("web", port=80))
+    await live.run(15)
+    release = await live.post(service("web", "slow", port=80))
+    refused = await live.api.ok("POST", lease, {"ID": "old"})
+    assert (refused["Granted"], refused["Held"], refused["Holder"]) == (False, True, "release 2")
+    assert (await live.api.ok("POST", f"{lease}?posts=1", {"ID": "new"}))["Granted"]
+    await live.ended(release)
+    assert (await live.api.ok("POST", lease, {"ID": "old"}))["Granted"]
