@@ -102,7 +102,7 @@ class Planner:
         yield from self._record_payloads()
         yield from self._remove(left_out, None, Stage.CLEAN_UP)
         self._link_partners()
-        if images := pulls.drafts(context, self.steps):
+        if not wanted.backup and (images := pulls.drafts(context, self.steps)):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
 
     def _own(self, spec: _Spec) -> _Spec:

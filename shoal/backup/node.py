@@ -26,8 +26,8 @@ class Manager(Protocol):
     async def wait_attached(self) -> None:
         """Wait until it has one."""
 
-    async def call(self, method: str, path: str, body: Any = None) -> Any:
-        """Return the JSON answer to a request."""
+    async def call(self, method: str, path: str, body: Any = None, *, timeout: float = 30) -> Any:
+        """Return the JSON answer to a request. `timeout` is in seconds."""
 
     async def ask(self, method: str, path: str, body: Any, *, headers: Mapping[str, str] | None) -> object:
         """Send a request with headers."""

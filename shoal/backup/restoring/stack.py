@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from cluster.api.deployments import Progress, Release, WantedService, WantedStack
 from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
-from cluster.errors import Conflict, ErrorCode, NotFound, ShoalError
+from cluster.errors import Conflict, ErrorCode, ShoalError
 from cluster.objects import Config, Network, Secret, Service
 from cluster.objects.deployment import StepAction
 from cluster.spec import ServiceSpec
@@ -26,6 +26,9 @@ from shoal.earlier.restored_services import write_services
 
 _PATHS: dict[Any, str] = {Network: "/networks", Secret: "/secrets", Config: "/configs"}
 _POLL_SECONDS = 0.1
+_PLAN_SECONDS = 300.0
+_ONE_BY_ONE = (404, 413)
+"""The leader is of an earlier release, or the stack is too large for one request."""
 
 
 async def restore_stack(
@@ -47,12 +50,13 @@ async def restore_stack(
     )
     path = f"/shoal/stacks/{stack}/deployments"
     try:
-        release = msgspec.convert(await proxy.call("POST", path, spec_json(wanted)), Release)
+        posted = await proxy.call("POST", path, spec_json(wanted), timeout=_PLAN_SECONDS)
     except ShoalError as error:
-        if error.error_code != ErrorCode.NOT_FINALIZED and error.status != NotFound.status:
+        if error.error_code != ErrorCode.NOT_FINALIZED and error.status not in _ONE_BY_ONE:
             raise
         await write_services(proxy, wanted.services, present, report)
         return
+    release = msgspec.convert(posted, Release)
     while release.active and any(step.progress is Progress.PENDING for step in release.steps):
         await asyncio.sleep(_POLL_SECONDS)
         release = msgspec.convert(await proxy.call("GET", f"{path}/{release.number}"), Release)

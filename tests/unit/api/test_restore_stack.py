@@ -16,7 +16,7 @@ class Proxy:
     def __init__(self, api: Api) -> None:
         self._client = api.client
 
-    async def call(self, method: str, path: str, body: Any = None, headers: Any = None) -> Any:
+    async def call(self, method: str, path: str, body: Any = None, headers: Any = None, **_: Any) -> Any:
         response = await self._client.request(method, path, json=body, headers=headers)
         if not response.ok:
             raise remote_error(response.status, await response.read(), response.headers.get(ERROR_CODE))

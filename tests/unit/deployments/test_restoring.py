@@ -116,6 +116,14 @@ async def test_a_restore_that_is_refused_says_why_and_changes_no_service(live: L
     assert specs(live.view) == before
 
 
+async def test_a_restore_waits_for_no_image(live: Live) -> None:
+    await live.deploy(service("web", "missing"))
+    backup = live.view
+    await live.deploy(service("web"))
+    await hold(live, "web")
+    assert await restore(live, backup) == ["updated service shop_web"]
+
+
 async def test_only_an_admin_posts_a_restore(live: Live) -> None:
     ann = {"X-Shoal-Caller": '{"name": "ann", "role": 2, "stacks": ["shop"]}'}
     status, _ = await live.api("POST", PATH, {"Services": [service("web")], "Backup": "b1"}, **ann)
