@@ -87,8 +87,12 @@ class Controller(ControlLoop):
             began = self.clock.monotonic()
             writes = await self._decide_some(began + AT_ONCE)
             self._effort += self.clock.monotonic() - began
-            await self.store.batch(writes)
+            await self.write(writes)
         return AGAIN if self._pending else min(self._wakes.values(), default=None)
+
+    async def write(self, writes: Sequence[Write]) -> None:
+        """Commit what was decided."""
+        await self.store.batch(writes)
 
     async def wait(self, until: int | None) -> Commits:
         """Let events gather for as long as the last decisions took, then wait as any controller does."""

@@ -12,7 +12,7 @@ from cluster.states import TaskReason, TaskState
 from manager.controller.plan import Plan
 from manager.deployments.payloads import without_content
 from manager.deployments.releases import LISTED, RESTORABLE, held, needs_of, services_of
-from manager.deployments.services import interference
+from manager.deployments.services import interference, is_back
 from manager.deployments.survey import forward
 from manager.deployments.writes import SetStatus, Trim
 from manager.orchestrator.jobs.job import is_job
@@ -36,7 +36,10 @@ def watch(view: View, release: Deployment, now: int) -> Plan:
     elif release.status is DeploymentStatus.CANARY:
         survey = forward(view, release, now)
         if failed := survey.having(Progress.FAILED):
-            plan.do(SetStatus(release, DeploymentStatus.FAILED, survey.standings[failed[0].id].text, now))
+            services = (view.get(Service, step.object_id) for step in failed if step.changed)
+            aborted = release.rolls_back and any(map(is_back, filter(None, services)))
+            status = DeploymentStatus.ROLLING_BACK if aborted else DeploymentStatus.FAILED
+            plan.do(SetStatus(release, status, survey.standings[failed[0].id].text, now))
         elif len(survey.having(Progress.DONE, Progress.SKIPPED)) == len(survey.steps):
             plan.do(SetStatus(release, DeploymentStatus.DEPLOYED, "", now))
     return plan

@@ -25,6 +25,8 @@ class Standing(NamedTuple):
     """Time alone changes the standing then."""
     crashes: int = 0
     """A slot has crashed so often in a row during the deployment."""
+    ready: int = 0
+    """So many slots have got there."""
 
 
 DONE = Standing(Progress.DONE)

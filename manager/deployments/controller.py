@@ -1,17 +1,21 @@
-"""The deployer carries out the deployments of all stacks. It keeps nothing that the store lacks."""
+"""The deployer carries out the deployments of all stacks. It keeps only the times of its waits."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from cluster.objects import Deployment, DeploymentStep, Node, Service, Task
 from cluster.seams import Clock, Random
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
+from manager.controller.retries import Write
 from manager.deployments.afterwards import trim, watch
 from manager.deployments.context import Context
 from manager.deployments.decide import Term, abandon, decide
 from manager.deployments.releases import history, newest
+from manager.deployments.stopwatch import Stopwatch
 from manager.store import Event, Store, View
 from manager.store.tables import stack_of
+
+_IN_A_TURN = 50
 
 
 class Deployer(Controller):
@@ -26,7 +30,8 @@ class Deployer(Controller):
         """`generation`: how many times a new cluster was forced or restored, by Raft's log."""
         super().__init__(store, clock)
         self._rng, self._generation = rng, generation
-        self._term = Term(clock.now(), store.view().index)
+        self._began = store.view().index
+        self._terms: dict[str, tuple[str, Term]] = {}
 
     def subjects(self, view: View) -> set[str]:
         """Return the stacks that have deployments."""
@@ -49,22 +54,25 @@ class Deployer(Controller):
         last = newest(view, subject)
         return len(view.steps_of(last.id)) if last else 0
 
-    async def reconcile(self) -> int | None:
-        """Decide and write in turn with the API, which counts on the same names and quotas."""
-        if not self.store.view().active_deployments():
-            return await super().reconcile()
-        async with self.store.claims:
-            return await super().reconcile()
+    async def write(self, writes: Sequence[Write]) -> None:
+        """Write in turn with the API, which counts on the same names and quotas."""
+        for first in range(0, len(writes), _IN_A_TURN):
+            async with self.store.claims:
+                await super().write(writes[first : first + _IN_A_TURN])
 
     def decide(self, view: View, subject: str) -> Plan:
         """Take the stack's active deployment further, or look after its releases."""
         releases, now = history(view, subject), self.now(subject)
+        id, term = self._terms.pop(subject, ("", None))
         if not releases:
             return Plan()
         if releases[0].status.active and releases[0].generation < self._generation():
             return abandon(Context(releases[0], now, self._rng))
         if releases[0].status.active:
-            return decide(view, Context(releases[0], now, self._rng), self._term)
+            if term is None or id != releases[0].id:
+                term = Term(Stopwatch(self.clock), self._began)
+            self._terms[subject] = releases[0].id, term
+            return decide(view, Context(releases[0], now, self._rng), term)
         plan = watch(view, releases[0], now)
         plan.merge(trim(view, releases, now))
         return plan

@@ -1,24 +1,27 @@
-"""This decides which steps of an active deployment to write, which have failed, and how it ends. Pure."""
+"""This decides which steps of an active deployment to write, which have failed, and how it ends."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from cluster.api.deployments import Progress
+from cluster.extensions.canary import release
 from cluster.objects import DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
 from cluster.seams import SECOND
+from cluster.spec.effective import update_config, update_monitor
 from cluster.states import TaskReason, TaskState, UpdateState
 from manager.controller.plan import Plan
 from manager.deployments import pulls
 from manager.deployments.context import Context, Standing
 from manager.deployments.services import interference
+from manager.deployments.stopwatch import Stopwatch
 from manager.deployments.survey import Survey, backward, forward
 from manager.deployments.writes import Fail, SetStatus, Write
 from manager.orchestrator.readiness import MAX_PROBATION, held_by_restore
 from manager.store import View
 
 TIMEOUT = 600 * SECOND
-"""Each wait may take so long, unless the deployment has a timeout of its own."""
+"""So long may nothing be written and no task get ready, unless the deployment has a timeout of its own."""
 START_TIMEOUT = 60 * SECOND
 """Likewise for a started task of a service that worked before, until it listens and is healthy."""
 CRASHES = 5
@@ -29,9 +32,9 @@ _UNREADY = (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
 
 
 class Term(NamedTuple):
-    """This manager has led since this time (ns), and since this version of the state."""
+    """This manager has led since this `version` of the state, and times the deployment's waits."""
 
-    since: int
+    stopwatch: Stopwatch
     version: int
 
 
@@ -39,10 +42,9 @@ def decide(view: View, context: Context, term: Term) -> Plan:
     """Decide about an active deployment."""
     deployment, plan = context.deployment, Plan()
     if deployment.status is DeploymentStatus.STORING:
-        due = deployment.created_at + STORING_TIMEOUT
-        if deployment.created_version <= term.version or due <= context.now:
+        left = STORING_TIMEOUT - term.stopwatch.elapsed("storing")
+        if deployment.created_version <= term.version or not _goes_on(plan, context, left):
             _end(plan, context, DeploymentStatus.FAILED, "it was not stored whole, and has changed nothing")
-        plan.wake(due, STORING_TIMEOUT)
     elif deployment.status is DeploymentStatus.ROLLING_BACK:
         _go_back(plan, view, context, term)
     elif deployment.cancelled_by:
@@ -83,7 +85,7 @@ def _go_on(plan: Plan, view: View, context: Context, term: Term) -> None:
     elif survey.due or asked:
         for change in (*(Write(context, step) for step in survey.due), *asked):
             plan.do(change)
-    elif waiting or pending or (not deployment.rolls_back and _is_returning(view, failed)):
+    elif waiting or pending or _awaits_return(plan, view, context, term, failed):
         return
     elif failed:
         half_done = any(step.id in survey.blocked and step.stage < Stage.CLEAN_UP for step in survey.steps)
@@ -118,31 +120,59 @@ def _timed(view: View, waiting: list[DeploymentStep]) -> list[DeploymentStep]:
 
 def _judge(plan: Plan, context: Context, term: Term, survey: Survey, waiting: list[DeploymentStep]) -> None:
     """Record the failures that are new. Of the `waiting` steps, those fail that crash or take too long."""
-    deployment, now = context.deployment, context.now
+    deployment = context.deployment
     for step in survey.having(Progress.FAILED):
         if step.state not in (StepState.FAILED, StepState.STUCK):
             plan.do(Fail(step, survey.standings[step.id]))
-    timeout = deployment.timeout or TIMEOUT
-    deadline = timeout + max(term.since, deployment.updated_at, *(step.since for step in survey.steps))
+    if not waiting:
+        term.stopwatch.stop("steps")
+        return
+    written = max(deployment.version, *(step.since_version for step in survey.steps))
+    ready = 0 if deployment.timeout else sum(each.ready for each in survey.standings.values())
+    idle = term.stopwatch.elapsed("steps", (written, ready))
     # A service that crashes may only lack another, which is still on its way.
     coming = any(_is_coming(survey.standings[step.id]) for step in waiting)
     for step in waiting:
         standing, subject = survey.standings[step.id], f"{step.object_kind} {step.name}"
-        limit, due = timeout, deadline
-        task = standing.task
+        limit, elapsed, task = deployment.timeout or TIMEOUT + _pauses(step), idle, standing.task
         replaces = deployment.rolls_back and step.was_ready and step.changed
         if replaces and not deployment.timeout and task and task.status.reason in _UNREADY:
-            limit, due = START_TIMEOUT, max(term.since, task.updated_at) + START_TIMEOUT
+            limit, elapsed = START_TIMEOUT, term.stopwatch.elapsed(task.id, (task.status.state,))
         if standing.crashes >= CRASHES and not coming and not deployment.as_docker:
             text = f"{subject} does not start: a task has failed {CRASHES} times"
-        elif due <= now:
+        elif not _goes_on(plan, context, limit - elapsed):
             text = f"{subject} is not ready after {limit / SECOND:.0f} s (--timeout): {standing.text}"
         else:
-            plan.wake(due, limit)
             if standing.until:
                 plan.wake(standing.until, MAX_PROBATION)
             continue
         plan.do(Fail(step, standing._replace(text=text)))
+
+
+def _goes_on(plan: Plan, context: Context, left: int) -> bool:
+    """Return whether a wait has time `left`, and wake at its end."""
+    if left > 0:
+        plan.wake(context.now + left, left)
+    return left > 0
+
+
+def _pauses(step: DeploymentStep) -> int:
+    """Return how long the service's own settings let its update stand still, in ns."""
+    if step.service is None:
+        return 0
+    config = update_config(step.service.update_config)
+    return config.delay + update_monitor(config) + release(step.service.labels).after
+
+
+def _awaits_return(
+    plan: Plan, view: View, context: Context, term: Term, failed: list[DeploymentStep]
+) -> bool:
+    """Return whether to wait for services that go back by their own failure action."""
+    deployment = context.deployment
+    returning = sum(_update_state(view, step) is UpdateState.ROLLBACK_STARTED for step in failed)
+    if deployment.rolls_back or not returning:
+        return False
+    return _goes_on(plan, context, (deployment.timeout or TIMEOUT) - term.stopwatch.elapsed("return"))
 
 
 def _is_coming(standing: Standing) -> bool:
@@ -179,10 +209,6 @@ def _is_overtaken(view: View, step: DeploymentStep) -> bool:
 def _update_state(view: View, step: DeploymentStep) -> UpdateState | None:
     service = view.get(Service, step.object_id) if step.action is StepAction.UPDATE else None
     return service.update_status.state if service and service.update_status else None
-
-
-def _is_returning(view: View, failed: Iterable[DeploymentStep]) -> bool:
-    return any(_update_state(view, step) is UpdateState.ROLLBACK_STARTED for step in failed)
 
 
 def _has_returned(view: View, step: DeploymentStep) -> bool:

@@ -10,7 +10,7 @@ from cluster.spec import ConfigSpec, SecretSpec
 from manager.admission.payloads import add_payload, check_payload
 from manager.deployments.context import DONE, Context, Standing
 from manager.store import Transaction, View
-from manager.versions.payloads import has_content, kept_labels, reinstate, succeed
+from manager.versions.payloads import earlier_with, has_content, kept_labels, reinstate, succeed
 
 
 def class_of(kind: StepKind) -> type[Secret] | type[Config]:
@@ -23,6 +23,10 @@ def draft(tx: Transaction, context: Context, spec: SecretSpec | ConfigSpec, stag
     check_payload(spec)
     kind = StepKind.SECRET if isinstance(spec, SecretSpec) else StepKind.CONFIG
     old: Secret | Config | None = tx.by_name(class_of(kind), spec.name)
+    if old and not has_content(old, spec) and (id := earlier_with(tx, old, spec)):
+        return _step(
+            context, kind, spec.name, old, id, stage
+        )  # a migration that has run with it stays as it is
     step = _step(context, kind, spec.name, old, old.id if old and has_content(old, spec) else "", stage)
     if old and step.action is StepAction.KEEP:
         labels = old.spec.labels or {}

@@ -1,5 +1,7 @@
 """A deployment is reported as the API shows it, from any manager's view. Pure."""
 
+import re
+
 from msgspec.structs import replace
 
 from cluster.api.deployments import ChangeReport, Progress, Release, Serving, StepReport
@@ -13,7 +15,10 @@ from manager.deployments.survey import backward, final_standing, forward
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import readiness
+from manager.rbac.visible import may_see
 from manager.store import View
+
+_NAME = re.compile(r"[\w-]+")
 
 
 def row(deployment: Deployment) -> Release:
@@ -53,6 +58,26 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         warnings=list(deployment.warnings),
         steps=[step_report(step, standings.get(step.id) or final_standing(step)) for step in steps],
         serving=[serving(view, each, now) for each in public],
+    )
+
+
+def within(view: View, release: Release, deployment: Deployment, stacks: tuple[str, ...]) -> Release:
+    """Return a release as a team of these stacks sees it: without others' services that share its secrets."""
+    steps = view.steps_of(deployment.id) if stacks else ()
+    hidden = {step.name for step in steps if step.before is not None and not may_see(step.before, stacks)}
+    if not hidden:
+        return release
+
+    def masked(text: str) -> str:
+        return _NAME.sub(lambda name: "(of another stack)" if name[0] in hidden else name[0], text)
+
+    return replace(
+        release,
+        message=masked(release.message),
+        warnings=[each for each in release.warnings if masked(each) == each],
+        steps=[
+            replace(each, message=masked(each.message)) for each in release.steps if each.name not in hidden
+        ],
     )
 
 

@@ -15,6 +15,7 @@ from cluster.objects import Deployment, DeploymentStep
 from cluster.objects.deployment import DeploymentStatus, StepAction, StepKind
 from cluster.spec import ContainerSpec, ReplicatedMode, ServiceMode, ServiceSpec
 from manager.deployments.releases import history, last_good, services_of
+from manager.deployments.services import way_back
 from manager.store import View
 
 _WHOLE = (DeploymentStatus.DEPLOYED, DeploymentStatus.CRASHING, DeploymentStatus.CANARY)
@@ -40,6 +41,7 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
         (each, step) for each in releases if each.number > release.number for step in view.steps_of(each.id)
     ]
     added = {step.name for _, step in later if _is_own(step) and step.action is StepAction.CREATE}
+    steps = [*steps, *_left_alone(steps, [step for _, step in later])]
     services = [step for step in steps if _is_own(step)]
     request = {key: value for key, value in asdict(asked).items() if key != "release"}
     wanted = WantedStack(
@@ -65,6 +67,23 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     if any(mount.type != "tmpfs" and not mount.read_only for mount in mounts):
         irreversible.append("the data in volumes stays as it is now")
     return Rollback(release, steps, wanted, irreversible)
+
+
+def _left_alone(steps: Sequence[DeploymentStep], later: Sequence[DeploymentStep]) -> list[DeploymentStep]:
+    """Return steps for what a release did not name, as it was until the first of the `later` changed it.
+
+    A release of one service stands for the whole stack. `later` has the newest release's first.
+    """
+    first = {(step.object_kind, step.name): step for step in later if step.changed and step.since}
+    for step in steps:
+        first.pop((step.object_kind, step.name), None)
+    services = [
+        replace(step, service=way_back(step.before).spec, waits=())
+        for step in first.values()
+        if step.before is not None
+    ]
+    payloads = (step for step in first.values() if step.object_kind in (StepKind.SECRET, StepKind.CONFIG))
+    return [*services, *(replace(step, object_id=step.old_id) for step in payloads if step.old_id)]
 
 
 def _chosen(releases: Sequence[Deployment], stack: str, number: int) -> Deployment:

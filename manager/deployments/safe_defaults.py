@@ -13,8 +13,10 @@ from cluster.extensions.registry import OPTIONS
 from cluster.networks.drivers import HOST
 from cluster.objects import Node, Service
 from cluster.spec import ServiceSpec, UpdateConfig
+from cluster.spec.stored_form import with_defaults
 from cluster.states import NodeState
 from cluster.values.stack_label import DEFAULTS
+from manager.deployments.members import runs_once
 from manager.store import View
 from manager.task_versions import same_version
 
@@ -44,6 +46,12 @@ def with_safe_defaults(
     """
     labels = {DEFAULTS: SAFE, discovery.LABEL: "true"}
     if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
+        if old is not None and runs_once(spec):  # a label is no reason to run it again
+            same = _labelled(
+                spec, {key: value for key, value in (old.spec.labels or {}).items() if key in labels}
+            )
+            if with_defaults(stored(same)) == with_defaults(old.spec):
+                return same
         return _labelled(spec, _supported(view, labels))
     spec = _with_updates(_labelled(spec, _supported(view, {**labels, restart.LABEL: "always"})), called)
     if old is not None and is_safe([old]):  # what was learnt since is no reason to replace tasks

@@ -131,7 +131,8 @@ def _step(view: View, context: Context, spec: ServiceSpec, old: Service | None) 
 
 def _before(old: Service) -> Service:
     """Return what the way back needs of a service."""
-    return replace(old, previous_spec=None, endpoint=None, rollout=None, update_status=None)
+    rollout = old.rollout if old.last_good is not None else None
+    return replace(old, previous_spec=None, endpoint=None, rollout=rollout, update_status=None)
 
 
 def _stored(tx: Transaction, old: Service | None, spec: ServiceSpec) -> ServiceSpec:

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import Progress
 from cluster.errors import Conflict
-from cluster.extensions.autoscaling import with_scaled_replicas
+from cluster.extensions.autoscaling import replicas, with_replicas, with_scaled_replicas
 from cluster.extensions.depends_on import COMPLETED
 from cluster.objects import DeploymentStep, Node, Service, Task, UpdateStatus
 from cluster.objects.deployment import StepAction, StepState
@@ -20,7 +20,7 @@ from manager.deployments.context import DONE, Context, Standing
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import READY, Readiness, readiness
 from manager.orchestrator.restart import ENDED_BY_ITSELF
-from manager.orchestrator.rollout import returned
+from manager.orchestrator.rollout import as_good, returned
 from manager.orchestrator.snapshot import update_paused
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
@@ -38,7 +38,7 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
         return []
     deployment, old = context.deployment, tx.get(Service, step.object_id)
     _take_claims(tx, step, step.service)
-    spec = with_scaled_replicas(step.service, old.spec) if old else step.service
+    spec = _scaled(step, step.service, old.spec) if old else step.service
     service, warnings, _ = admit(
         tx,
         spec,
@@ -58,6 +58,18 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     subject = f"service {step.name}"
     told = (*warnings, *login_warnings(service, old))
     return [each if each.startswith(subject) else f"{subject}: {each}" for each in told]
+
+
+def _scaled(step: DeploymentStep, spec: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
+    """Return a spec with the present scale, if that is the autoscaler's or the files leave it open."""
+    return with_scaled_replicas(with_replicas(spec, replicas(present)) if step.keeps_scale else spec, present)
+
+
+def way_back(before: Service) -> Service:
+    """Return the service that a failure puts back. A canary was only on trial, so its good version is."""
+    if before.last_good is None:
+        return before
+    return replace(as_good(before, before.last_good), sent_objects=before.previous_sent_objects)
 
 
 def _take_claims(tx: Transaction, step: DeploymentStep, spec: ServiceSpec) -> None:
@@ -81,18 +93,20 @@ def interference(view: View, step: DeploymentStep) -> str:
         return ""
     if service is None:
         return f"somebody else has removed service {step.name} during this deployment"
-    before = step.before.spec if step.before is not None else step.service
-    paths = _differences(step, step.service if written else before, service.spec)
-    if not paths or (written and _is_back(service) and not _differences(step, before, service.spec)):
+    before = step.before or replace(service, spec=step.service, rollout=None)
+    paths = _differences(step, step.service if written else before.spec, service.spec)
+    if not paths or (
+        written and is_back(service) and not _differences(step, way_back(before).spec, service.spec)
+    ):
         return ""
     return f"somebody else has changed service {step.name} during this deployment: {', '.join(paths)}"
 
 
 def _differences(step: DeploymentStep, expected: ServiceSpec, spec: ServiceSpec) -> list[str]:
-    """Return the fields that differ, but for the autoscaler's work and the claims that move."""
+    """Return the fields that differ, but for a scale that is left open and the claims that move."""
     if spec == expected:
         return []
-    old, new = _compared(with_scaled_replicas(expected, spec), step), _compared(spec, step)
+    old, new = _compared(_scaled(step, expected, spec), step), _compared(spec, step)
     return [each.path for each in differences(old, new)]
 
 
@@ -100,7 +114,8 @@ def _compared(spec: ServiceSpec, step: DeploymentStep) -> ServiceSpec:
     return with_defaults(without_claims(spec, set(step.moving)) if step.moving else spec)
 
 
-def _is_back(service: Service) -> bool:
+def is_back(service: Service) -> bool:
+    """Return whether the service's last update was rolled back, or is being."""
     return service.update_status is not None and service.update_status.state in _BACK
 
 
@@ -118,7 +133,7 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
     if service is None:
         return _stopped(view, step) if step.gate else DONE
     status = service.update_status
-    if step.action is StepAction.UPDATE and status is not None and _is_back(service):
+    if step.action is StepAction.UPDATE and status is not None and is_back(service):
         text = f"service {step.name} is back at its previous version: {status.cause or status.message}"
         return Standing(Progress.FAILED, text, _last_failure(view, step))
     state = readiness(view, service, COMPLETED if step.migration else READY, now)
@@ -127,7 +142,9 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
         progress = Progress.SKIPPED if step.optional else Progress.FAILED
         return Standing(progress, f"service {step.name}: {_failure(view, step, service, state)}", task)
     progress = Progress.DONE if state.met else Progress.CANARY if state.canary else Progress.RUNNING
-    return Standing(progress, state.text, state.task, state.until, state.crashes - step.crashes)
+    return Standing(
+        progress, state.text, state.task, state.until, state.crashes - step.crashes, state.reached
+    )
 
 
 def _failure(view: View, step: DeploymentStep, service: Service, state: Readiness) -> str:
@@ -175,23 +192,23 @@ def needs_undo(view: View, step: DeploymentStep) -> bool:
         return False
     service = view.get(Service, step.object_id)
     if step.action is StepAction.UPDATE and service is not None and step.before is not None:
-        return step.since > 0 or with_scaled_replicas(step.before.spec, service.spec) != service.spec
+        return step.since > 0 or _scaled(step, step.before.spec, service.spec) != service.spec
     return step.since > 0
 
 
 def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
     """Put the service back as it was. As with an automatic rollback, no rule refuses that."""
-    before, service = step.before, tx.get(Service, step.object_id)
-    if before is None:
+    if step.before is None:
         tx.delete(Service, step.object_id)
         return
+    before, service = way_back(step.before), tx.get(Service, step.object_id)
     resolve(tx, before.spec)
     _take_claims(tx, step, before.spec)
     if service is None:  # the step's id becomes the new service's
         made = admit(tx, before.spec, None, context.now, new_id=step.id).service
         logins = {"registry_auth": before.registry_auth, "former_logins": before.former_logins}
         tx.create(replace(made, may_start=before.may_start, sent_objects=before.sent_objects, **logins))
-    elif with_scaled_replicas(before.spec, service.spec) != service.spec:
+    elif (spec := _scaled(step, before.spec, service.spec)) != service.spec:
         status = UpdateStatus(
             state=UpdateState.ROLLBACK_STARTED,
             started_version=tx.index,
@@ -201,7 +218,7 @@ def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
         )
         service = replace(
             picked_up(tx, service),
-            previous_spec=before.spec,
+            previous_spec=spec,
             previous_spec_version=before.spec_version,
             previous_sent_objects=before.sent_objects,
             registry_auth=before.registry_auth or service.registry_auth,
@@ -221,5 +238,5 @@ def _undone(view: View, step: DeploymentStep, now: int) -> Standing:
     state = readiness(view, replace(service, update_status=None) if watched else service, READY, now)
     if state.failed:
         return Standing(Progress.FAILED, f"service {step.name}: {state.failed}", state.task)
-    running = Standing(Progress.RUNNING, state.text, state.task, crashes=state.crashes)
+    running = Standing(Progress.RUNNING, state.text, state.task, crashes=state.crashes, ready=state.reached)
     return DONE if state.met or (state.until and not state.crashes) else running._replace(until=state.until)

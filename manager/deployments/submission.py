@@ -161,11 +161,18 @@ async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) 
         *(partial(Transaction.create, obj=step) for step in planned.steps),
         partial(_start, deployment),
     ]
-    await whole(store.batch(writes))
+    try:
+        await whole(store.batch(writes))
+    except Conflict:
+        if (started := known(store.view(), deployment.stack, wanted)) is None:
+            raise
+        return started
     return store.view().get(Deployment, deployment.id) or deployment
 
 
 def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transaction) -> None:
+    if known(tx, deployment.stack, wanted) is not None:
+        raise Conflict("the same request has started this deployment meanwhile")
     check_free(tx, deployment.stack, wanted)
     _append(tx, deployment, now)
 

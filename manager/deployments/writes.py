@@ -19,6 +19,7 @@ from manager.store import Transaction
 from manager.store.entry import MAX_BYTES
 
 _MAX_TEXT = 2000
+_TAKEN = "something that it needs is gone, or was taken meanwhile"
 
 
 def _is_stale(tx: Transaction, *objects: StoreObject) -> bool:
@@ -58,7 +59,8 @@ class Write(Change):
                 raise InvalidArgument("its specification is too large for one write")
         except ShoalError as error:
             tx.undo()
-            text = f"{step.object_kind} {step.name}: {error}"
+            hidden = self.back and caller.stacks  # an undo sees all stacks, and a team must not
+            text = f"{step.object_kind} {step.name}: {_TAKEN if hidden else error}"
             state = StepState.STUCK if self.back else StepState.FAILED
             tx.update(replace(without_content(step), state=state, error=text[:_MAX_TEXT]))
 

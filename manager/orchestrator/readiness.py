@@ -8,9 +8,10 @@ from cluster.extensions.depends_on import COMPLETED, HEALTHY, STARTED
 from cluster.extensions.parsers import share
 from cluster.objects import Node, Service, Task
 from cluster.seams import SECOND
-from cluster.states import TaskReason, TaskState, UpdateState
+from cluster.states import Availability, NodeState, TaskReason, TaskState, UpdateState
+from manager.constraint.enforcer import unfit
 from manager.failover.awaited import on_down_node
-from manager.orchestrator.global_ import is_global, refusal
+from manager.orchestrator.global_ import is_global
 from manager.orchestrator.jobs.global_job import NO_NODE, is_global_job, matches_no_node
 from manager.orchestrator.jobs.job import completed, is_job, never_ran, of_iteration
 from manager.orchestrator.jobs.replicated_job import total_completions
@@ -18,7 +19,7 @@ from manager.orchestrator.replicated import replicas
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import Slot, group, update_paused
 from manager.store import View
-from manager.task_versions import dirty
+from manager.task_versions import dirty, task_spec
 
 READY = "ready"
 """Beyond the conditions of `depends_on`: each task takes traffic or has done its work, no update is under
@@ -46,6 +47,8 @@ class Readiness(NamedTuple):
     """Its canary runs, and waits for a person."""
     until: int = 0
     """It is met at this time (ns), if nothing happens."""
+    reached: int = 0
+    """So many slots have got there."""
 
 
 def readiness(view: View, service: Service, condition: str = READY, now: int = 0) -> Readiness:
@@ -64,7 +67,7 @@ def readiness(view: View, service: Service, condition: str = READY, now: int = 0
     verb = "completed" if is_job(service) and condition == READY else _VERBS[condition]
     noun = ("new " if service.updating else "") + ("task" if wanted == 1 else "tasks")
     text = f"{min(count, wanted)} of {wanted} {noun} {verb}"
-    state = Readiness(count >= wanted, text, wanted=wanted)
+    state = Readiness(count >= wanted, text, wanted=wanted, reached=count)
     if not state.met:
         state = _behind(view, service, state, behind)
     if condition == READY or not state.met:
@@ -82,15 +85,27 @@ def _slots(view: View, service: Service) -> list[Slot]:
     tasks = (task for task in view.tasks_of_service(service.id) if of_iteration(service, task))
     slots = list(group(tasks).values())
     if is_global(service):
-        # Those of nodes that may not run it any more have a past only.
-        slots = [slot for slot in slots if slot.runnable or slot.newest.status.state in ENDED_BY_ITSELF]
-        slots = [slot for slot in slots if not (slot.runnable and on_down_node(view, slot.newest))]
+        return [slot for slot in slots if _counts(view, service, slot)]
     return slots
+
+
+def _counts(view: View, service: Service, slot: Slot) -> bool:
+    """Return whether a global service's slot is waited for. A paused node keeps its task as it is."""
+    node = view.get(Node, slot.node_id)
+    if node is None or node.status.state is NodeState.DOWN:
+        return False
+    return _takes(service, node) or (bool(slot.runnable) and _speaker(view, service, slot) is not None)
+
+
+def _takes(service: Service, node: Node) -> bool:
+    """Return whether a node gets a global service's task, at the latest when a new leader has heard of it."""
+    active = node.spec.availability is Availability.ACTIVE and node.status.state is not NodeState.DOWN
+    return active and not unfit(task_spec(service), node)
 
 
 def _wanted(view: View, service: Service, places: int) -> int:
     if is_global(service):
-        return places or int(any(not refusal(service, node) for node in view.all(Node)))
+        return places or int(any(_takes(service, node) for node in view.all(Node)))
     if is_global_job(service):
         return places or 1
     return total_completions(service) if is_job(service) else replicas(service)
@@ -128,7 +143,8 @@ def _behind(view: View, service: Service, state: Readiness, behind: list[Slot]) 
     """Return the state with the reason why these slots are not there."""
     coming = [(slot, task) for slot in behind if (task := _speaker(view, service, slot))]
     for slot, task in coming:
-        if not slot.runnable:
+        # A global service's task that was stopped comes back with its node.
+        if not slot.runnable and (task.status.state in ENDED_BY_ITSELF or not is_global(service)):
             return state._replace(failed=task.status.error or f"task {task.id} ended", task=task)
     if not coming:
         return state

@@ -135,6 +135,18 @@ def has_content(old: Secret | Config, given: SecretSpec | ConfigSpec) -> bool:
     return given.data == old.spec.data and (given.templating or old.spec.templating) == old.spec.templating
 
 
+def earlier_with(view: View, newest: Secret | Config, given: SecretSpec | ConfigSpec) -> str:
+    """Return the id of an old version that is as `given` asks, or ""."""
+
+    def fits(version: Secret | Config) -> bool:
+        labels = (newest.spec.labels if given.labels is None else given.labels) or {}
+        same = kept_labels(version.spec.labels, labels) == version.spec.labels
+        return same and has_content(version, given) and version.spec.templating == newest.spec.templating
+
+    versions = _versions(view, newest).values()
+    return next((each.id for each in versions if superseded(each) and fits(each)), "")
+
+
 def succeed(
     tx: Transaction, old: Secret | Config, given: SecretSpec | ConfigSpec, new_id: str, now: int
 ) -> None:

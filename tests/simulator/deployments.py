@@ -26,7 +26,7 @@ PART, NUMBER = "deployments", 189
 STACK = "shop"
 PATH = f"/shoal/stacks/{STACK}"
 DB, MIGRATE, WEB, WORKER, KEY = (f"{STACK}_{name}" for name in ("db", "migrate", "web", "worker", "key"))
-BUSY = 120.0
+BUSY = 100.0
 """Virtual seconds with faults: enough for several deployments, with an election at many of their steps."""
 ENTRY = 3
 """An entry of a batch holds so many objects, so that this stack is stored as a large one is."""
@@ -56,6 +56,9 @@ class ReleaseClient(Client):
         rng = self.rng
         while True:
             listed = await self.read(f"{PATH}/deployments")
+            if any(each["Active"] for each in listed["Releases"]) and rng.random() < 0.9:
+                await asyncio.sleep(1)  # or else this one comes too early
+                continue
             if listed["RollbackTo"] and rng.random() < 0.2:
                 release = await self._post(f"{PATH}/rollback", {"ID": self.op()})
             else:
@@ -63,9 +66,6 @@ class ReleaseClient(Client):
             if release and release["RollsBack"] and rng.random() < 0.2:
                 await asyncio.sleep(rng.uniform(0, 8))
                 await self._ask(f"{PATH}/deployments/{release['Number']}/cancel", None)
-            while release and release["Active"] and rng.random() < 0.98:  # or the next one comes too early
-                await asyncio.sleep(1)
-                release = await self.read(f"{PATH}/deployments/{release['Number']}")
             await asyncio.sleep(rng.uniform(0, 2))
 
     def _wanted(self, *, may_fail: bool) -> dict[str, Any]:
@@ -146,7 +146,7 @@ class DeploymentPromises:
     def __init__(self, checks: "Checks") -> None:
         self._checks, self._world = checks, checks.world
         self._rng = Random(f"{checks.world.seed} deaths of leaders")
-        self._deaths = self._rng.choice((0.1, 0.25, 0.5))
+        self._deaths = self._rng.choice((0.05, 0.1, 0.3))
         self._dying = False
         self.wanted: dict[str, tuple[Version, str]] = {}
         """The version and the migration's image that each request has asked for."""

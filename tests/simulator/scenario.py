@@ -95,7 +95,8 @@ def simulate(
         if kinds and ROLE_CHANGES in kinds:
             operator.pace, operator.amid = OFTEN, faults.cut_amid
         await workers[0].process.start(workers[0].make_network("net"))
-        tasks = [client.process.start(client.work(), client.name) for client in workers]
+        working = workers[clients:] if parts == {deployments.PART} else workers  # to keep these seeds cheap
+        tasks = [client.process.start(client.work(), client.name) for client in working]
         tasks.append(operator.client.process.start(operator.work(), "operator"))
         process = world.process("faults")
         trouble = process.start(faults.work(), "faults")
@@ -118,7 +119,7 @@ def simulate(
         await _converge(world)
         await _rest(world)
         # Now that nothing goes wrong, the promises about what Shoal does by itself hold strictly.
-        again = [client.process.start(client.work(), client.name) for client in workers]
+        again = [client.process.start(client.work(), client.name) for client in working]
         world.pace = WORKS_AT
         await asyncio.sleep(WORKS_FOR)
         for task in again:

@@ -23,7 +23,7 @@ from manager.api.workloads.services import checked_credential
 from manager.deployments import submission
 from manager.deployments.plan_text import plan_lines
 from manager.deployments.releases import history, last_good, revision, services_of
-from manager.deployments.report import report, row, step_report
+from manager.deployments.report import report, row, step_report, within
 from manager.deployments.rollback import Rollback, rollback
 from manager.deployments.safe_defaults import is_safe
 from manager.deployments.survey import final_standing
@@ -131,7 +131,10 @@ def _object_action(after: View, step: DeploymentStep) -> str:
 
 def _reported(request: web.Request, deployment: Deployment, status: int = 200) -> web.Response:
     access = request.app[ACCESS]
-    return answer(report(access.store.view(), deployment, access.clock.now()), status)
+    view = access.store.view()
+    return answer(
+        within(view, report(view, deployment, access.clock.now()), deployment, caller(request).stacks), status
+    )
 
 
 @documented(returns=Releases)
@@ -141,7 +144,7 @@ async def list_releases(request: web.Request) -> web.Response:
     check_allows(view, DEPLOYMENTS)
     releases, services = history(view, stack), services_of(view, stack)
     good = last_good(releases)
-    rows = list(map(row, releases))
+    rows = [within(view, row(each), each, caller(request).stacks) for each in releases]
     return answer(
         Releases(
             exists=bool(services),
@@ -161,7 +164,8 @@ async def inspect_release(request: web.Request) -> web.Response:
     if release is None:
         raise NotFound(f"stack {stack} has no release {number}")
     size = len(view.steps_of(release.id))
-    return answer(await access.store.turns.compute(lambda: report(view, release, access.clock.now()), size))
+    reported = await access.store.turns.compute(lambda: report(view, release, access.clock.now()), size)
+    return answer(within(view, reported, release, caller(request).stacks))
 
 
 @documented(returns=Release)

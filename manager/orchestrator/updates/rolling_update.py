@@ -12,11 +12,12 @@ from msgspec.structs import replace
 
 from cluster import earlier_messages
 from cluster.extensions.health import STAYS_UNREADY
+from cluster.extensions.restart import RESTARTS_LOST
 from cluster.objects import Task, UpdateStatus
 from cluster.objects.cluster_image import images_of
 from cluster.spec import UpdateConfig
 from cluster.spec.effective import update_config, update_monitor
-from cluster.states import UNDER_WAY, TaskState, UpdateState
+from cluster.states import UNDER_WAY, TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import short
 from manager.controller.plan import Change, Plan
 from manager.images.holders import is_up, takes_images, up
@@ -173,7 +174,10 @@ def _attempts(snapshot: ServiceSnapshot, slot: Slot, since: int) -> list[Task]:
     """The up-to-date tasks that this update has put into the slot, oldest first."""
     if snapshot.service.last_good is not None:  # a slot that returned to the good version begins anew
         since = max([since, *(task.created_version for task in slot.tasks if snapshot.dirty(task))])
-    return [task for task in slot.tasks if task.created_version > since and not snapshot.dirty(task)]
+    made = [task for task in slot.tasks if task.created_version > since and not snapshot.dirty(task)]
+    if RESTARTS_LOST.get(snapshot.service.spec.labels):  # a reboot says nothing about the new version
+        return [task for task in made if task.status.reason != TaskReason.LOST]
+    return made
 
 
 def _clean(snapshot: ServiceSnapshot, slot: Slot) -> list[Task]:

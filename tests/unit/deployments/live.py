@@ -73,6 +73,8 @@ class Live:
         self.generation = 0
         self.pull: Callable[[Task], TaskStatus | None] = lambda _: None
         """A status from this overrules the one that a node reports of an image's pull."""
+        self.silent: set[str] = set()
+        """These nodes report nothing."""
         self._began: dict[str, int] = {}
         self._running: list[asyncio.Task[None]] = []
 
@@ -153,6 +155,8 @@ class Live:
         task = tx.get(Task, id)
         if task is None or not TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING:
             return
+        if task.node_id in self.silent:
+            return
         status, now = self._status(task), self.clock.now()
         if status != task.status:
             running_at = task.running_at or (now if status.state is TaskState.RUNNING else 0)
@@ -169,9 +173,9 @@ class Live:
         if task.desired_state < TaskState.RUNNING:
             return TaskStatus(state=TaskState.READY)
         if task.id not in self._began:
-            self._began[task.id] = self.clock.now()
+            self._began[task.id] = self.clock.monotonic()
             self.starts[task.service_name.removeprefix("shop_"), image] += 1
-        age = (self.clock.now() - self._began[task.id]) / SECOND
+        age = (self.clock.monotonic() - self._began[task.id]) / SECOND
         container = ContainerStatus(container_id=task.id, pid=7)
         if "crash" in image or ("late" in image and age > 20):
             return TaskStatus(state=TaskState.FAILED, error="task: non-zero exit (1)", container=container)

@@ -1,0 +1,93 @@
+"""What a failure or a rollback puts back, and what it leaves alone."""
+
+import asyncio
+
+from cluster.objects import Deployment
+from tests.unit.deployments.live import PATH, Json, Live, migration, service
+from tests.unit.deployments.test_deploying import AFTER, secret, with_secret
+
+CANARY = {"Labels": {"shoal.release.canary": "1"}}
+ANN = {"X-Shoal-Caller": '{"name": "ann", "role": 2, "stacks": ["shop"]}'}
+
+
+def tried(web: str, worker: str) -> list[Json]:
+    return [service("web", web, replicas=3, Spec=CANARY), service("worker", worker)]
+
+
+async def test_an_aborted_canary_takes_the_stack_back(live: Live) -> None:
+    await live.deploy(*tried("v1", "v1"))
+    release = await live.deploy(*tried("v2", "v2"))
+    await live.api.ok("POST", "/shoal/services/shop_web/abort", {})
+    await live.run(20)
+    assert (await live.ended(release))["Status"] == "rolled-back"
+    assert live.images() == {"web": {"v1"}, "worker": {"v1"}}
+
+
+async def test_a_failure_promotes_no_earlier_canary(live: Live) -> None:
+    await live.deploy(*tried("v1", "v1"))
+    await live.deploy(*tried("v2", "v1"))
+    release = await live.deploy(*tried("v3", "crash"))
+    await live.run(30)
+    assert (release["Status"], live.images()["web"]) == ("rolled-back", {"v1"})
+
+
+async def test_a_second_canary_that_fails_is_nobody_else_s_change(live: Live) -> None:
+    await live.deploy(*tried("v1", "v1"))
+    await live.deploy(*tried("v2", "v1"))
+    release = await live.deploy(*tried("crash", "v1"))
+    assert (release["Status"], "somebody else" in release["Message"]) == ("rolled-back", False)
+
+
+async def test_a_release_of_one_service_stands_for_the_whole_stack(live: Live) -> None:
+    await live.deploy(service("web"), with_secret("worker"), service("old"), **secret("one"))
+    await live.deploy(service("web", "v2"))
+    await live.deploy(service("web", "v3"), with_secret("worker", "v3"), Prune=True, **secret("one"))
+    assert (await live.roll_back())["Restores"] == 2
+    assert live.images() == {"web": {"v2"}, "worker": {"v1"}, "old": {"v1"}}
+
+
+async def test_opting_in_runs_no_migration_again(live: Live) -> None:
+    for defaults in ("plain", "safe"):
+        await live.deploy(service("web", DependsOn=AFTER), migration(), Defaults=defaults)
+    assert live.starts["migrate", "v1"] == 1
+
+
+async def test_a_migration_does_not_run_again_for_a_secret_that_it_has_had(live: Live) -> None:
+    job = with_secret("migrate", Spec={"Mode": {"ReplicatedJob": {}}})
+    await live.deploy(service("web", DependsOn=AFTER), job, **secret("one"))
+    await live.deploy(service("web", "crash", DependsOn=AFTER), job, **secret("two"))
+    release = await live.deploy(service("web", "v2", DependsOn=AFTER), job, **secret("two"))
+    assert (release["Status"], live.starts["migrate", "v1"]) == ("deployed", 2)
+
+
+async def test_a_request_that_is_repeated_at_once_starts_one_deployment(live: Live) -> None:
+    twice = (live.post(service("web"), ID="mine", Defaults="plain", Supersede=True) for _ in range(2))
+    assert [each["Number"] for each in await asyncio.gather(*twice)] == [1, 1]
+    assert live.view.count(Deployment) == 1
+
+
+async def test_a_team_is_not_told_of_another_stack_s_service(live: Live) -> None:
+    await live.deploy(with_secret("web"), **secret("one"))
+    spec = (await live.api.ok("GET", "/services/shop_web"))["Spec"]
+    spec["TaskTemplate"]["ContainerSpec"]["Image"] = "crash"
+    await live.api.ok(
+        "POST",
+        "/services/create",
+        spec | {"Name": "blog_web", "Labels": {"com.docker.stack.namespace": "blog"}},
+    )
+    release = await live.deploy(with_secret("web"), **secret("two"))
+    assert "blog_web" in release["Message"]
+    for path in (PATH, f"{PATH}/2"):
+        assert "blog" not in str(await live.api.ok("GET", path, **ANN))
+
+
+async def test_the_largest_spec_is_deployed_and_taken_back(live: Live) -> None:
+    def large(image: str, size: int) -> Json:
+        return service("web", image, Container={"Env": [f"V{n}={image}{'x' * 1000}" for n in range(size)]})
+
+    size = 1000
+    while (await live.api("POST", PATH, {"Services": [large("v1", size)]}))[0] != 201:
+        assert not live.view.active_deployments()
+        size = size * 9 // 10
+    assert (await live.ended({"Number": 1}))["Status"] == "deployed"
+    assert (await live.deploy(large("crash", size - 5)))["Status"] == "rolled-back"
