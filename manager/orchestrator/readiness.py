@@ -8,7 +8,7 @@ from cluster.extensions.depends_on import COMPLETED, HEALTHY, STARTED
 from cluster.extensions.parsers import share
 from cluster.objects import Node, Service, Task
 from cluster.seams import SECOND
-from cluster.states import Availability, NodeState, TaskReason, TaskState, UpdateState
+from cluster.states import Availability, NodeState, RestartCondition, TaskReason, TaskState, UpdateState
 from manager.constraint.enforcer import unfit
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.global_ import is_global
@@ -143,8 +143,7 @@ def _behind(view: View, service: Service, state: Readiness, behind: list[Slot]) 
     """Return the state with the reason why these slots are not there."""
     coming = [(slot, task) for slot in behind if (task := _speaker(view, service, slot))]
     for slot, task in coming:
-        # A global service's task that was stopped comes back with its node.
-        if not slot.runnable and (task.status.state in ENDED_BY_ITSELF or not is_global(service)):
+        if not slot.runnable and _is_final(task):
             return state._replace(failed=task.status.error or f"task {task.id} ended", task=task)
     if not coming:
         return state
@@ -157,6 +156,13 @@ def _behind(view: View, service: Service, state: Readiness, behind: list[Slot]) 
     else:
         why = cause.status.error or task.status.state.word + (f" on {node.display_name}" if node else "")
     return state._replace(text=f"{state.text} ({why})", task=cause, crashes=task.restarts.streak)
+
+
+def _is_final(task: Task) -> bool:
+    """Return whether a stopped task is its slot's last. One whose successor went with a node gets another."""
+    policy = task.spec.restart_policy
+    once = policy is not None and policy.condition == RestartCondition.NONE
+    return task.has_no_successor or (once and task.status.state in ENDED_BY_ITSELF)
 
 
 def _with_update(service: Service, state: Readiness, count: int) -> Readiness:

@@ -17,6 +17,7 @@ from manager.orchestrator.snapshot import group
 from manager.overview.problem import Problem
 from manager.overview.rows import StackRow
 from manager.store import View
+from manager.store.tables import stack_of
 
 _SHOWN = 5
 
@@ -82,7 +83,7 @@ def _named(services: Sequence[Service]) -> str:
 def _services(view: View, release: Deployment) -> Iterator[tuple[DeploymentStep, Service]]:
     for step in view.steps_of(release.id):
         service = view.get(Service, step.object_id) if step.object_kind is StepKind.SERVICE else None
-        if service is not None and not is_job(service):
+        if service is not None and not is_job(service) and stack_of(service) == release.stack:
             yield step, service
 
 

@@ -6,6 +6,8 @@ from typing import Any
 import manager.audit.records
 import manager.core
 import manager.csi.decide
+import manager.deployments.service_drafts
+import manager.deployments.services
 import manager.dispatcher.assignments
 import manager.dispatcher.term
 import manager.orchestrator.jobs.cron
@@ -119,6 +121,16 @@ PLANTS: dict[str, Plant] = {
     "updates are not remembered": Plant(
         lambda: [rewritten(manager.audit.records, "_record", "and not differences", "")],
         parts=frozenset(["traveller"]),
+    ),
+    "a rollback leaves a service out": Plant(
+        lambda: [rewritten(manager.deployments.services, "needs_undo", "step.one_way or", "step.since or")],
+        parts=frozenset(["deployments"]),
+    ),
+    "a migration runs again": Plant(
+        lambda: [
+            rewritten(manager.deployments.service_drafts, "_restarted", "if again else", "if True else")
+        ],
+        parts=frozenset(["deployments"]),
     ),
     "start order ignored": Plant(
         lambda: [(manager.orchestrator.start_order, "waits_for", lambda view, service: iter(()))],

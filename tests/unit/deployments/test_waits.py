@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from cluster.objects import Node, NodeStatus, Task, TaskStatus
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskReason, TaskState
+from manager.orchestrator.readiness import readiness
 from tests.unit.deployments.live import Json, Live, migration, service
 
 AFTER = "migrate:service_completed_successfully"
@@ -118,6 +119,16 @@ async def test_a_global_service_s_task_on_a_paused_node_is_not_waited_for(live: 
     await live.deploy(service("agent", Spec=everywhere))
     await set_availability(live, "host2", Availability.PAUSE)
     assert (await live.deploy(service("agent", "v2", Spec=everywhere), Timeout=30))["Status"] == "deployed"
+
+
+async def test_a_slot_whose_task_went_with_a_removed_node_is_not_given_up(live: Live) -> None:
+    await live.deploy(service("web"))
+    await end(live, running(live, "v1")[0])
+    await live.run(10)
+    await live.depose()
+    await live.store.update(lambda tx: tx.delete(Task, running(live, "v1")[0].id))
+    state = readiness(live.view, live.service("web"))
+    assert (state.met, state.failed) == (False, "")
 
 
 async def test_an_optional_migration_may_fail(live: Live) -> None:
