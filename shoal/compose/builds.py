@@ -22,7 +22,7 @@ class Build:
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     """Their contents, by the ids that the Dockerfile mounts."""
     additional_contexts: Mapping[str, str] = field(default_factory=dict)
-    """By name: a folder's absolute path, `docker-image://REFERENCE` or `service:KEY`."""
+    """By name: a folder's absolute path, a Git URL, `docker-image://REFERENCE` or `service:KEY`."""
     no_cache: bool = False
     pull: bool = False
     platforms: tuple[str, ...] = ()
@@ -30,3 +30,5 @@ class Build:
     """Where it is written: `ComposeError(build.place, message)` names file and line."""
     advice: tuple[str, ...] = field(default=(), compare=False)
     """This is told if the build fails."""
+    repository: str = field(default="", repr=False)
+    """The context's Git URL, which may have a login; if there is one, `context` does not count."""

@@ -17,6 +17,7 @@ from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, json_lines
 from shoal.client.observing import nodes_by_id
 from shoal.compose.builds import Build
+from shoal.compose.git_contexts import checked_out
 from shoal.compose.syntax.node import ComposeError
 from shoal.deploy.context import IGNORE, Listing, Upload, ignored_in
 from shoal.deploy.progress import BuildProgress, explained
@@ -46,9 +47,10 @@ def build_images(
     images: dict[str, str] = {}
     for services in in_order(builds):
         name = ", ".join(services)
-        build = builds[services[0]]
-        exchange = _Exchange(engine, stack_name, build, BuildProgress(name, tell))
-        images |= exchange.run(_order(services, build, images), partial(listed, name))
+        progress = BuildProgress(name, tell)
+        with checked_out(builds[services[0]], progress.tell) as build:
+            exchange = _Exchange(engine, stack_name, build, progress)
+            images |= exchange.run(_order(services, build, images), partial(listed, name))
     return {key: images[key] for key in builds}
 
 

@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cluster.errors import InvalidArgument
+from cluster.values.redaction import redacted
 from worker.build import copying, tree
 from worker.build.copying import CopyOptions, Links
 from worker.build.sources.fetching import Fetcher, is_remote
-from worker.build.sources.redaction import redacted
 from worker.build.syntax.dockerfile import Instruction, inline, raw_words
 from worker.build.syntax.modes import of_folders, parse
 from worker.build.syntax.patterns import NOTHING, Ignored

@@ -10,6 +10,7 @@ from typing import Protocol
 from msgspec.structs import replace as changed
 
 from cluster.errors import InvalidArgument, ShoalError
+from cluster.values.redaction import redacted
 from worker.build import commands, history
 from worker.build.cache import key
 from worker.build.commands import Commands
@@ -17,7 +18,6 @@ from worker.build.files import Files, Tree
 from worker.build.options import BuildOptions, Report
 from worker.build.plan import Origin, StagePlan
 from worker.build.settings import Settings
-from worker.build.sources.redaction import redacted
 from worker.build.state import State, inherited
 from worker.build.syntax.dockerfile import DockerfileError, Instruction
 from worker.build.syntax.run_mounts import RunMount, mounts_of

@@ -12,6 +12,7 @@ import msgspec
 
 from cluster.errors import InvalidArgument, NotFound, NotImplementedHere
 from cluster.values import quantities
+from cluster.values.git_url import is_git
 from worker import node
 from worker.build import support
 from worker.build.check_use import CheckContext
@@ -19,7 +20,7 @@ from worker.build.checks import check
 from worker.build.options import BuildClient, BuildOptions, Fetch
 from worker.build.sources import context, remote
 from worker.build.sources.context_cache import CachedContext, ContextCache
-from worker.build.sources.fetching import Fetcher, is_git
+from worker.build.sources.fetching import Fetcher
 from worker.build.syntax import dockerfile
 from worker.build.syntax.patterns import NOTHING, Ignored
 from worker.build.workspace import in_thread, inside

@@ -13,7 +13,7 @@ from typing import Any
 import zstandard
 
 from cluster.files import exactly
-from worker.build.sources.redaction import redacted
+from cluster.values.redaction import redacted
 from worker.buildkit.messages import wire
 from worker.runtime.rootfs import private_directory
 

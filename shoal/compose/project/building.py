@@ -1,13 +1,12 @@
 """Read a service's `build` by the Compose specification."""
 
 import re
-import shlex
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, TypedDict
 
 from cluster.errors import InvalidArgument
-from cluster.values import text_file
+from cluster.values import git_url, text_file
 from shoal.compose.builds import Build
 from shoal.compose.project.origin import origin, path
 from shoal.compose.project.service import variable_pairs
@@ -15,7 +14,7 @@ from shoal.compose.project.translation import Translation
 from shoal.compose.sections import payloads
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.long_form import LongReference
-from shoal.compose.syntax.node import ComposeError, Node
+from shoal.compose.syntax.node import ComposeError, Node, placed
 
 UNBUILT = "unbuilt"
 """Stands for an image that has yet to be built, so that mistakes are found before any build."""
@@ -33,37 +32,32 @@ def _refused(node: Node) -> None:
         raise ComposeError(node, "a deployment's builds have no such setting: leave it out, or name an image")
 
 
-def _context(node: Node) -> Path:
-    if "://" in (text := reading.text(node)) or text.startswith(("git@", "github.com/")):
-        raise ComposeError(node, f"only folders on this machine are built: {_how_to_fetch(text)}")
-    return path(node)
-
-
-def _how_to_fetch(url: str) -> str:
-    """Return how to make a folder of `REPOSITORY#REF:FOLDER`, or of an archive. A login is not repeated."""
-    address, _, fragment = re.sub(r"^(https?://)[^/]*@", r"\1", url).partition("#")
-    if re.search(r"\.(tar(\.\w+)?|tgz)$", address := address.partition("?")[0]):
-        return "unpack the archive into the project, and name that folder here"
-    address = f"https://{address}" if address.startswith("github.com/") else address
-    folder = re.split("[/:]", address.rstrip("/"))[-1].removesuffix(".git")
-    reference, _, inner = fragment.partition(":")
-    command = shlex.join(["git", "clone", "--recursive", address, folder])
-    if reference:
-        command += " && " + shlex.join(["git", "-C", folder, "checkout", reference])
-    return f"run `{command}`, and write {f'./{folder}/{inner}'.rstrip('/')} here"
+def _context(node: Node) -> str:
+    """Return a folder's absolute path, or a Git URL."""
+    if git_url.is_git(text := reading.text(node)):
+        with placed(node):
+            git_url.parse(text)
+        return text
+    if "://" in text:
+        raise ComposeError(
+            node,
+            "only folders and Git repositories are built: end a repository's URL with .git; unpack an "
+            "archive into the project, and name that folder here",
+        )
+    return str(path(node))
 
 
 def _other_contexts(node: Node) -> dict[str, str]:
     return {
         name: text
         if text.startswith(("docker-image://", "service:"))
-        else str(_context(node.items.get(name, node).of(text)))
+        else _context(node.items.get(name, node).of(text))
         for name, text in reading.labels(node).items()
     }
 
 
 class _Section(TypedDict, total=False):
-    context: Annotated[Path, _context]
+    context: Annotated[str, _context]
     dockerfile: str
     dockerfile_inline: str
     target: str
@@ -124,6 +118,8 @@ def _with_advice(work: Translation, name: str, builds: dict[str, Build], builder
 
 def _images_read(build: Build) -> list[str]:
     """Return the names after FROM and --from, as far as a glance at the Dockerfile finds them."""
+    if build.repository and not build.dockerfile_inline:
+        return []
     try:
         text = build.dockerfile_inline or text_file.read(build.context / build.dockerfile)
     except InvalidArgument:  # the build reports it
@@ -153,8 +149,11 @@ def _build(work: Translation, name: str) -> Build:
         raise ComposeError(node, "dockerfile and dockerfile_inline exclude each other: leave one out")
     args = variable_pairs(node.items["args"]) if "args" in given else {}
     platform = work.services[name].get("platform")
+    context = given.get("context", str(origin(node).folder))
+    repository = context if git_url.is_git(context) else ""
     return Build(
-        context=given.get("context", origin(node).folder),
+        context=origin(node).folder if repository else Path(context),
+        repository=repository,
         dockerfile=given.get("dockerfile", Build.dockerfile),
         dockerfile_inline=given.get("dockerfile_inline", ""),
         args={key: value for key, value in args.items() if value is not None},

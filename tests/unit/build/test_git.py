@@ -1,4 +1,4 @@
-"""Git repositories as contexts and as sources of ADD, from a server on loopback."""
+"""Git repositories on loopback as contexts, on a node and in the client, and as sources of ADD."""
 
 import asyncio
 import os
@@ -9,6 +9,11 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import InvalidArgument
+from cluster.values import git_url
+from shoal.compose.builds import Build
+from shoal.compose.git_contexts import checked_out
+from shoal.compose.syntax.node import ComposeError
+from shoal.deploy.context import Listing, ignored_in
 from tests.support.repositories import repository, run
 from worker.build import tree
 from worker.build.sources import git, remote
@@ -68,7 +73,7 @@ async def test_a_kept_git_directory_has_the_tag_and_is_the_same_each_time(
     digests = set()
     for place in (tmp_path / "1", tmp_path / "2"):
         place.mkdir()
-        files = await remote.fetch(f"{server}/lib#v1", place, {git.KEEP_GIT_DIR: "1"})
+        files = await remote.fetch(f"{server}/lib#v1", place, {git_url.KEEP_GIT_DIR: "1"})
         with opened(files) as root:
             digests.add(tree.digest(root, [""]))
         assert run(files, "describe", "--dirty") == "v1"
@@ -76,8 +81,8 @@ async def test_a_kept_git_directory_has_the_tag_and_is_the_same_each_time(
 
 
 def test_a_query_says_what_a_fragment_or_a_flag_says() -> None:
-    found = git.parse("https://h/r.git?branch=b&subdir=s/&commit=AB&keep-git-dir&submodules=false")
-    assert found == git.Checkout("https://h/r.git", "refs/heads/b", "s", "ab", True, False)
+    found = git_url.parse("https://h/r.git?branch=b&subdir=s/&commit=AB&keep-git-dir&submodules=false")
+    assert found == git_url.Checkout("https://h/r.git", "refs/heads/b", "s", "ab", True, False)
 
 
 @pytest.mark.parametrize(
@@ -93,4 +98,56 @@ def test_a_query_says_what_a_fragment_or_a_flag_says() -> None:
 )
 def test_an_unclear_url_is_refused(end: str, why: str) -> None:
     with pytest.raises(InvalidArgument, match=why):
-        git.parse(f"https://h/r.git{end}")
+        git_url.parse(f"https://h/r.git{end}")
+
+
+def fetched(url: str, dockerfile: str = "Dockerfile") -> dict[str, int]:
+    """Return the modes of all that the client would send of a context."""
+    with checked_out(Build(Path("/"), dockerfile, repository=url), print) as build:
+        listing = Listing(build.context, ignored_in(build.context), ["."])
+        modes = {each.path: each.mode & 0o777 for each in listing.entries if each.kind == "file"}
+    assert not build.context.exists()
+    return modes
+
+
+async def test_the_client_sends_a_commit_s_files_whatever_its_umask_and_repository(
+    server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("GIT_DIR", str(tmp_path / "own"))  # as in a hook
+    before = os.umask(0o077)
+    try:
+        assert await asyncio.to_thread(fetched, f"{server}/app#v1:lib/sub") == {"file": 0o644}
+    finally:
+        os.umask(before)
+    assert not (tmp_path / "own").exists()
+    assert set(await asyncio.to_thread(fetched, f"{server}/lib")) == {"sub/file"}
+
+
+async def test_the_client_fetches_additional_contexts(server: str, tmp_path: Path) -> None:
+    def read() -> str:
+        build = Build(tmp_path, additional_contexts={"lib": f"{server}/lib#v1:sub", "base": "service:b"})
+        with checked_out(build, print) as local:
+            assert (local.context, local.additional_contexts["base"]) == (tmp_path, "service:b")
+            return Path(local.additional_contexts["lib"], "file").read_text()
+
+    assert await asyncio.to_thread(read) == "lib"
+
+
+@pytest.mark.parametrize(
+    ("end", "dockerfile", "message"),
+    [
+        ("lib#v1:../..", "Dockerfile", "leads out of the repository"),
+        ("lib#v1:out", "Dockerfile", "leads out of the repository"),
+        ("lib", "out/Dockerfile", "leads out of the repository"),
+        ("lib#v1:none", "Dockerfile", "has no folder none"),
+        ("lib#v2", "Dockerfile", "git fetch failed: .*v2"),
+        ("lib?checksum=xyz", "Dockerfile", "the URL's checksum is xyz"),
+        ("lib#--upload-pack=x", "Dockerfile", "names no repository"),
+        ("path", "Dockerfile", "transport 'file' not allowed"),
+    ],
+)
+async def test_the_client_takes_nothing_but_the_repository(
+    server: str, end: str, dockerfile: str, message: str
+) -> None:
+    with pytest.raises(ComposeError, match=f"(?s)compose.yaml:1: .*{message}"):
+        await asyncio.to_thread(fetched, f"{server}/{end}", dockerfile)

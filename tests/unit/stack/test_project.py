@@ -251,23 +251,23 @@ def test_a_restart_policy_takes_the_words_of_restart(folder: Folder, word: str, 
     assert task["RestartPolicy"]["Condition"] == condition
 
 
+@pytest.mark.parametrize("url", ["git@git.test:a/app.git", "https://ann:pw@git.test/a/app.git#v1:docker"])
+def test_a_context_may_be_a_git_repository(folder: Folder, url: str) -> None:
+    assert folder.load(f"build: '{url}'").builds["web"].repository == url
+    build = folder.load(f"build: {{additional_contexts: {{lib: '{url}'}}}}").builds["web"]
+    assert (build.context, build.repository, build.additional_contexts) == (folder.path, "", {"lib": url})
+
+
 @pytest.mark.parametrize(
     ("context", "advice"),
     [
-        (
-            "git@git.test:a/app.git",
-            "run `git clone --recursive git@git.test:a/app.git app`, and write ./app here",
-        ),
-        (
-            "https://ann:pw@git.test/a/app.git#v1:docker",
-            "run `git clone --recursive https://git.test/a/app.git app && git -C app checkout v1`, "
-            "and write ./app/docker here",
-        ),
-        ("https://git.test/app.tar.gz", "unpack the archive into the project, and name that folder here"),
+        ("https://git.test/app.tar.gz", "unpack an archive into the project"),
+        ("https://git.test/app", "end a repository's URL with .git"),
+        ("https://ann:pw@git.test/app.git#-x", "https://xxxxx@git.test/app.git#-x names no repository"),
     ],
 )
-def test_a_remote_context_is_refused_with_what_to_do(folder: Folder, context: str, advice: str) -> None:
-    assert folder.refusal(f"build: '{context}'").endswith(f"are built: {advice}")
+def test_another_remote_context_is_refused(folder: Folder, context: str, advice: str) -> None:
+    assert advice in folder.refusal(f"build: '{context}'")
 
 
 @pytest.mark.parametrize(

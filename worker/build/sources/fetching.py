@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 import os
-import re
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from pathlib import Path
@@ -15,11 +14,11 @@ import aiohttp
 from cluster.errors import InvalidArgument
 from cluster.pki.tls_files import system_context
 from cluster.protocol.urls import as_typed
+from cluster.values.git_url import is_git, parse
+from cluster.values.redaction import redacted
 from worker.build.sources import git
 from worker.build.sources.git import NotFetched
-from worker.build.sources.redaction import redacted
 
-_GIT = re.compile(r"(?:git://|git@|ssh://)|https?://[^#?]+\.git(?:[#?]|\Z)|github\.com/")
 _CHUNK = 1 << 18
 _CONNECT_SECONDS, _STALL_SECONDS = 20.0, 60.0
 
@@ -37,20 +36,13 @@ def is_remote(source: str) -> bool:
     return source.startswith(("http://", "https://")) or is_git(source)
 
 
-def is_git(source: str) -> bool:
-    """Return whether a URL names a Git repository."""
-    return _GIT.match(source) is not None
-
-
 class Fetcher:
     """The fetcher downloads each file in an HTTP session of its own."""
 
     async def fetch(self, url: str, folder: Path, *, checksum: str = "", keep_git: bool = False) -> Fetched:
         """Download or clone a URL into an empty directory. Raises InvalidArgument, NotFetched."""
         if is_git(url):
-            return Fetched(
-                await git.check_out(git.parse(url, checksum=checksum, keep_git=keep_git), folder), "."
-            )
+            return Fetched(await git.check_out(parse(url, checksum=checksum, keep_git=keep_git), folder), ".")
         name = basename(unquote(urlsplit(url).path)) or "__unnamed__"
         download = await _download(url, folder / name)
         if checksum and checksum.lower() != f"sha256:{download}":

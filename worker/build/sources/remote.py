@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Mapping
 from pathlib import Path
 
+from cluster.values.git_url import KEEP_GIT_DIR, is_git
 from worker.build.sources import context
-from worker.build.sources.fetching import Fetcher, is_git
-from worker.build.sources.git import KEEP_GIT_DIR
+from worker.build.sources.fetching import Fetcher
 
 
 async def fetch(url: str, place: Path, arguments: Mapping[str, str] | None = None) -> Path:
