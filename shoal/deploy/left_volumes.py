@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from cluster.extensions.writable_configs import SEED
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
 from shoal.client.answers import ServiceJson
 from shoal.client.stacks.state import name_of
@@ -85,8 +86,9 @@ def hidden_files(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[Hidd
             had = _files_in(old, mount.target)
             if gained := sorted(map(str, _files_in(new, mount.target) - had)):
                 more = f" and {len(gained) - _NAMED} more" if len(gained) > _NAMED else ""
+                effect = "files displace for" if SEED.get(new.labels) else "read-only files hide from"
                 warning = (
-                    f"new read-only files hide from service {new.name} whatever its tasks have written to "
+                    f"new {effect} service {new.name} whatever its tasks have written to "
                     f"{', '.join(gained[:_NAMED])}{more}: that data is kept in the volume {_shown(mount)}"
                 )
                 yield HiddenFiles(new.name, warning, not had)

@@ -79,3 +79,28 @@ def test_it_takes_over_a_stack_and_stops_at_a_canary(cluster: Cluster, tmp_path:
     code, result = deploy(cluster, file, "--prune")
     assert (code, "deploys what depends on it" in result["Error"]) == (4, True), result
     assert cluster.docker("service", "ls", "--format", "{{.Name}}").split() == ["app_debug", "app_web"]
+
+
+def test_bound_files_are_writable_and_edits_are_set_aside(cluster: Cluster, tmp_path: Path) -> None:
+    entrypoint = (
+        "sh -ec 'chown -R 7:7 /config /one; sed -i s/shipped/edited/ /config/app.ini; echo more >>/one; "
+        "cat /config/* /one; echo done; exec sleep infinity'"
+    )
+    web = {"command": entrypoint, "volumes": ["./config:/config", "./one:/one"]}
+    file = Path(write(tmp_path, web=web))
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"x-shoal": {"defaults": "safe"}}))
+    (tmp_path / "config").mkdir()
+    (tmp_path / "one").write_text("one\n")
+    for version in (1, 2):
+        (tmp_path / "config/app.ini").write_text(f"shipped {version}\n")
+        code, result = deploy(cluster, str(file))
+        assert code == 0, result
+    (task,) = [each for each in cluster.tasks("app_web") if each["DesiredState"] == "running"]
+
+    def log() -> str:
+        done = cluster.attempt("service", "logs", "--raw", task["ID"])
+        return done.stdout + done.stderr
+
+    eventually("the entrypoint is done", lambda: "done" in log())
+    assert "edited 2\nedited 1\none\nmore\ndone\n" in log()
+    assert "shoal: /config/app.ini was written in the volume, and is now app.ini.set-aside" in log()

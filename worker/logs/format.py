@@ -9,6 +9,8 @@ from functools import lru_cache
 
 import msgspec
 
+from cluster.values.timestamps import rfc3339
+
 STDOUT, STDERR = 1, 2
 _STREAMS = {b"stdout": STDOUT, b"stderr": STDERR}
 _MAX_ENTRY = 1 << 20
@@ -47,6 +49,11 @@ def parse_timestamp(text: bytes) -> int:
         nanoseconds = int(digits[:end].ljust(9, b"0"))
         zone = zone[1 + end :]
     return _seconds(whole, zone.replace(b"Z", b"+00:00")) * _SECOND + nanoseconds
+
+
+def error_line(timestamp: int, text: str) -> bytes:
+    """Return a line of the log file, as if the container had written this text to stderr."""
+    return f"{rfc3339(timestamp)} stderr F {' '.join(text.splitlines())}\n".encode(errors="replace")
 
 
 def parse_line(raw: bytes) -> Line | None:

@@ -57,13 +57,16 @@ class MountPoint(Struct, frozen=True):
 
 
 class InMemoryFile(Struct, frozen=True):
-    """A secret or config is a file that never touches a disk of this node. `data` is not stored."""
+    """A secret or config is a file that touches no disk of this node, unless it is a `seed` or `private`.
+    `data` is not stored."""
 
     target: str
     data: bytes = b""
     uid: int = 0
     gid: int = 0
     mode: int = 0o444
+    seed: bool = False  # it is copied into the volume around it, and not mounted
+    private: bool = False  # a writable copy on disk is mounted
 
 
 class Rlimit(Struct, frozen=True):

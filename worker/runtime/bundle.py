@@ -86,6 +86,7 @@ class Sources:
     files: Path  # in-memory files, named 0, 1, … in the order of the config
     shared_memory: Path | None = None  # of the container whose IPC namespace this one joins
     user_namespace: Path | None = None  # of `ids` in the config
+    private_files: Path | None = None  # the writable copies of in-memory files, under the same names
 
 
 def build(config: ContainerConfig, user: User, host: Host, sources: Sources, cgroup: str) -> bytes:
@@ -357,9 +358,9 @@ def _mounts(config: ContainerConfig, host: Host, sources: Sources) -> list[dict[
     ours += [_mount_point(point) for point in config.mounts]
     mounts += sorted(ours, key=lambda item: str(item["destination"]).rstrip("/").count("/"))
     for index, file in enumerate(config.files):
-        mounts.append(
-            mount(file.target, "bind", "bind", "ro", "rprivate", source=str(sources.files / str(index)))
-        )
+        if not file.seed:
+            folder, access = (sources.private_files, "rw") if file.private else (sources.files, "ro")
+            mounts.append(mount(file.target, "bind", "bind", access, "rprivate", source=f"{folder}/{index}"))
     if config.init and host.init is not None:
         mounts.append(mount(INIT_TARGET, "bind", "bind", "ro", "rprivate", source=str(host.init)))
     return mounts

@@ -77,6 +77,11 @@ class ContainerPaths:
         return self.bundle / "mounts"
 
     @property
+    def private_files(self) -> Path:
+        """Return the directory for writable copies of configs. It is on disk, as a task may fill them."""
+        return self.home / "private"
+
+    @property
     def secret_state(self) -> Path:
         """Return the directory in memory for the config.json of a container with secret variables, and for
         its OCI runtime's state: crun keeps a copy of config.json there."""
@@ -220,6 +225,17 @@ def create(paths: ContainerPaths, config: ContainerConfig) -> None:
         paths.files.mkdir(mode=0o700, exist_ok=True)
         _write(paths.secret_variables, encode_record(config.secret_variables), 0o600)
     _write(paths.home / CONFIG, encode_config(config), 0o600)
+
+
+def copy_private_files(paths: ContainerPaths, config: ContainerConfig, uid: int, gid: int) -> None:
+    """Make the writable copies of configs. Those that name no owner get this one, the container's user."""
+    for index, file in enumerate(config.files):
+        if file.private:
+            paths.private_files.mkdir(mode=0o700, exist_ok=True)
+            target = paths.private_files / str(index)
+            _write(target, (paths.files / str(index)).read_bytes(), file.mode)
+            os.chown(target, *_owner(config, file.uid or uid, file.gid or gid))
+            target.chmod(file.mode)
 
 
 def save_config(

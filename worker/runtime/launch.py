@@ -6,9 +6,11 @@ import os
 import select
 import shlex
 import stat
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -20,6 +22,7 @@ from cluster.files import closing_fd
 from cluster.system.programs import Ability, require
 from worker import syscalls
 from worker.logs.attributes import tag_or_id
+from worker.logs.format import error_line
 from worker.model.container import ContainerConfig, ContainerState, MountKind, ProcessIdentity, ResourceLimits
 from worker.runtime import bundle, directory, restore, rootfs, spawn
 from worker.runtime.defaults import BUILTIN_RUNTIMES
@@ -27,6 +30,7 @@ from worker.runtime.directory import ContainerPaths, Layout, write_spec
 from worker.runtime.mounts import idmapped, init_layer, mounting
 from worker.runtime.mounts.copy_up import fill_volumes
 from worker.runtime.mounts.mountinfo import mounted_within
+from worker.runtime.mounts.seeding import seed_volumes
 from worker.runtime.process import identify, send_signal
 from worker.runtime.resources import block_io, limits
 from worker.runtime.resources.cgroups import Cgroups, parent_path
@@ -155,6 +159,8 @@ class Launcher:
             paths.exit_file.unlink(missing_ok=True)
             namespace = self.layout.user_namespace(config.ids)
             user = self._mount(config, paths, namespace)
+            directory.copy_private_files(paths, config, user.uid, user.gid)
+            seed_volumes(config, paths.files, partial(_tell, config, paths))
             wanted = replace(self._limited(config), mounts=mounting.prepare(config, paths, namespace))
             _check_read_only(wanted, runtime)
             self._write_bundle(wanted, paths, user, mounting.shared_memory(config, paths), namespace)
@@ -246,6 +252,7 @@ class Launcher:
             paths.files,
             shared_memory,
             namespace.path if namespace is not None else None,
+            paths.private_files,
         )
         if config.secret_env:
             secrets = msgspec.json.decode(Path(config.secret_env).read_bytes(), type=list[str])
@@ -381,6 +388,13 @@ def _give_streams(pid: int, owner: tuple[int, int]) -> None:
         stream = f"/proc/{pid}/fd/{number}"
         if stat.S_ISFIFO(os.stat(stream).st_mode):
             os.chown(stream, *owner)
+
+
+def _tell(config: ContainerConfig, paths: ContainerPaths, text: str) -> None:
+    """Write a line to the log of a container that has yet to start, and to the daemon's."""
+    log.warning("%s", text, extra={"container": config.id})
+    with open(os.open(paths.log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "ab") as file:
+        file.write(error_line(time.time_ns(), f"shoal: {text}"))
 
 
 def _log_options(config: ContainerConfig, paths: ContainerPaths) -> list[str]:

@@ -3,7 +3,7 @@
 import logging
 import os
 import stat
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from itertools import count
 from pathlib import Path, PurePosixPath
@@ -16,19 +16,28 @@ log = logging.getLogger("shoal.volumes")
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 
-def prepare_folders(mounts: Iterable[Mount], points: Sequence[MountPoint], files: Sequence[str]) -> None:
-    """Give such volumes their mode and owner, and make room for the `files`. Raises OSError."""
+def prepare_folders(
+    mounts: Iterable[Mount], points: Sequence[MountPoint], files: Sequence[str], seeds: Collection[str] = ()
+) -> None:
+    """Give such volumes their mode and owner, and make room for the `files` but the `seeds`, which are copied
+    at the start. Raises OSError."""
     targets = [PurePosixPath(point.target) for point in points]
     for mount, point in zip(mounts, points, strict=False):  # the image's volumes come last
         labels = (mount.volume_options.labels if mount.volume_options else None) or {}
         if LABEL not in labels or not point.volume_name or point.source is None:
             continue
-        if point.read_only or point.subpath or point.options_of_volume or point.driver != "local":
+        seeded = any(PurePosixPath(each).is_relative_to(point.target) for each in seeds)
+        if (
+            (point.read_only and not seeded)
+            or point.subpath
+            or point.options_of_volume
+            or point.driver != "local"
+        ):
             continue
         if (wanted := access(labels[LABEL])) is not None:
             os.chown(point.source, wanted.uid, wanted.gid)
             point.source.chmod(wanted.mode)
-        for file in map(PurePosixPath, files):
+        for file in (PurePosixPath(each) for each in files if each not in seeds):
             above = next((each for each in file.parents if each in targets), None)
             if above == PurePosixPath(point.target) and ".." not in file.parts:
                 _make_room(point.source, file.relative_to(point.target).parts)

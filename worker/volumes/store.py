@@ -16,6 +16,7 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock, Random
 from cluster.volumes import replicated
 from cluster.volumes.local_options import check_local_options
+from worker.runtime.mounts import seeding
 from worker.runtime.mounts.copy_up import MIRROR, undo_filling
 from worker.runtime.mounts.filesystems import unmount_volume
 from worker.runtime.mounts.mountinfo import mounted_within
@@ -32,7 +33,7 @@ _RECORD, _TIE = "volume.json", "tied"
 _USED = "used"
 _TEMPORARY = (".new-", ".staged-", ".removed-")
 """The store's temporary folders begin so. Other hidden ones, such as `.snapshots`, are not Shoal's."""
-_BOOKKEEPING = {_RECORD, f"{_RECORD}.new", _TIE, _USED}
+_BOOKKEEPING = {_RECORD, f"{_RECORD}.new", _TIE, _USED, seeding.RECORD, f"{seeding.RECORD}.new"}
 DISK_IMAGE = "disk.img"
 """A replicated volume with this file has its data in it."""
 STAGED = "staged"

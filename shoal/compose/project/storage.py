@@ -4,6 +4,7 @@
 |---|---|
 | a bound file of the project | a config, or a secret if it is private or holds credentials |
 | a bound folder of the project | its files likewise, over a volume; over a tmpfs if nobody writes to it |
+| the same, if writable, in a safe stack | its configs are copied into the volume, or for each task |
 | an anonymous volume | a named one for each replica |
 | a bound path of the node | the same |
 """
@@ -18,6 +19,7 @@ from pathlib import Path, PurePosixPath
 from cluster.errors import InvalidArgument
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.options import NAMESPACE
+from cluster.extensions.writable_configs import PRIVATE, SEED, list_item
 from cluster.volumes import bound_folder
 from shoal.compose.project.bound_files import MAX_FILES, BoundFile, read_bound
 from shoal.compose.project.file_modes import set_owner
@@ -44,6 +46,7 @@ _READABLE = (
     "admins and the stack's deployers can read the bound files that become configs: "
     "`chmod o-r` makes a file a secret that only its owner and group may read"
 )
+_NEW_NODES = "nodes of earlier releases get no task"
 _NAMED = 5
 """A note names so many files."""
 
@@ -215,17 +218,23 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
     target, label = PurePosixPath(mount["target"]), _label(work, mount)
     files: list[BoundFile] = []
     empty: list[Path] = []
+    others = (PurePosixPath(each) for each in _targets(work.services[name]))
+    hidden = {path / other.relative_to(target) for other in others if target in other.parents}
     if path.exists() or path.is_symlink():
-        others = (PurePosixPath(each) for each in _targets(work.services[name]))
-        hidden = {path / other.relative_to(target) for other in others if target in other.parents}
         files, empty = read_bound(path, work.folder, hidden, work.confidential, writable=writable)
     elif _FILE_ENDINGS.search(path.name) or not mount.get("bind", {}).get("create_host_path", True):
         raise InvalidArgument(
             "does not exist, and Compose would bind an empty folder: create the file, or make the folder"
         )
+    copies = work.safe and (not mount.get("read_only") if path.is_file() else writable)
+    mounted = [file for file in files if not copies or (file.secret and file.data)]
     for file in files:
         inner = file.path.relative_to(path).as_posix()
-        _add_file(work, name, str(PurePosixPath(label, inner)), str(target / inner), file)
+        reference = _add_file(work, name, str(PurePosixPath(label, inner)), str(target / inner), file)
+        if file not in mounted:
+            _make_writable(
+                work.services[name], reference, file, PRIVATE.label if path.is_file() else SEED.label
+            )
     secrets = [file.path for file in files if file.secret and file.data]
     secret = f"; private files and credentials become secrets ({_listed(secrets, path)})" if secrets else ""
     if any(file.data and not file.secret for file in files):
@@ -238,7 +247,10 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
             )
         cause = "others may not read it" if files[0].private else "it may hold credentials"
         kind = f"secret, as {cause}" if secret else "config"
-        work.note(name, node, f"{label} becomes a {kind}" + "; the program can't write it" * writable)
+        writes = "; the program can't write it" * writable
+        if not mounted:
+            writes = f"; each task may write its own copy, which ends with it. Without `:ro`, {_NEW_NODES}"
+        work.note(name, node, f"{label} becomes a {kind}{writes}")
     elif files and not writable:
         work.note(name, node, f"the files in {label} become configs{secret}")
         if len(empty) > MAX_FILES:
@@ -253,31 +265,43 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
             "labels": {bound_folder.LABEL: str(_access(work, path) or "")},
         }
         note = f"{label} becomes the volume {volume} on a node; nothing is written to this machine"
-        if files:
+        if len(files) > len(mounted):
+            note = (
+                f"the files in {label} are copied into the volume {volume} when they are new or changed; "
+                f"what a task wrote in their place becomes NAME{bound_folder.ASIDE}; {_NEW_NODES}{secret}"
+            )
+        elif files:
             note = (
                 f"the files in {label} become read-only configs{secret}; new files go to the volume "
                 f"{volume}, where anything in a file's way is renamed to NAME{bound_folder.ASIDE}"
             )
         work.note(name, node, note)
-        if files and mount.get("read_only"):
+        needs_mount_points = bool(mounted or (files and hidden))
+        if needs_mount_points and mount.get("read_only"):
             work.warn(
                 node,
                 f"{label} is not read-only here: {name} can change and delete what other services write to "
                 "it. To prevent that, keep the files that travel in another folder than those written",
             )
-        for note in _differences(work, name, mount, empty, has_files=bool(files)):
+        for note in _differences(work, name, mount, empty, mounted, has_files=bool(files)):
             work.note(name, node, note)
         yield {
             "type": "volume",
             "source": f":{label}",
             "target": str(target),
-            "read_only": mount.get("read_only", False) and not files,
+            "read_only": mount.get("read_only", False) and not needs_mount_points,
             "volume": {"nocopy": bool(files) or not writable},
         }
 
 
 def _differences(
-    work: Translation, name: str, mount: LongMount, empty: list[Path], *, has_files: bool
+    work: Translation,
+    name: str,
+    mount: LongMount,
+    empty: list[Path],
+    mounted: list[BoundFile],
+    *,
+    has_files: bool,
 ) -> Iterator[str]:
     """Yield how the volume for a bound folder differs from the folder."""
     path = mount["path"]
@@ -291,10 +315,16 @@ def _differences(
         )
     if mount.get("read_only"):
         return
-    if has_files:
+    if mounted and work.safe:
+        yield (
+            f"secrets are never written to a node's disk, so `chown -R`, `sed -i` and writes fail on "
+            f"{_listed([file.path for file in mounted], path)} in {label}: bind them elsewhere"
+        )
+    elif mounted:
         yield (
             "`chown -R`, `sed -i` and writes fail on the files of a bound folder: if the program changes "
-            "them, COPY them into its image, and mount a named volume there"
+            "them, write `x-shoal: {defaults: safe}` at the top, or COPY them into its image and mount a "
+            "named volume there"
         )
     if user not in ("0", "root") and (user or _is_open_to_users(path)) and not _access(work, path):
         owner = "root" if has_files else "root, or to the owner of that path in the image"
@@ -341,7 +371,7 @@ def _targets(given: LongService) -> Iterator[str]:
         )
 
 
-def _add_file(work: Translation, name: str, label: str, target: str, file: BoundFile) -> None:
+def _add_file(work: Translation, name: str, label: str, target: str, file: BoundFile) -> LongReference:
     """Give a service a file as a config or secret, whose name has at most 64 characters."""
     part: PayloadPart = "secrets" if file.secret and file.data else "configs"
     short = re.sub("[^a-zA-Z0-9]+", "-", file.path.name)[: max(0, 42 - len(work.name))].strip("-")
@@ -355,6 +385,18 @@ def _add_file(work: Translation, name: str, label: str, target: str, file: Bound
     elif file.owner:
         reference |= {"uid": str(file.owner[0]), "gid": str(file.owner[1])}
     work.services[name].setdefault(part, []).append(reference)
+    return reference
+
+
+def _make_writable(given: LongService, reference: LongReference, file: BoundFile, label: str) -> None:
+    """List a config in one of the options for writable configs, after those that the file lists."""
+    reference["mode"] = file.mode | (0o222 if os.name != "nt" and file.path.stat().st_mode & 0o002 else 0o200)
+    key, item = label.removeprefix(NAMESPACE), list_item(reference["target"])
+    if key in given.get(X_SHOAL, {}):
+        given[X_SHOAL][key] = f"{given[X_SHOAL][key]},{item}"
+    else:
+        labels = given.setdefault("deploy", {}).setdefault("labels", {})
+        labels[label] = f"{labels[label]},{item}" if label in labels else item
 
 
 def _local_sources(work: Translation, given: LongService) -> list[str]:

@@ -50,12 +50,29 @@ CONFIGS = {
 }
 
 
-def files(*configs: ConfigReference, secrets: list[SecretReference] | None = None) -> list[InMemoryFile]:
+def files(
+    *configs: ConfigReference,
+    secrets: list[SecretReference] | None = None,
+    labels: dict[str, str] | None = None,
+) -> list[InMemoryFile]:
     container = ContainerSpec(image="x", env=ENV, secrets=secrets, configs=list(configs))
-    task = Task(id="t", service_name="web", slot=3, spec=TaskSpec(container_spec=container))
+    task = Task(
+        id="t", service_name="web", slot=3, spec=TaskSpec(container_spec=container), service_labels=labels
+    )
     template = Template(task, NodeDescription(hostname="h"))
     variables = {k: v for k, v in own_environment(container, template).items() if v is not None}
     return TaskFiles(task, SECRETS, CONFIGS, variables, template).in_memory()
+
+
+@pytest.mark.parametrize("option", ["seed", "private"])
+def test_no_secret_gets_a_writable_copy(option: str) -> None:
+    labels = {f"shoal.configs.{option}": "/etc/plain,/filled,/run/secrets/key"}
+    secrets = [SecretReference(secret_id="s1", secret_name="key")]
+    plain = ConfigReference(config_id="c1", file=FileTarget(name="/etc/plain"))
+    made = files(plain, secrets=secrets, labels=labels)
+    assert [(getattr(each, option), each.mode) for each in made] == [(False, 0o444), (True, 0o644)]
+    with pytest.raises(TaskRejected, match="could put a secret on disk"):
+        files(plain, ConfigReference(config_id="c2", config_name="filled"), secrets=secrets, labels=labels)
 
 
 def test_places_owners_and_modes() -> None:

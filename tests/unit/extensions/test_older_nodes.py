@@ -17,6 +17,8 @@ ANNOUNCED = {"first": (), "second": ("audit", "volume", "following_volume"), "cu
 SINCE_SECOND = ("shoal.container.", "shoal.ready.cmd", "shoal.ready.http", "shoal.move")
 LATER = (
     "shoal.allow",
+    "shoal.configs.private",
+    "shoal.configs.seed",
     "shoal.discovery.early",
     "shoal.job.timeout",
     "shoal.secret-env",

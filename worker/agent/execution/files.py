@@ -1,10 +1,14 @@
 """Renders a task's secrets and configs as files and variables, with templates expanded."""
 
+import stat
 from collections.abc import Mapping
+
+from msgspec.structs import replace
 
 from cluster.defaults import MAX_CONFIG_SIZE
 from cluster.errors import InvalidArgument
 from cluster.extensions.secret_env import stored_variables, variable
+from cluster.extensions.writable_configs import PRIVATE, SEED
 from cluster.objects import Config, Secret, Task
 from cluster.spec import ContainerSpec, FileTarget
 from cluster.spec.payload import is_template, payload_bytes
@@ -43,7 +47,7 @@ class TaskFiles:
     def in_memory(self) -> list[InMemoryFile]:
         """Return the files. Raises TaskRejected if one is missing or its template can't be expanded."""
         files = [self._file(target, SECRETS_DIRECTORY, stored) for target, stored in self._secrets]
-        return files + [self._file(target, CONFIGS_DIRECTORY, stored) for target, stored in self._configs]
+        return files + [self._config_file(target, stored) for target, stored in self._configs]
 
     def variables(self) -> tuple[str, ...]:
         """Return NAME=VALUE for the secrets that are variables, too. Raises TaskRejected."""
@@ -86,6 +90,15 @@ class TaskFiles:
             gid=int(target.gid or 0),
             mode=target.mode or _MODE,
         )
+
+    def _config_file(self, target: FileTarget, stored: Secret | Config) -> InMemoryFile:
+        file = self._file(target, CONFIGS_DIRECTORY, stored)
+        seed = file.target in (SEED.get(self._labels) or ())
+        if not seed and file.target not in (PRIVATE.get(self._labels) or ()):
+            return file
+        if file.data and is_template(stored.spec.templating):
+            raise TaskRejected(f"{file.target} can't be writable: its template could put a secret on disk")
+        return replace(file, seed=seed, private=not seed, mode=file.mode | stat.S_IWUSR)
 
     def _filled(self, data: bytes) -> bytes:
         functions = {"secret": self._secret, "config": self._config, "env": self._env}

@@ -14,6 +14,7 @@ from cluster.extensions.health import STAYS_UNREADY
 from cluster.extensions.network_policy import policy as network_policy
 from cluster.extensions.publish import places
 from cluster.extensions.readiness import ready_ports
+from cluster.extensions.writable_configs import SEED
 from cluster.networks.drivers import BRIDGE, HOST, NONE, OVERLAY
 from cluster.objects import Config, ContainerStatus, NodeDescription, Secret, Task
 from cluster.protocol.dataplane import NetworkRecord
@@ -406,7 +407,7 @@ class TaskExecutor:
         files = [each.file.name for each in spec.configs or () if each.file]
         files += [each.file.name for each in spec.secrets or () if each.file]
         with suppress(OSError):  # the start says what is still in the way
-            prepare_folders(mounts, points, files)
+            prepare_folders(mounts, points, files, SEED.get(task.service_labels) or ())
         return points
 
     async def _discard(self, task: Task) -> None:

@@ -1,0 +1,62 @@
+"""Writable configs are real files that a task may change, as the files that Compose binds are.
+
+Both options list the paths of configs in the container. `%2C` stands for a comma, as in a URL.
+"""
+
+from collections.abc import Iterator
+from urllib.parse import quote, unquote
+
+from cluster.errors import InvalidArgument
+from cluster.extensions.options import Extension, Form, Option, Who
+from cluster.spec import ContainerSpec, ServiceSpec
+
+_FEATURE = "writable-configs"
+
+
+def list_item(path: str) -> str:
+    """Return a path as an item of these lists."""
+    return quote(path, errors="surrogateescape")
+
+
+def _paths(text: str) -> tuple[str, ...]:
+    paths = tuple(unquote(each.strip(), errors="surrogateescape") for each in text.split(","))
+    if not all(path.startswith("/") and ".." not in path.split("/") for path in paths):
+        raise InvalidArgument(f"write the absolute paths of configs, without `..`, not {text!r}")
+    return paths
+
+
+SEED = Option(
+    "shoal.configs.seed",
+    _paths,
+    "Path of a config that is copied into the local volume around it, when it is missing or has changed",
+    "/config/app.ini",
+    form=Form.LIST,
+    node_feature=_FEATURE,
+)
+PRIVATE = Option(
+    "shoal.configs.private",
+    _paths,
+    "Path of a config of which each task gets a writable copy; its changes end with the task",
+    "/etc/app.ini",
+    form=Form.LIST,
+    node_feature=_FEATURE,
+)
+
+
+def _warnings(spec: ServiceSpec) -> Iterator[str]:
+    configs = (spec.task_template.container_spec or ContainerSpec()).configs or ()
+    targets = {"/" + each.file.name.removeprefix("/") for each in configs if each.file}
+    for option in (SEED, PRIVATE):
+        for path in option.get(spec.labels) or ():
+            if path not in targets:
+                yield f"label {option.label} has no effect on {path!r}: the service has no config there"
+
+
+WRITABLE_CONFIGS = Extension(
+    "Writable configs",
+    "reference/compose.md#writable-files",
+    [SEED, PRIVATE],
+    who=Who.TEAM,
+    doubts=_warnings,
+    replaces_tasks=True,
+)

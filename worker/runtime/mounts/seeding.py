@@ -1,0 +1,181 @@
+"""Seeds a task's volumes with its configs, right before it starts: the task before may write until its end.
+
+A file is copied if the volume lacks it, or if the config has changed since it was last copied. A file that
+is no longer seeded is removed. What would be lost by either is renamed to NAME.set-aside.
+
+Tasks control all that is in a volume. So no link is followed, no file is written in place, and the record of
+what was copied lies beside the volume's data.
+"""
+
+import fcntl
+import hashlib
+import os
+import stat
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from itertools import count
+from pathlib import Path, PurePosixPath
+
+import msgspec
+
+from cluster.errors import InvalidArgument
+from cluster.files import closing_fd, replace_synced, sync_directory
+from cluster.volumes.bound_folder import ASIDE
+from worker.model.container import ContainerConfig, InMemoryFile, MountKind, MountPoint
+
+RECORD = "seeded.json"
+_SERVICE = "com.docker.swarm.service.name"
+_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+_EMPTY = hashlib.sha256().hexdigest()
+"""An empty file that was never seeded holds nothing. Mounted configs leave such files behind."""
+
+
+class _Copy(msgspec.Struct, frozen=True):
+    """This was last copied to a path. Only the `service` that last asked for it removes it."""
+
+    digest: str
+    size: int
+    mode: int
+    service: str
+
+
+def seed_volumes(config: ContainerConfig, contents: Path, tell: Callable[[str], None]) -> None:
+    """Seed a task's volumes. `contents` has its files by their numbers; `tell` gets what was set aside.
+
+    Raises OSError, and InvalidArgument for a file that lies in no local volume.
+    """
+    if not (service := config.labels.get(_SERVICE)):
+        return
+    points = {PurePosixPath(point.target): point for point in config.mounts}
+    wanted: dict[Path, dict[str, InMemoryFile]] = {}
+    targets: dict[Path, PurePosixPath] = {}
+    for target, point in points.items():
+        if volume := _local_volume(point):
+            wanted[volume], targets[volume] = {}, target
+    for index, file in enumerate(config.files):
+        if file.seed:
+            path = PurePosixPath(file.target)
+            above = next((each for each in path.parents if each in points), None)
+            if above is None or not (volume := _local_volume(points[above])):
+                raise InvalidArgument(f"the config {path} can't be seeded: it lies in no plain local volume")
+            data = (contents / str(index)).read_bytes()
+            wanted[volume][str(path.relative_to(above))] = msgspec.structs.replace(file, data=data)
+    for volume, files in wanted.items():
+        if files or volume.with_name(RECORD).exists():
+            _Volume(volume, targets[volume], tell).seed(service, files)
+
+
+def _local_volume(point: MountPoint) -> Path | None:
+    plain = point.driver == "local" and not point.subpath and not point.options_of_volume
+    return point.source if point.kind is MountKind.VOLUME and plain else None
+
+
+class _Volume:
+    def __init__(self, data: Path, target: PurePosixPath, tell: Callable[[str], None]) -> None:
+        self._data, self._target, self._tell = data, target, tell
+        self._record = data.with_name(RECORD)
+
+    def seed(self, service: str, files: Mapping[str, InMemoryFile]) -> None:
+        with closing_fd(os.open(self._data.parent, os.O_RDONLY | os.O_DIRECTORY)) as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # tasks that share the volume start at once
+            try:
+                before = msgspec.json.decode(self._record.read_bytes(), type=dict[str, _Copy])
+            except (FileNotFoundError, msgspec.DecodeError):  # then whatever differs is set aside
+                before = {}
+            copies = dict(before)
+            for name, last in before.items():
+                if last.service == service and name not in files:
+                    self._remove(PurePosixPath(name), copies.pop(name))
+            for name, file in files.items():
+                digest = hashlib.sha256(file.data).hexdigest()
+                copies[name] = _Copy(digest, len(file.data), file.mode, service)
+                self._copy(PurePosixPath(name), file, copies[name], before.get(name))
+            if copies != before:
+                new = self._record.with_name(f"{RECORD}.new")
+                replace_synced(self._record, new, msgspec.json.encode(copies), 0o600)
+                sync_directory(self._data.parent)
+
+    def _remove(self, path: PurePosixPath, last: _Copy) -> None:
+        with suppress(FileNotFoundError, NotADirectoryError), self._folder_of(path, create=False) as folder:
+            if _digest(folder, path.name, last.size) == last.digest:
+                os.unlink(path.name, dir_fd=folder)
+            else:
+                self._set_aside(folder, path, "the service no longer has this file")
+            os.fsync(folder)
+
+    def _copy(self, path: PurePosixPath, file: InMemoryFile, new: _Copy, last: _Copy | None) -> None:
+        if last and (last.digest, last.mode) == (new.digest, new.mode) and not self._lacks(path):
+            return
+        known = {new.digest, last.digest if last else _EMPTY}
+        with self._folder_of(path, create=True) as folder, _written(folder, file) as temporary:
+            with suppress(FileNotFoundError):
+                if _digest(folder, path.name, max(new.size, last.size if last else 0)) not in known:
+                    self._set_aside(folder, path, "the service brings another version")
+            os.rename(temporary, path.name, src_dir_fd=folder, dst_dir_fd=folder)
+            os.fsync(folder)
+
+    def _lacks(self, path: PurePosixPath) -> bool:
+        try:
+            with self._folder_of(path, create=False) as folder:
+                os.lstat(path.name, dir_fd=folder)
+        except FileNotFoundError:
+            return True
+        except NotADirectoryError:  # a task has put a link in its folder's place: that is an edit like others
+            pass
+        return False
+
+    @contextmanager
+    def _folder_of(self, path: PurePosixPath, *, create: bool) -> Iterator[int]:
+        """Open a path's folder. A link on the way raises NotADirectoryError; `create` sets it aside."""
+        with ExitStack() as opened:
+            folder = opened.enter_context(closing_fd(os.open(self._data, os.O_RDONLY | os.O_DIRECTORY)))
+            for step in reversed(path.parents[:-1]):
+                made = create and self._make_folder(folder, step)
+                above = os.fstat(folder)
+                folder = opened.enter_context(closing_fd(os.open(step.name, _FOLDER, dir_fd=folder)))
+                if made:
+                    os.fchown(folder, above.st_uid, above.st_gid)
+                    os.fchmod(folder, stat.S_IMODE(above.st_mode))
+            yield folder
+
+    def _make_folder(self, folder: int, path: PurePosixPath) -> bool:
+        """Make a folder unless it is there, and return whether it is new."""
+        with suppress(FileNotFoundError):
+            if stat.S_ISDIR(os.lstat(path.name, dir_fd=folder).st_mode):
+                return False
+            self._set_aside(folder, path, "the service has a folder there")
+        os.mkdir(path.name, dir_fd=folder)
+        return True
+
+    def _set_aside(self, folder: int, path: PurePosixPath, why: str) -> None:
+        taken = os.listdir(folder)
+        aside = next(new for at in count() if (new := f"{path.name}{ASIDE}{at or ''}") not in taken)
+        os.rename(path.name, aside, src_dir_fd=folder, dst_dir_fd=folder)
+        self._tell(f"{self._target / path} was written in the volume, and is now {aside}: {why}")
+
+
+def _digest(folder: int, name: str, most: int) -> str:
+    """Return the digest of a regular file of at most so many bytes, or else "". Raises FileNotFoundError."""
+    with closing_fd(os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=folder)) as entry:
+        status = os.fstat(entry)
+        if not stat.S_ISREG(status.st_mode) or status.st_size > most:
+            return ""
+        with open(f"/proc/self/fd/{entry}", "rb") as file:
+            return hashlib.sha256(file.read(most + 1)).hexdigest()
+
+
+@contextmanager
+def _written(folder: int, file: InMemoryFile) -> Iterator[str]:
+    """Yield the name of a new file with this content. Unless it names an owner, it gets the folder's."""
+    name, owner = f".shoal-{os.urandom(8).hex()}", os.fstat(folder)
+    try:
+        with open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder), "wb") as new:
+            new.write(file.data)
+            new.flush()
+            os.fchown(new.fileno(), file.uid or owner.st_uid, file.gid or owner.st_gid)
+            os.fchmod(new.fileno(), file.mode & 0o777)
+            os.fsync(new.fileno())
+        yield name
+    finally:
+        with suppress(FileNotFoundError):
+            os.unlink(name, dir_fd=folder)
