@@ -83,6 +83,9 @@ ROUTES = (
         Where.PREFER_LEADER,
         "workloads.explain:service_explanation",
     ),
+    Route(
+        "GET", "/shoal/services/{id}/readiness", VIEWER, Where.LOCAL, "workloads.readiness:service_readiness"
+    ),
     Route("POST", "/shoal/services/{id}/promote", DEPLOYER, Where.LEADER, "workloads.rollouts:promote"),
     Route("POST", "/shoal/services/{id}/abort", DEPLOYER, Where.LEADER, "workloads.rollouts:abort"),
     Route("POST", "/shoal/services/{id}/run", VIEWER, Where.LEADER, "workloads.one_offs:create_one_off"),

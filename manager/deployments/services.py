@@ -18,7 +18,7 @@ from manager.admission.revisions import login_warnings, picked_up, with_credenti
 from manager.admission.services import Origin, admit
 from manager.deployments.context import DONE, Context, Standing
 from manager.orchestrator.jobs.job import is_job
-from manager.orchestrator.readiness import READY, Readiness, readiness
+from manager.orchestrator.readiness import READY, Readiness, failure_text, readiness
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.rollout import as_good, returned
 from manager.orchestrator.snapshot import update_paused
@@ -148,22 +148,14 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
 
 
 def _failure(view: View, step: DeploymentStep, service: Service, state: Readiness) -> str:
-    force = f"`shoal service update --force {step.name}`"
-    if update_paused(service):
-        if step.since:
-            return state.failed
-        return (
-            f"its last update has failed, and this deployment does not change it. Correct it, or try {force}"
-        )
-    if (task := state.task) is None:
+    if not update_paused(service):
+        return failure_text(view, service, state)
+    if step.since:
         return state.failed
-    if task.node_id and not task.status.state.terminal:
-        node = view.get(Node, task.node_id)
-        return (
-            f"its task lost its node {node.display_name if node else task.node_id} and is not replaced, but "
-            f"may still run there. When you are sure that it has stopped, run it again with {force}"
-        )
-    return f"{state.failed}, and its restart policy allows no further attempt"
+    return (
+        "its last update has failed, and this deployment does not change it. Correct it, or try "
+        f"`shoal service update --force {step.name}`"
+    )
 
 
 def _last_failure(view: View, step: DeploymentStep) -> Task | None:

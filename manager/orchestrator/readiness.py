@@ -1,4 +1,4 @@
-"""Is this service ready? `readiness` answers for the start order and for deployments. Pure."""
+"""Is this service ready? `readiness` answers for the start order, deployments and clients' waits. Pure."""
 
 from typing import NamedTuple
 
@@ -51,8 +51,13 @@ class Readiness(NamedTuple):
     """So many slots have got there."""
 
 
-def readiness(view: View, service: Service, condition: str = READY, now: int = 0) -> Readiness:
-    """Return whether a service, with its present spec, meets a condition. Only READY needs the time."""
+def readiness(
+    view: View, service: Service, condition: str = READY, now: int = 0, *, or_busy: bool = False
+) -> Readiness:
+    """Return whether a service, with its present spec, meets a condition. Only READY needs the time.
+
+    With `or_busy`, a task counts that only its readiness check keeps out of traffic for now.
+    """
     if condition == READY and (SCHEDULE in (service.spec.labels or ()) or matches_no_node(view, service)):
         return Readiness(True)  # it runs when its time or its node comes
     if condition == READY and not is_job(service) and service.spec.name in held_by_restore(view):
@@ -62,7 +67,7 @@ def readiness(view: View, service: Service, condition: str = READY, now: int = 0
     if matches_no_node(view, service):
         return Readiness(False, NO_NODE, NO_NODE)
     slots = _slots(view, service)
-    behind = [slot for slot in slots if not _is_there(view, service, slot, condition)]
+    behind = [slot for slot in slots if not _is_there(view, service, slot, condition, or_busy)]
     wanted, count = _wanted(view, service, len(slots)), len(slots) - len(behind)
     verb = "completed" if is_job(service) and condition == READY else _VERBS[condition]
     noun = ("new " if service.updating else "") + ("task" if wanted == 1 else "tasks")
@@ -73,6 +78,20 @@ def readiness(view: View, service: Service, condition: str = READY, now: int = 0
     if condition == READY or not state.met:
         state = _with_update(service, state, count)
     return _proven(service, state, slots, now) if state.met and condition == READY else state
+
+
+def failure_text(view: View, service: Service, state: Readiness) -> str:
+    """Return why a service has `failed`, for people."""
+    if (task := state.task) is None:
+        return state.failed
+    if task.node_id and not task.status.state.terminal:
+        node = view.get(Node, task.node_id)
+        return (
+            f"its task lost its node {node.display_name if node else task.node_id} and is not replaced, but "
+            "may still run there. When you are sure that it has stopped, run it again with "
+            f"`shoal service update --force {service.spec.name}`"
+        )
+    return f"{state.failed}, and its restart policy allows no further attempt"
 
 
 def held_by_restore(view: View) -> frozenset[str]:
@@ -111,7 +130,7 @@ def _wanted(view: View, service: Service, places: int) -> int:
     return total_completions(service) if is_job(service) else replicas(service)
 
 
-def _is_there(view: View, service: Service, slot: Slot, condition: str) -> bool:
+def _is_there(view: View, service: Service, slot: Slot, condition: str, or_busy: bool) -> bool:
     """Return whether the task of one slot has got to the condition."""
     if is_job(service) and completed(slot):
         return True
@@ -126,7 +145,9 @@ def _is_there(view: View, service: Service, slot: Slot, condition: str) -> bool:
     if on_down_node(view, task):
         return False
     if status.state is TaskState.RUNNING:
-        return task.running and status.fit if condition == READY else status.healthy or condition == STARTED
+        if condition == READY:
+            return task.running and (status.healthy if or_busy else status.fit)
+        return status.healthy or condition == STARTED
     begun = status.state is TaskState.STARTING and status.container is not None and status.container.pid > 0
     return begun and condition == STARTED
 

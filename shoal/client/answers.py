@@ -73,6 +73,16 @@ class ServiceJson(ObjectJson, total=False):
     Rollout: _Rollout
 
 
+class ReadinessJson(TypedDict):
+    """The managers' verdict on a service: `cluster.api.readiness.ServiceReadiness`."""
+
+    Ready: bool
+    Proven: bool
+    Wanted: int
+    Reached: int
+    Stuck: str
+
+
 _Container = TypedDict("_Container", {"ContainerID": str, "AnonymousVolumes": list[str]}, total=False)
 
 

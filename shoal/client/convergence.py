@@ -1,4 +1,7 @@
-"""These pure functions measure a service's convergence to its spec, from the Engine API's answers."""
+"""These pure functions measure a service's convergence to its spec, from the Engine API's answers.
+
+The managers decide whether a service is ready. The rules here decide only for dockerd and earlier managers.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -72,17 +75,20 @@ class Convergence:
     """A task runs, but not yet for long enough to rule out a crash loop."""
     abandoned: int = 0
     """This many of the wanted tasks will not come, and are not waited for."""
+    ready: bool | None = None
+    """This is the managers' verdict, if they give one."""
 
     @property
     def done(self) -> bool:
         """Return true when everything wanted runs and no update is under way."""
-        enough = self.running + self.abandoned >= self.wanted
+        enough = self.running + self.abandoned >= self.wanted if self.ready is None else self.ready
         return enough and not self.updating and not self.stopped and not self.stuck
 
 
 def combined(states: Mapping[str, Convergence]) -> Convergence:
     """Combine the convergence of several services into one; slots are named after their service."""
     stopped = [f"{name}: {state.stopped}" for name, state in states.items() if state.stopped]
+    verdicts = [state.ready for state in states.values()]
     return Convergence(
         wanted=sum(state.wanted for state in states.values()),
         running=sum(min(state.running, state.wanted) for state in states.values()),
@@ -97,6 +103,7 @@ def combined(states: Mapping[str, Convergence]) -> Convergence:
         trial="; ".join(state.trial for state in states.values() if state.trial),
         unproven=any(state.unproven for state in states.values()),
         abandoned=sum(state.abandoned for state in states.values()),
+        ready=None if None in verdicts else all(verdicts),
     )
 
 

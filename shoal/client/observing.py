@@ -5,14 +5,18 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from cluster.errors import NotFound, ShoalError
-from shoal.client.answers import NodeJson, ServiceJson, TaskJson
+from shoal.client.answers import NodeJson, ReadinessJson, ServiceJson, TaskJson
 from shoal.client.convergence import Convergence, combined, measure
 from shoal.client.engine.requests import Engine, log_frames
 from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
 
 LAST_LINES = 20
+_NO_ROUTE = (403, 404, 405, 501)
 Unproven = Callable[[ServiceJson, list[TaskJson]], bool]
-"""This tells whether a service with these tasks has yet to show that it keeps running."""
+"""This tells whether a service with these tasks has yet to show that it keeps running.
+
+Where the managers give a verdict, that is taken instead.
+"""
 
 
 def get_service(engine: Engine, service_id: str) -> ServiceJson:
@@ -75,9 +79,30 @@ def observe(
     Raises:
         EngineError: the service is gone, or the cluster can't answer.
     """
+    verdict = _verdict(engine, service_id)  # first, so that an update that fails meanwhile is seen
     service, tasks = service_and_tasks(engine, service_id)
     state = measure(service, tasks, nodes_by_id(engine), rollback=rollback)
-    return replace(state, unproven=unproven(service, tasks)) if unproven else state
+    if verdict is None:
+        return replace(state, unproven=unproven(service, tasks)) if unproven else state
+    return replace(
+        state,
+        ready=verdict["Ready"],
+        wanted=verdict["Wanted"],
+        running=verdict["Reached"],
+        stuck=verdict["Stuck"],
+        unproven=unproven is not None and verdict["Ready"] and not verdict["Proven"],
+    )
+
+
+def _verdict(engine: Engine, service_id: str) -> ReadinessJson | None:
+    """Return the managers' verdict; None if the engine lacks the route, or a proxy before it bars that."""
+    try:
+        verdict: ReadinessJson = engine.get(f"/shoal/services/{service_id}/readiness")
+    except ShoalError as error:
+        if error.status not in _NO_ROUTE:
+            raise
+        return None
+    return verdict
 
 
 def observe_all(engine: Engine, services: Mapping[str, str], unproven: Unproven | None = None) -> Convergence:

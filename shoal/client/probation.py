@@ -1,4 +1,7 @@
-"""A deployment does not take a task that has only just started as proof that its service runs."""
+"""A deployment does not take a task that has only just started as proof that its service runs.
+
+These rules are for dockerd and earlier managers. Others say themselves whether a service is proven.
+"""
 
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -118,6 +118,7 @@ async def test_others_stacks_are_invisible(api: Api) -> None:
         ("DELETE", "/secrets/blog_web_key"),
         ("GET", "/networks/back"),
         ("GET", "/shoal/services/blog_web/explain"),
+        ("GET", "/shoal/services/blog_web/readiness"),
         ("GET", "/services/blog_web/logs?stdout=1"),
     ):
         assert (await api(method, path, **ANN))[0] == 404, path

@@ -22,6 +22,7 @@ def engine(mode: str, **explained: Any) -> Mock:
         "/tasks": [],
         "/nodes": [],
         "/shoal/services/s/explain": explained,
+        "/shoal/services/s/readiness": None,
     }
     return Mock(get=lambda path, **query: answers[path])
 
