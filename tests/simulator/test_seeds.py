@@ -54,6 +54,17 @@ def test_a_seed_keeps_every_promise_with_sync_volumes(run: Run, seed: int) -> No
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=sync")
 
 
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_a_seed_keeps_every_promise_with_deployments(run: Run, seed: int) -> None:
+    assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=deployments")
+
+
+@pytest.mark.parametrize("seed", range(4, 7))
+def test_a_further_seed_keeps_every_promise_with_deployments(run: Run, seed: int) -> None:
+    """These are in the second tier."""
+    assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=deployments")
+
+
 def test_a_seed_replays_exactly_whatever_ran_before(run: Run) -> None:
     def traces(output: str) -> list[str]:
         return [line.split()[-1] for line in output.splitlines() if " trace " in line]
