@@ -103,6 +103,7 @@ class Stage(IntEnum):
     """A stage begins when all earlier steps are applied, and those that are gates are done."""
 
     PULL = 0
+    NETWORKS = 5
     CLEAR = 10
     """Services that are in the way of the first ones go."""
     PREPARE = 20
@@ -182,6 +183,10 @@ class DeploymentStep(StoreObject, frozen=True):
 
     network: NetworkSpec | None = None
     volume: VolumeSpec | None = None
+    old_network: NetworkSpec | None = None
+    old_volume: VolumeSpec | None = None
+    old_labels: dict[str, str] | None = None
+    """A secret or config had these, and keeps its content."""
     secret: SecretSpec | None = None
     config: ConfigSpec | None = None
     """Secrets and configs have their data here only until they are written."""

@@ -38,6 +38,7 @@ class UpdateStatus(Record, frozen=True):
     judged: bool = False  # the new version has had enough HTTP requests to judge its errors
     cause: str = ""  # a completed automatic rollback began with this message
     automatic: bool = False  # this rollback began by itself
+    at_once: bool = False  # its network was made anew: all tasks stop together, whatever the spec says
 
 
 class JobProblem(Record, frozen=True):
@@ -126,6 +127,11 @@ class Service(StoreObject, frozen=True, metaclass=Adaptable):
     def updating(self) -> bool:
         """Return whether an update or a rollback is under way; a paused one is not."""
         return self.update_status is not None and self.update_status.state in UNDER_WAY
+
+    @property
+    def updates_at_once(self) -> bool:
+        """Return whether its tasks are on their way to a network that was made anew."""
+        return self.updating and self.update_status is not None and self.update_status.at_once
 
     @property
     def last_good(self) -> GoodVersion | None:

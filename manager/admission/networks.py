@@ -1,11 +1,16 @@
 """Every new network of the cluster passes `add_network`: the API's, a plan's and a rollback's."""
 
+import ipaddress
+from contextlib import suppress
+
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, InvalidArgument
 from cluster.networks.drivers import OVERLAY
+from cluster.networks.encryption import OPTION as ENCRYPTED
+from cluster.networks.encryption import is_encrypted
 from cluster.objects import Network, Node
-from cluster.spec import NetworkSpec
+from cluster.spec import IPAM, IPAMConfig, NetworkSpec
 from cluster.states import Role
 from cluster.validation.ipam import (
     check_floating_apart,
@@ -15,10 +20,18 @@ from cluster.validation.ipam import (
     hidden_machines,
     nodes_without,
 )
-from cluster.validation.network_options import check_network_options, with_families, without_overruled
+from cluster.validation.network_options import (
+    ENABLE_IPV4,
+    ENABLE_IPV6,
+    check_network_options,
+    with_families,
+    without_overruled,
+)
 from cluster.validation.specs import check_network
 from manager.encryption.rotation import first
 from manager.store import Transaction
+
+_VNI = "com.docker.network.driver.overlay.vxlanid_list"
 
 
 class _NameTaken(Conflict):
@@ -47,6 +60,64 @@ def add_network(tx: Transaction, spec: NetworkSpec, id: str, now: int) -> str:
         prepare_encryption(tx, now)
     tx.create(network)
     return "; ".join(filter(None, warnings))
+
+
+def comparable(network: Network, wanted: NetworkSpec) -> tuple[NetworkSpec, NetworkSpec]:
+    """Return the present and the wanted spec in a form in which only what has an effect differs.
+
+    The subnets and the VNI that the network has are no difference where the wanted spec leaves them open.
+    """
+    present = _effective(replace(network.spec, driver=network.driver))
+    wanted = _effective(with_families(wanted, wanted.options or {}))
+    assert present.ipam is not None
+    assert wanted.ipam is not None
+    given, pools = wanted.ipam.config or [], []
+    allocated = [
+        _pool(IPAMConfig(subnet=each.subnet, gateway=each.gateway))
+        for each in (*network.subnets, *network.subnets6)
+    ]
+    for six in (False, True):
+        has = [each for each in present.ipam.config or () if (":" in each.subnet) == six]
+        if any((":" in each.subnet) == six for each in given):
+            pools += has or [each for each in allocated if (":" in each.subnet) == six]
+        else:
+            pools += [each for each in has if each.ip_range or each.auxiliary_addresses]
+    options = {key: value for key, value in (present.options or {}).items() if key != _VNI}
+    if _VNI in (wanted.options or {}):
+        options[_VNI] = (present.options or {}).get(_VNI, str(network.vni))
+    return replace(
+        present, name=wanted.name, ipam=replace(present.ipam, config=pools), options=options
+    ), wanted
+
+
+def _effective(spec: NetworkSpec) -> NetworkSpec:
+    ipam, implied = spec.ipam or IPAM(), (ENABLE_IPV4, ENABLE_IPV6, ENCRYPTED)
+    options = {key: value for key, value in (spec.options or {}).items() if key not in implied}
+    pools = [_pool(each) for each in ipam.config or () if each != IPAMConfig()]
+    return replace(
+        spec,
+        labels=spec.labels or {},
+        driver=spec.driver or OVERLAY,
+        scope="",  # the cluster has no other networks than its own
+        config_from=spec.config_from if spec.config_from and spec.config_from.network else None,
+        enable_ipv4=False if spec.enable_ipv4 is False else None,
+        options=options | ({ENCRYPTED: "true"} if is_encrypted(spec.options) else {}),
+        ipam=IPAM(
+            driver="" if ipam.driver == "default" else ipam.driver,
+            options=ipam.options or None,
+            config=sorted(pools, key=lambda each: ":" in each.subnet),
+        ),
+    )
+
+
+def _pool(config: IPAMConfig) -> IPAMConfig:
+    """Return a pool in one spelling, without the gateway that it has anyway."""
+    config = replace(config, auxiliary_addresses=config.auxiliary_addresses or None)
+    with suppress(ValueError, IndexError):  # `add_network` says what is wrong
+        subnet = ipaddress.ip_network(config.subnet, strict=False)
+        gateway = ipaddress.ip_address(config.gateway or subnet[1])
+        return replace(config, subnet=str(subnet), gateway="" if gateway == subnet[1] else str(gateway))
+    return config
 
 
 def prepare_encryption(tx: Transaction, now: int) -> None:

@@ -246,7 +246,8 @@ def _go_back(plan: Plan, view: View, context: Context, term: Term) -> None:
     elif deployment.cancelled_by:
         status = DeploymentStatus.CANCELLED
     elif any(
-        step.state is StepState.UNDONE and step.object_kind is StepKind.SERVICE for step in survey.steps
+        step.state is StepState.UNDONE and (step.object_kind is StepKind.SERVICE or step.old_network)
+        for step in survey.steps
     ):
         status = DeploymentStatus.ROLLED_BACK
     else:

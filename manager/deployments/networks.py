@@ -1,47 +1,210 @@
-"""A network's step creates it if it is missing."""
+"""A network's step creates it, changes it in place, or makes it anew.
 
+A network is made anew in one write, which also moves its services to the new one. So no service is ever left
+without its network, and the new one can have the old one's subnet. Their tasks are then replaced all at once,
+as those on the old network can't reach the others.
+"""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import Progress
+from cluster.errors import Conflict, FailedPrecondition
+from cluster.extensions.depends_on import HEALTHY
 from cluster.ids import new_id
-from cluster.objects import DeploymentStep, Network
-from cluster.objects.deployment import Stage, StepAction, StepKind
-from cluster.spec import NetworkSpec
-from manager.admission.networks import add_network
+from cluster.objects import DeploymentStep, Network, Node, Service, Task, UpdateStatus
+from cluster.objects.deployment import Stage, StepAction, StepKind, StepState
+from cluster.spec import NetworkSpec, ServiceSpec
+from cluster.states import TaskState, UpdateState
+from cluster.validation.specs import check_network
+from manager.admission.networks import add_network, comparable
+from manager.admission.revisions import picked_up
 from manager.deployments.context import DONE, Context, Standing
+from manager.failover.awaited import on_down_node
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.readiness import readiness
+from manager.orchestrator.snapshot import update_paused
+from manager.planning.comparison import compared, keys_of
+from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
+from manager.store.tables import stack_of
+
+MAX_SERVICES = 60
+"""So many services, with their audit records, fit into one write."""
+_RENAME = "give the network another name in the file, and its services move there by their own updates"
 
 
 def draft(tx: Transaction, context: Context, spec: NetworkSpec) -> DeploymentStep:
-    """Return the step for a wanted network."""
+    """Return the step for a wanted network. Raises Conflict."""
     old = tx.by_name(Network, spec.name)
-    return DeploymentStep(
+    step = DeploymentStep(
         id=new_id(context.rng),
         object_kind=StepKind.NETWORK,
         name=spec.name,
         action=StepAction.KEEP if old else StepAction.CREATE,
         object_id=old.id if old else new_id(context.rng),
-        stage=Stage.PREPARE,
+        stage=Stage.NETWORKS,
         network=spec,
     )
+    if old is None:
+        return step
+    present, wanted = comparable(old, spec)
+    changes = compared(present, wanted, own=stack_of(old) == context.deployment.stack)
+    if not changes:
+        return step
+    if stack_of(old) != context.deployment.stack or old.spec.ingress or spec.ingress:
+        raise Conflict(
+            f"network {spec.name} differs from the file ({keys_of(changes)}), and is not this stack's to "
+            "change: write `external: true` to use it as it is, or give the network another name"
+        )
+    step = replace(step, changes=changes, old_id=old.id, old_network=old.spec)
+    if _in_place(present, wanted) == wanted:
+        return replace(step, action=StepAction.UPDATE)
+    return replace(step, action=StepAction.REPLACE, object_id=new_id(context.rng), gate=True)
+
+
+def _in_place(present: NetworkSpec, wanted: NetworkSpec) -> NetworkSpec:
+    """Return the present spec with what no running task depends on."""
+    return replace(present, labels=wanted.labels, attachable=wanted.attachable)
 
 
 def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
-    """Create the network."""
+    """Write the network."""
     assert step.network is not None
-    warning = add_network(tx, step.network, step.object_id, context.now)
-    return [f"network {step.name}: {warning}"] if warning else []
+    if step.action is StepAction.CREATE:
+        return _told(step, add_network(tx, step.network, step.object_id, context.now))
+    old = tx.get(Network, step.old_id)
+    if old is None:
+        raise Conflict(f"somebody else has removed network {step.name} during this deployment")
+    if step.action is StepAction.UPDATE:
+        check_network(spec := _in_place(old.spec, step.network))
+        tx.update(replace(old, spec=spec))
+        return []
+    if obstacle := next(_obstacles(unscoped(tx), old), ""):
+        raise FailedPrecondition(
+            f"network {step.name} must be made anew ({keys_of(step.changes)}), but {obstacle}"
+        )
+    names = ", ".join(sorted(each.spec.name for each in _users(tx, old) if not is_job(each)))
+    outage = names and f"it is made anew, so these services stop together and start again: {names}"
+    return _told(step, _remake(tx, old, step.network, step.object_id, context.now), outage)
+
+
+def _told(step: DeploymentStep, *warnings: str) -> list[str]:
+    return [f"network {step.name}: {each}" for each in warnings if each]
+
+
+def _users(view: View, network: Network) -> list[Service]:
+    users = (*view.services_using(network.id), *view.services_using(network.spec.name))
+    return list({each.id: each for each in users}.values())
+
+
+def _obstacles(view: View, network: Network) -> Iterator[str]:
+    """Yield why a network can't be made anew now, and what to do."""
+    users = _users(view, network)
+    if any(stack_of(each) != stack_of(network) for each in users):
+        yield f"services outside this stack use it: take them off it first, or {_RENAME}"
+    if len(users) > MAX_SERVICES:
+        yield f"more than {MAX_SERVICES} services use it: {_RENAME}"
+    for node in view.all(Node):
+        if any(each.network_id == network.id for each in node.containers):
+            yield f"a container on {node.display_name} uses it: disconnect that first, or {_RENAME}"
+    for each in users:
+        if each.last_good or update_paused(each) or (each.updating and not each.updates_at_once):
+            yield (
+                f"the last update of service {each.spec.name} is not complete: end that first, for example "
+                "by a deployment without this change"
+            )
+    for task in _started(view, network.id):
+        if task.one_off is not None or task.job_iteration is not None:
+            yield f"task {task.name} has work to finish on it: repeat this when it has ended"
+
+
+def _started(view: View, network_id: str) -> list[Task]:
+    """Return the tasks that may run on a network, except on nodes that are down."""
+    return [
+        task
+        for task in view.tasks_using(network_id)
+        if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING and not on_down_node(view, task)
+    ]
+
+
+def _remake(tx: Transaction, old: Network, spec: NetworkSpec, id: str, now: int) -> str:
+    """Put a new network in the old one's place, and return a warning or ""."""
+    users = _users(unscoped(tx), old)
+    tx.delete(Network, old.id)
+    warning = add_network(tx, spec, id, now)
+    status = UpdateStatus(
+        state=UpdateState.UPDATING,
+        started_version=tx.index,
+        started_at=now,
+        message=f"network {spec.name} was made anew",
+        at_once=True,
+    )
+    for service in users:
+        moved = _moved(picked_up(tx, service), old, id)
+        tx.update(moved if is_job(service) else replace(moved, update_status=status, may_start=None))
+    return warning
+
+
+def _moved(service: Service, old: Network, id: str) -> Service:
+    """Return the service with all its versions on the new network. That is no new version: no job runs."""
+
+    def attached(spec: ServiceSpec) -> ServiceSpec:
+        networks = [
+            replace(each, target=id) if each.target in (old.id, old.spec.name) else each
+            for each in spec.task_template.networks or spec.networks or ()
+        ]
+        template = replace(spec.task_template, networks=networks or None)
+        return replace(spec, task_template=template, networks=None)
+
+    rollout, previous = service.rollout, service.previous_spec
+    if rollout is not None:
+        good = rollout.good and replace(rollout.good, spec=attached(rollout.good.spec), spec_version=0)
+        rollout = replace(rollout, trial=attached(rollout.trial), good=good)
+    return replace(
+        service, spec=attached(service.spec), previous_spec=previous and attached(previous), rollout=rollout
+    )
 
 
 def standing(view: View, step: DeploymentStep, now: int) -> Standing:
-    """A network is there once it is written."""
+    """A network that is made anew is done when no task is left on the old one. On the way back, the services
+    that worked before must work again."""
+    if step.action is not StepAction.REPLACE or step.state is StepState.PENDING:
+        return DONE
+    undone = step.state is StepState.UNDONE
+    if left := _started(view, step.object_id if undone else step.old_id):
+        return Standing(Progress.RUNNING, f"{len(left)} of the old network's tasks have yet to stop")
+    worked = (
+        {each.object_id for each in view.steps_of(step.deployment_id) if each.was_ready} if undone else ()
+    )
+    for service in view.services_using(step.id):
+        if service.id in worked and not is_job(service):
+            state = readiness(view, replace(service, update_status=None), HEALTHY)
+            if not state.met:
+                progress = Progress.FAILED if state.failed else Progress.RUNNING
+                text = f"service {service.spec.name}: {state.failed or state.text}"
+                return Standing(progress, text, state.task, crashes=state.crashes)
     return DONE
 
 
 def needs_undo(view: View, step: DeploymentStep) -> bool:
-    """Return whether the step has created a network that nothing uses."""
+    """Return whether the step has changed a network, or has created one that nothing uses."""
     id = step.object_id
+    if not step.since or view.get(Network, id) is None:
+        return False
     used = view.services_using(id) or any(not task.status.state.terminal for task in view.tasks_using(id))
-    return step.action is StepAction.CREATE and view.get(Network, id) is not None and not used
+    return step.action is not StepAction.CREATE or not used
 
 
 def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
-    """Remove the network."""
-    tx.delete(Network, step.object_id)
+    """Give the name the settings that it had, or remove the network."""
+    network = tx.get(Network, step.object_id)
+    if network is None:
+        return
+    if step.old_network is None:
+        tx.delete(Network, network.id)
+    elif step.action is StepAction.UPDATE:
+        tx.update(replace(network, spec=step.old_network))
+    else:  # not by the old id: nodes may still be taking that network down
+        _remake(tx, network, step.old_network, step.id, context.now)

@@ -5,10 +5,12 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, NotFound
 from cluster.ids import new_id
 from cluster.objects import Config, DeploymentStep, Secret
-from cluster.objects.deployment import Stage, StepAction, StepKind, StepState
-from cluster.spec import ConfigSpec, SecretSpec
+from cluster.objects.deployment import FieldChange, Stage, StepAction, StepKind, StepState
+from cluster.spec import ConfigSpec, DriverConfig, SecretSpec
+from cluster.spec.payload import is_template
 from manager.admission.payloads import add_payload, check_payload
 from manager.deployments.context import DONE, Context, Standing
+from manager.planning.comparison import compared
 from manager.store import Transaction, View
 from manager.versions.payloads import earlier_with, has_content, kept_labels, reinstate, succeed
 
@@ -23,17 +25,24 @@ def draft(tx: Transaction, context: Context, spec: SecretSpec | ConfigSpec, stag
     check_payload(spec)
     kind = StepKind.SECRET if isinstance(spec, SecretSpec) else StepKind.CONFIG
     old: Secret | Config | None = tx.by_name(class_of(kind), spec.name)
-    if old and not has_content(old, spec) and (id := earlier_with(tx, old, spec)):
-        return _step(
-            context, kind, spec.name, old, id, stage
-        )  # a migration that has run with it stays as it is
+    if not is_template(spec.templating):  # None would keep what the old version has
+        spec = replace(spec, templating=DriverConfig() if old and is_template(old.spec.templating) else None)
     step = _step(context, kind, spec.name, old, old.id if old and has_content(old, spec) else "", stage)
-    if old and step.action is StepAction.KEEP:
-        labels = old.spec.labels or {}
-        if spec.labels is None or kept_labels(labels, spec.labels) == labels:
+    if old is not None:
+        step = replace(step, changes=_changes(old, spec))
+        if not step.changes:
             return step
-        step = replace(step, action=StepAction.UPDATE)
+        if step.action is StepAction.KEEP:
+            step = replace(step, action=StepAction.UPDATE, old_labels=old.spec.labels or {})
+        elif (earlier := tx.get(type(old), earlier_with(tx, old, spec))) and not _changes(earlier, spec):
+            # A migration that has run with that version stays as it is.
+            return replace(_step(context, kind, spec.name, old, earlier.id, stage), changes=step.changes)
     return replace(step, secret=spec) if isinstance(spec, SecretSpec) else replace(step, config=spec)
+
+
+def _changes(old: Secret | Config, spec: SecretSpec | ConfigSpec) -> tuple[FieldChange, ...]:
+    labels = kept_labels(old.spec.labels, old.spec.labels if spec.labels is None else spec.labels)
+    return compared(old.spec, replace(spec, name=old.spec.name, labels=labels))
 
 
 def draft_earlier(tx: Transaction, context: Context, earlier: DeploymentStep, stage: Stage) -> DeploymentStep:
@@ -88,18 +97,17 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
 def needs_undo(view: View, step: DeploymentStep) -> bool:
     """Return whether the name has this step's content, and had another; or had none, and nothing uses it."""
     newest: Secret | Config | None = view.by_name(class_of(step.object_kind), step.name)
-    if (
-        step.state is not StepState.APPLIED
-        or newest is None
-        or not step.old_id != newest.id == step.object_id
-    ):
+    if step.state is not StepState.APPLIED or not step.changed or not newest or newest.id != step.object_id:
         return False
     return bool(step.old_id) or not view.services_using(newest.id)
 
 
 def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
-    """Give the name the content that it had."""
-    if step.old_id:
+    """Give the name the content and the labels that it had."""
+    same: Secret | Config | None = tx.get(class_of(step.object_kind), step.old_id)
+    if same is not None and step.old_labels is not None:
+        tx.update(replace(same, spec=replace(same.spec, labels=step.old_labels)))
+    elif step.old_id:
         reinstate(tx, class_of(step.object_kind), step.old_id)
     else:
         tx.delete(class_of(step.object_kind), step.object_id)

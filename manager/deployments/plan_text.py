@@ -7,11 +7,12 @@ from cluster.objects import DeploymentStep
 from cluster.objects.deployment import FieldChange, StepAction, StepKind, StepState
 from cluster.spec.effective import update_config
 from cluster.validation.specs import mode_word
-from manager.deployments.file_keys import DEFAULTS_KEY, RESTARTS
+from manager.planning.comparison import listed, printable
+from manager.planning.file_keys import DEFAULTS_KEY, RESTARTS
 from manager.task_versions import same_version
 
 MAX_STEPS = 40
-_MAX_KEYS, _MAX_NAMES = 12, 10
+_MAX_KEYS = 12
 _SIGNS = {StepAction.CREATE: "+", StepAction.REMOVE: "-", StepAction.REPLACE: "!"}
 _HOWS = ("emptied", "removed", "changed", "added")
 
@@ -33,18 +34,18 @@ def plan_lines(steps: Sequence[DeploymentStep]) -> list[str]:
         counts = (f"{_counted(count, kind)} to {action}" for (kind, action), count in rest.items())
         lines.append(f"… and {', '.join(counts)}")
     if resumed:
-        lines.append(f"Written again without a change: {_names(resumed)}")
+        lines.append(f"Written again without a change: {listed(resumed)}")
     kept = sum(step.object_kind is StepKind.SERVICE and not step.changed for step in steps) - len(resumed)
-    if lines and kept:
+    if lines and kept and all(step.action is not StepAction.REPLACE for step in changing):
         lines.append(f"Unchanged: {_counted(kept, 'service')}")
-    return [_printable(line) for line in lines]
+    return [printable(line) for line in lines]
 
 
 def by_hand_warning(step: DeploymentStep) -> list[str]:
     """Return a warning if a step undoes what somebody has changed by hand."""
     undone = [f"{each.field} {each.key}".strip() for each in step.changes if each.by_hand]
-    text = f"{step.object_kind} {step.name} was changed by hand, and this undoes it: {_names(undone)}"
-    return [_printable(text)] if undone else []
+    text = f"{step.object_kind} {step.name} was changed by hand, and this undoes it: {listed(undone)}"
+    return [printable(text)] if undone else []
 
 
 def change_lines(changes: Sequence[FieldChange]) -> list[str]:
@@ -55,8 +56,8 @@ def change_lines(changes: Sequence[FieldChange]) -> list[str]:
             by_key.setdefault(change.field, []).append(change)
     lines = [f"{key}: {_told(each)}" for key, each in by_key.items()]
     if len(lines) > _MAX_KEYS:
-        lines[_MAX_KEYS - 1 :] = [f"also {_names(list(by_key)[_MAX_KEYS - 1 :])}"]
-    return [_printable(line) for line in lines]
+        lines[_MAX_KEYS - 1 :] = [f"also {listed(list(by_key)[_MAX_KEYS - 1 :])}"]
+    return [printable(line) for line in lines]
 
 
 def _is_resumed(step: DeploymentStep) -> bool:
@@ -86,7 +87,7 @@ def _way(step: DeploymentStep) -> str:
     if step.action is StepAction.REMOVE:
         return "is removed"
     if step.action is StepAction.REPLACE:
-        return "is made anew"
+        return "is made anew: its services stop together, a short outage"
     if step.service is None:
         return ""
     spec, before = step.service, step.before
@@ -117,7 +118,7 @@ def _told(changes: Sequence[FieldChange]) -> str:
         text = _values(change) if change.new else f"{change.how} (was {change.old})"
         return text.removesuffix(" (was )") + " (undoes a change by hand)" * change.by_hand
     groups = {how: [_named(each) for each in changes if each.how == how] for how in _HOWS}
-    return "; ".join(f"{how} {_names(names)}" for how, names in groups.items() if names)
+    return "; ".join(f"{how} {listed(names)}" for how, names in groups.items() if names)
 
 
 def _named(change: FieldChange) -> str:
@@ -129,15 +130,5 @@ def _values(change: FieldChange) -> str:
     return " → ".join(filter(None, (change.old, change.new)))
 
 
-def _names(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
-    return ", ".join(names[:_MAX_NAMES]) + more
-
-
 def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'s' * (count != 1)}"
-
-
-def _printable(line: str) -> str:
-    """A name can't begin a line of its own, or steer the terminal."""
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in line)

@@ -22,6 +22,7 @@ from manager.deployments.members import Member, first_members, members, runs_onc
 from manager.deployments.plan_text import by_hand_warning
 from manager.deployments.releases import released_steps, services_of
 from manager.deployments.steps import kind_of
+from manager.orchestrator.readiness import CRASH, readiness
 from manager.orchestrator.start_first import NoRoom
 from manager.rbac import check_changes
 from manager.rbac.scoped import scoped
@@ -58,6 +59,7 @@ class Planner:
         self._members = [each for each in every if each.name not in others]
         self._recorded = [each for each in every if each.name in others]
         self._written = {} if earlier else {each.spec.name: each.spec for each in wanted.services}
+        self._was_ready: dict[str, bool] = {}
         self._givers = {
             claim: old
             for each in self._members
@@ -75,14 +77,11 @@ class Planner:
         names = first_members(self._members, new)
         first = [each for each in self._members if each.name in names]
         rest = [each for each in self._members if each.name not in names]
+        yield from self._networks()
         kept = {*wanted.spare, *(each.name for each in (*self._members, *self._recorded))}
         left_out = [each for name, each in self._present.items() if wanted.prune and name not in kept]
 
         yield from self._remove(left_out, first, Stage.CLEAR)
-        for network in wanted.networks:
-            yield from self._add(
-                "network", network.name, partial(networks.draft, context=context, spec=self._own(network))
-            )
         early = {name for each in first for name in _payload_names(each.wanted.spec)}
         yield from self._payloads(
             Stage.PREPARE, lambda kind, name, exists: not exists or (kind, name) in early
@@ -105,6 +104,16 @@ class Planner:
         if not wanted.backup and (images := pulls.drafts(context, self.steps)):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
 
+    def _networks(self) -> Iterator[None]:
+        """Plan the networks. The later steps set out from the services as these leave them."""
+        before, now = self.view, self._context.now + 2 * CRASH
+        for network in self._wanted.networks:
+            draft = partial(networks.draft, context=self._context, spec=self._own(network))
+            yield from self._add("network", network.name, draft)
+        for name, old in self._present.items():
+            if (moved := self.view.get(Service, old.id)) is not None and moved is not old:
+                self._present[name], self._was_ready[old.id] = moved, readiness(before, old, now=now).met
+
     def _own(self, spec: _Spec) -> _Spec:
         """Return the spec with the stack's label. Raises InvalidArgument."""
         labels = spec.labels or {}
@@ -123,12 +132,13 @@ class Planner:
             step = replace(draft(seen), deployment_id=deployment.id, stack=self._stack, **fields)
             if step.action is StepAction.KEEP and step.object_kind is not StepKind.SERVICE:
                 step = replace(step, state=StepState.APPLIED)
-            step = replace(step, position=len(self.steps))
+            was_ready = self._was_ready.get(step.object_id, step.was_ready)
+            step = replace(step, position=len(self.steps), was_ready=was_ready)
             if step.object_kind is StepKind.SERVICE:
                 released = self._released.get((step.object_kind, step.name))
                 changes = service_changes(self.view, step, released, self._written.get(step.name))
                 step = replace(step, changes=changes)
-                self.warnings += by_hand_warning(step)
+            self.warnings += by_hand_warning(step)
             if step.state is StepState.PENDING:
                 self.warnings += kind_of(step).apply(seen, self._context, step)
                 check_changes(tx, self._caller)

@@ -4,7 +4,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from cluster.errors import Conflict
+from cluster.errors import Conflict, NotImplementedHere
 from cluster.extensions.depends_on import COMPLETED
 from cluster.ids import new_id
 from cluster.objects import DeploymentStep, Network, Service
@@ -18,6 +18,7 @@ from manager.admission.mutators import mutated
 from manager.admission.revisions import with_credential
 from manager.deployments import restarts
 from manager.deployments.context import Context
+from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
 from manager.deployments.releases import needs_of
 from manager.deployments.safe_defaults import with_safe_defaults
@@ -32,7 +33,7 @@ from manager.store import Transaction, View
 def draft(tx: Transaction, context: Context, member: Member, old: Service | None) -> DeploymentStep:
     """Return the step that makes a wanted service of `old`. Raises ShoalError."""
     wanted, deployment = member.wanted, context.deployment
-    spec = _form(tx, member, old)
+    spec = with_volume_marks(tx, _form(tx, member, old), old)
     keeps_scale = deployment.safe and mode_word(spec) == "replicated" and _names_no_scale(spec)
     if keeps_scale and old is not None and old.spec.mode.replicated is not None:
         spec = replace(spec, mode=old.spec.mode)
@@ -139,6 +140,11 @@ def _stored(tx: Transaction, old: Service | None, spec: ServiceSpec) -> ServiceS
     if old is None:
         check_service(spec)
         return mutated(tx, spec, None)
+    if mode_word(spec) != mode_word(old.spec):
+        raise NotImplementedHere(
+            f"service mode change is not allowed: {spec.name} is {mode_word(old.spec)}, and would be "
+            f"{mode_word(spec)}. Remove it first with `shoal service rm {spec.name}`, or give it another name"
+        )
     check_service_update(old, spec)
     return mutated(with_references(tx, old), spec, old.spec)
 

@@ -111,7 +111,10 @@ def _differences(step: DeploymentStep, expected: ServiceSpec, spec: ServiceSpec)
 
 
 def _compared(spec: ServiceSpec, step: DeploymentStep) -> ServiceSpec:
-    return with_defaults(without_claims(spec, set(step.moving)) if step.moving else spec)
+    """The networks' ids are left out, as another step may make a network anew."""
+    spec = with_defaults(without_claims(spec, set(step.moving)) if step.moving else spec)
+    networks = [replace(each, target="") for each in spec.task_template.networks or ()]
+    return replace(spec, task_template=replace(spec.task_template, networks=networks))
 
 
 def is_back(service: Service) -> bool:
@@ -184,7 +187,7 @@ def needs_undo(view: View, step: DeploymentStep) -> bool:
         return False
     service = view.get(Service, step.object_id)
     if step.action is StepAction.UPDATE and service is not None and step.before is not None:
-        return step.since > 0 or _scaled(step, step.before.spec, service.spec) != service.spec
+        return step.since > 0 or claims(step.before.spec) != claims(service.spec)
     return step.since > 0
 
 

@@ -115,8 +115,9 @@ def _unmet(view: View, survey: Survey, wait: Wait, other: DeploymentStep | None)
 def backward(view: View, deployment: Deployment, now: int) -> Survey:
     """Survey a deployment that is rolled back.
 
-    All goes back at once, except that a removed service returns when the new ones have stopped, and that new
-    networks, secrets and configs go last.
+    All goes back at once, except that a removed service returns when the new ones have stopped, that a
+    network is made anew when the services have their old specs, and that new networks, secrets and configs go
+    last.
     """
     survey = Survey(view.steps_of(deployment.id))
     todo = []
@@ -137,6 +138,8 @@ def backward(view: View, deployment: Deployment, now: int) -> Survey:
     for step in reversed(todo):
         if step.object_kind is StepKind.SERVICE:
             waits = stopping and step.action is StepAction.REMOVE
+        elif step.action is StepAction.REPLACE:
+            waits = any(each.object_kind is StepKind.SERVICE for each in todo)
         else:
             waits = changing and step.action is StepAction.CREATE
         if not waits:

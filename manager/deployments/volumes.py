@@ -1,18 +1,26 @@
-"""A cluster volume's step creates it if it is missing. No step removes one, as it may have data."""
+"""A cluster volume's step creates it, or changes what its driver needn't know. No step removes one, as it may
+have data."""
 
+from msgspec.structs import replace
+
+from cluster.errors import Conflict
 from cluster.ids import new_id
 from cluster.objects import DeploymentStep, Volume
 from cluster.objects.deployment import Stage, StepAction, StepKind
 from cluster.spec import VolumeSpec
+from cluster.validation.volume import checked
 from manager.admission.volumes import add_volume
 from manager.deployments.context import DONE, Context, Standing
+from manager.deployments.releases import released_steps
+from manager.planning.comparison import compared, keys_of
 from manager.store import Transaction, View
+from manager.store.tables import stack_of
 
 
 def draft(tx: Transaction, context: Context, spec: VolumeSpec) -> DeploymentStep:
-    """Return the step for a wanted volume."""
-    old = tx.by_name(Volume, spec.name)
-    return DeploymentStep(
+    """Return the step for a wanted volume. Raises ShoalError."""
+    old, stack = tx.by_name(Volume, spec.name), context.deployment.stack
+    step = DeploymentStep(
         id=new_id(context.rng),
         object_kind=StepKind.VOLUME,
         name=spec.name,
@@ -21,13 +29,49 @@ def draft(tx: Transaction, context: Context, spec: VolumeSpec) -> DeploymentStep
         stage=Stage.PREPARE,
         volume=spec,
     )
+    if old is None:
+        return step
+    wanted, own = checked(spec), stack_of(old) == stack
+    if not own:
+        wanted = _with_availability(wanted, old.spec)
+    if not (changes := compared(old.spec, wanted, own=own)):
+        return step
+    if fixed := compared(_in_place(old.spec, wanted), wanted) if own else changes:
+        why = "its driver has made it so, and it may have data" if own else "it is not this stack's to change"
+        raise Conflict(
+            f"volume {spec.name} differs from the file ({keys_of(fixed)}), but {why}: write it as it is, or "
+            "give the volume another name in the file and copy the data"
+        )
+    released = released_steps(tx, stack).get((StepKind.VOLUME, spec.name))
+    was = checked(released.volume).cluster.availability if released and released.volume else "active"
+    by_hand = was != old.spec.cluster.availability
+    changes = tuple(replace(each, by_hand=by_hand and each.field != "labels") for each in changes)
+    return replace(step, action=StepAction.UPDATE, changes=changes, volume=wanted, old_volume=old.spec)
+
+
+def _with_availability(spec: VolumeSpec, of: VolumeSpec) -> VolumeSpec:
+    return replace(spec, cluster_volume_spec=replace(spec.cluster, availability=of.cluster.availability))
+
+
+def _in_place(present: VolumeSpec, wanted: VolumeSpec) -> VolumeSpec:
+    return replace(_with_availability(present, wanted), labels=wanted.labels)
 
 
 def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
-    """Create the volume."""
+    """Create or change the volume."""
     assert step.volume is not None
-    add_volume(tx, step.volume, step.object_id)
+    if step.action is StepAction.CREATE:
+        add_volume(tx, step.volume, step.object_id)
+    else:
+        _change(tx, step, step.volume)
     return []
+
+
+def _change(tx: Transaction, step: DeploymentStep, spec: VolumeSpec) -> None:
+    volume = tx.get(Volume, step.object_id)
+    if volume is None:
+        raise Conflict(f"somebody else has removed volume {step.name} during this deployment")
+    tx.update(replace(volume, spec=_in_place(volume.spec, spec)))
 
 
 def standing(view: View, step: DeploymentStep, now: int) -> Standing:
@@ -36,9 +80,11 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
 
 
 def needs_undo(view: View, step: DeploymentStep) -> bool:
-    """A volume stays."""
-    return False
+    """Return whether the step has changed a volume. A new one stays."""
+    return step.action is StepAction.UPDATE and step.since > 0
 
 
 def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
-    """A volume stays."""
+    """Give the volume the settings that it had."""
+    assert step.old_volume is not None
+    _change(tx, step, step.old_volume)

@@ -155,7 +155,7 @@ def _is_there(view: View, service: Service, slot: Slot, condition: str, or_busy:
 def _speaker(view: View, service: Service, slot: Slot) -> Task | None:
     """Return the slot's task of the present spec. After a rollback that may be older than one that failed."""
     for task in reversed(slot.runnable or slot.tasks[-1:]):
-        if not dirty(service, task, view.get(Node, task.node_id)):
+        if is_job(service) or not dirty(service, task, view.get(Node, task.node_id)):
             return task
     return None
 

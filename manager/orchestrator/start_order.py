@@ -2,7 +2,8 @@
 
 Its tasks are made `held`: they stay pending, and say for what. What was let go once is not held again: tasks
 that are restarted, moved or added start at once, and nothing stops because another service fails. A service
-that is scaled to 0 begins anew, and so does a job with each execution.
+that is scaled to 0 begins anew, and so do a job with each execution and the services of a network that is
+made anew.
 """
 
 from collections.abc import Iterator
@@ -143,7 +144,7 @@ def decide(view: View, service: Service) -> Plan:
         return plan
     if held(service):
         ran = any(task.running_at and of_iteration(service, task) for task in tasks)
-        if not ran and (reasons := list(waits_for(view, service))):
+        if reasons := list(_returning(view, service) if ran else waits_for(view, service)):
             reason = f"waits for {' and '.join(reasons)}"
             plan.notes["start"] = reason
             for task in waiting:
@@ -154,6 +155,16 @@ def decide(view: View, service: Service) -> Plan:
     for task in waiting:
         plan.do(LetGo(task))
     return plan
+
+
+def _returning(view: View, service: Service) -> Iterator[str]:
+    """Yield the dependencies that have stopped together with the service, and are not back yet."""
+    for dependency in depends_on(service.spec.labels) if service.updates_at_once else ():
+        other = view.by_name(Service, whole_name(service.spec, dependency.name))
+        if other is None or not other.updates_at_once or dependency.condition == COMPLETED:
+            continue
+        if not readiness(view, other, dependency.condition).met:
+            yield f"{other.spec.name} {_VERBS[dependency.condition]}"
 
 
 def waits_for(view: View, service: Service) -> Iterator[str]:

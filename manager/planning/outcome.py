@@ -17,6 +17,7 @@ from cluster.states import TaskState
 from cluster.values.stack_label import IMAGE
 from manager.images.problems import unavailable
 from manager.orchestrator.jobs.job import is_job, never_ran
+from manager.planning.comparison import compared
 from manager.planning.proposal import Applied, Refused
 from manager.planning.simulation import Simulation
 from manager.planning.volumes import doubtful_binds, emptied, left_over, not_shared, unknown, unreached
@@ -86,6 +87,8 @@ class ServiceOutcome(_Answer, metaclass=Adaptable):
     """These host names and paths would be newly routed to the service."""
     runs: bool = False
     """The service is a job, and would be executed."""
+    variables: dict[str, list[str]] = {}
+    """These variables would be added, changed, emptied or removed."""
 
 
 class ObjectOutcome(_Answer):
@@ -143,10 +146,13 @@ class Outcome(_Answer, metaclass=Adaptable):
 def outcome(before: View, simulation: Simulation, applied: Applied) -> Outcome:
     """Compare the state before with the simulated one after."""
     outcomes = [_service(before, simulation, id, action) for id, action in applied.services.items()]
+    proposed = (simulation.view.get(Service, id) or before.get(Service, id) for id in applied.services)
+    stacks = {stack_of(each) for each in proposed if each is not None}
     others = [
         _service(before, simulation, service.id, "keep")
         for service in simulation.view.all(Service)
         if service.id not in applied.services and _was_placed(before, simulation.view, service)
+        if "" in stacks or not stacks or stack_of(service) in stacks
     ]
     objects = [ObjectOutcome(kind=kind, name=name, action=action) for kind, name, action in applied.objects]
     services = sorted(outcomes, key=lambda service: service.name) + others
@@ -187,6 +193,7 @@ def _service(before: View, simulation: Simulation, id: str, action: str) -> Serv
     result = ServiceOutcome(name=present.spec.name, action=action)
     if old is not None and new is not None and action == "update":
         result.changes = _changes(old, new)
+        result.variables = _variables(old, new)
         result.options = changed_options(old.spec.labels, new.spec.labels)
         config = update_config(new.spec.update_config)
         result.order, result.parallelism = config.order, config.parallelism
@@ -211,6 +218,14 @@ def _changes(old: Service, new: Service) -> list[str]:
     if labels == {IMAGE} and "TaskTemplate.ContainerSpec.Image" in paths:
         paths.discard("Labels")
     return sorted(paths)
+
+
+def _variables(old: Service, new: Service) -> dict[str, list[str]]:
+    names: dict[str, list[str]] = {}
+    for change in compared(old.spec.task_template, new.spec.task_template):
+        if change.field == "environment" and change.key:
+            names.setdefault(change.how, []).append(change.key)
+    return names
 
 
 def _deferred(simulation: Simulation, id: str, unplaced: Sequence[Misfit]) -> list[Misfit]:

@@ -12,9 +12,10 @@ from cluster.objects import Config, Network, Secret, Service
 from cluster.rbac import SHOAL, Caller
 from cluster.seams import Random
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
+from cluster.spec.differences import differences
 from cluster.validation.handover import claims, port_claim, without_claims
 from manager.admission.lookup import find_service
-from manager.admission.networks import add_network
+from manager.admission.networks import add_network, comparable
 from manager.admission.payloads import add_payload, check_payload
 from manager.admission.references import named
 from manager.admission.services import admit
@@ -139,7 +140,16 @@ def _removal(tx: Transaction, what: str, applied: Applied) -> None:
 
 
 def _network(tx: Transaction, spec: NetworkSpec, applied: Applied, now: int, rng: Random) -> None:
-    if tx.by_name(Network, spec.name) is not None:
+    if (old := tx.by_name(Network, spec.name)) is not None:
+        present, wanted = comparable(old, spec)
+        present = replace(
+            present, labels={key: (present.labels or {}).get(key, "") for key in spec.labels or ()}
+        )
+        if paths := ", ".join(each.path for each in differences(present, wanted)):
+            applied.warnings.append(
+                f"network {spec.name} exists with other settings ({paths}), and keeps them: only a "
+                "deployment that the managers carry out changes a network"
+            )
         return
     if warning := add_network(tx, spec, new_id(rng), now):
         applied.warnings.append(f"network {spec.name}: {warning}")

@@ -4,9 +4,11 @@ from collections import Counter
 from collections.abc import Sequence
 
 from cluster.quotas.measures import MEASURES
+from manager.planning.comparison import listed, printable
 from manager.planning.outcome import Line, Misfit, Outcome, Place, QuotaOutcome, ServiceOutcome
 
 _SHOWN = 5
+_ENV = "TaskTemplate.ContainerSpec.Env"
 
 
 def sentences(outcome: Outcome) -> list[str]:
@@ -115,9 +117,11 @@ def _service(service: ServiceOutcome) -> list[str]:
 
 
 def _changes(service: ServiceOutcome) -> str:
-    """Return the fields that would change, with Shoal's options named among the labels."""
+    """Return the fields that would change, with the names of variables and of Shoal's options."""
     labels = f"Labels ({', '.join(service.options)})" if service.options else "Labels"
-    return ", ".join(labels if path == "Labels" else path for path in service.changes)
+    variables = "; ".join(f"{how}: {listed(names)}" for how, names in sorted(service.variables.items()))
+    named = {"Labels": labels, _ENV: f"{_ENV} ({printable(variables)})" if variables else _ENV}
+    return ", ".join(named.get(path, path) for path in service.changes)
 
 
 def _way(service: ServiceOutcome) -> str:

@@ -208,6 +208,55 @@ def test_removed_and_deployed_again_at_once(cluster: Cluster, files: Path) -> No
     cluster.running("s_everywhere", 3)
 
 
+def test_a_changed_network_and_device_reach_the_tasks_and_go_back(cluster: Cluster) -> None:
+    def ended(what: str, body: Json) -> None:
+        status, release = cluster.curl("host1", "POST", f"/shoal/stacks/c/{what}", body)
+        assert status == 201, release
+
+        def now() -> Json:
+            return dict(cluster.curl("host1", "GET", f"/shoal/stacks/c/deployments/{release['Number']}")[1])
+
+        eventually("the deployment has ended", lambda: not now()["Active"], 120)
+        assert now()["Status"] == "deployed", now()
+
+    def wanted(device: str, *, internal: bool) -> Json:
+        options = {
+            "Labels": {"com.docker.stack.namespace": "c"},
+            "DriverConfig": {"Options": {"type": "none", "o": "bind,ro", "device": device}},
+            "NoCopy": True,
+        }
+        mount = {"Type": "volume", "Source": "c_data", "Target": "/data", "VolumeOptions": options}
+        container = {
+            "Image": "busybox",
+            "Args": ["sleep", "infinity"],
+            "StopGracePeriod": 0,
+            "Mounts": [mount],
+        }
+        template = {"ContainerSpec": container, "Networks": [{"Target": "c_net"}]}
+        spec = {
+            "Name": "c_db",
+            "TaskTemplate": template,
+            "Mode": {"Global": {}},
+            "UpdateConfig": {"Monitor": 1},
+        }
+        network = {"Name": "c_net", "Internal": internal, "IPAM": {"Config": [{"Subnet": "10.78.0.0/24"}]}}
+        return {"Services": [{"Spec": spec}], "Networks": [network]}
+
+    def seen() -> set[str]:
+        script = "ls -d /data/passwd /data/bin 2>/dev/null; ip route | grep -o default; true"
+        tasks = cluster.running("c_db", 3)
+        peer = tasks[1]["NetworksAttachments"][0]["Addresses"][0].partition("/")[0]
+        cluster.enter(tasks[0], f"ping -c 1 -w 30 {peer}", timeout=60)
+        return {" ".join(cluster.enter(task, script).split()) for task in tasks}
+
+    ended("deployments", wanted("/etc", internal=False))
+    assert seen() == {"/data/passwd default"}
+    ended("deployments", wanted("/usr", internal=True))
+    assert seen() == {"/data/bin"}
+    ended("rollback", {})
+    assert seen() == {"/data/passwd default"}
+
+
 def test_order_secrets_and_plans(cluster: Cluster, files: Path) -> None:
     ordered = str(files / "ordered.yml")
     words = ("stack", "deploy", "--resolve-image=never", ordered, "o")

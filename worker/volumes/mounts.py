@@ -7,6 +7,7 @@ from pathlib import Path, PurePosixPath
 
 from cluster.errors import InvalidArgument, MissingBindSource, NotFound
 from cluster.spec import BindOptions, Mount
+from cluster.volumes.local_options import local_settings
 from worker.images.model import Image
 from worker.model.container import MountKind, MountPoint
 from worker.runtime.mounts.mountinfo import mount_of
@@ -107,6 +108,8 @@ def _bind(mount: Mount, owner: tuple[int, int]) -> MountPoint:
 def _volume(container: str, mount: Mount, volumes: VolumeStore) -> MountPoint:
     options = mount.volume_options
     driver = options.driver_config if options else None
+    if (settings := local_settings(mount)) is not None:
+        volumes.follow(mount.source, settings.labels, settings.options)
     volume = volumes.create(
         mount.source,
         driver=driver.name if driver else "",

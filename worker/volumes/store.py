@@ -14,6 +14,7 @@ from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.files import replace_synced, sync_directory
 from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock, Random
+from cluster.values.stack_label import AS_MOUNTED, STACK
 from cluster.volumes import replicated
 from cluster.volumes.local_options import check_local_options
 from worker.runtime.mounts import seeding
@@ -218,6 +219,34 @@ class VolumeStore:
         self.notice("create", volume)
         return volume
 
+    def follow(self, name: str, labels: Mapping[str, str], options: Mapping[str, str]) -> None:
+        """Give a stack's local volume the labels and the device of its new mount, if either has `AS_MOUNTED`.
+
+        Containers that run keep the device that they have. Raises Conflict if data would be hidden.
+        """
+        known = self._volumes.get(name)
+        if known is None or known.driver != "local" or AS_MOUNTED not in {**known.labels, **labels}:
+            return
+        moves = bool(options) and options != known.options
+        foreign = STACK not in labels or known.labels.get(STACK) != labels[STACK]
+        filled = moves and not known.mount_options and bool(self.users(name) or os.listdir(known.path))
+        if foreign or filled:
+            if moves and AS_MOUNTED in labels:
+                why = "is not this stack's" if foreign else "is a folder of this node, which is in use"
+                raise Conflict(
+                    f"volume {name} {why}, so it can't get other driver_opts: give the volume another name "
+                    "in the file, or remove it from this node"
+                )
+            return
+        if moves:
+            check_local_options(options)
+            self._let_go(name, must=True)
+        volume = msgspec.structs.replace(
+            known, labels={**labels, AS_MOUNTED: "true"}, options=dict(options or known.options)
+        )
+        if volume != known:
+            self._rewrite(volume)
+
     def warnings(self, name: str, options: Mapping[str, str] | None) -> list[str]:
         """Return a warning if a volume exists without these options. It has no values: they may be secret."""
         known = self._volumes.get(name)
@@ -263,9 +292,12 @@ class VolumeStore:
         volume = msgspec.structs.replace(
             self.get(name), driver=replicated.DRIVER, options=dict(options), owner=""
         )
+        self._rewrite(volume)
+
+    def _rewrite(self, volume: Volume) -> None:
         record = _Record(volume.created_at, volume.labels, volume.options, volume.owner, volume.driver)
-        write_durably(self._root / name / _RECORD, msgspec.json.encode(record))
-        self._volumes[name] = volume
+        write_durably(self._root / volume.name / _RECORD, msgspec.json.encode(record))
+        self._volumes[volume.name] = volume
 
     def get(self, name: str) -> Volume:
         """Return a volume by name. Raises NotFound."""

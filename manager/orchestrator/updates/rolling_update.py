@@ -34,6 +34,8 @@ _ROLLING_BACK = {UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, Upda
 def config_of(snapshot: ServiceSnapshot) -> UpdateConfig:
     """Return the settings in force: the rollback's during one; SwarmKit's defaults when none are given."""
     spec = snapshot.service.spec
+    if snapshot.service.updates_at_once:  # a task may fail only because its peers are not back yet
+        return update_config(UpdateConfig(parallelism=0, order="stop-first", failure_action="continue"))
     config = spec.rollback_config if _rolls_back(snapshot) else spec.update_config
     return update_config(config)
 
@@ -74,6 +76,7 @@ def progress(
 
     config = config_of(snapshot)
     left = spare(snapshot, [slot for slot in slots if slot.name not in busy], len(slots))
+    left = None if service.updates_at_once else left
     if left is not None and left <= 0:
         config = replace(config, order="start-first")  # no task can stop before its successor runs
     since = status.started_version

@@ -275,6 +275,23 @@ async def test_removing_makes_room(cluster: Api) -> None:
     assert "Service two waits for nodes and would get them." in answer["Sentences"]
 
 
+async def test_a_stacks_plan_lists_no_service_of_another_stack(cluster: Api) -> None:
+    heavy = {"Reservations": {"MemoryBytes": 3 * GB}}
+    for name, replicas in (("one", 2), ("two", 1)):
+        labels = {"com.docker.stack.namespace": name}
+        await _deployed(cluster, {**_body(name, replicas, Resources=heavy), "Labels": labels})
+    assert [each["Name"] for each in (await _plan(cluster, Remove=["one"]))["Services"]] == ["one"]
+
+
+async def test_variables_are_named_without_their_values(cluster: Api) -> None:
+    await _deployed(cluster, _body(ContainerSpec={"Image": "app", "Env": ["A=hunter", "KEY=hunter"]}))
+    answer = await _plan(
+        cluster, Services=[_body(ContainerSpec={"Image": "app", "Env": ["B=hunter", "KEY="]})]
+    )
+    assert "Env (added: B; emptied: KEY; removed: A) would change" in answer["Sentences"][0]
+    assert "hunter" not in str(answer)
+
+
 async def test_a_restart_of_another_service_is_no_part_of_a_plan(cluster: Api) -> None:
     await _deployed(cluster, _body("other", 1))
     (task,) = cluster.manager.store.view().all(Task)

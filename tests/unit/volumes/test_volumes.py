@@ -8,6 +8,7 @@ import pytest
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.spec import BindOptions, DriverConfig, ImageOptions, Mount, TmpfsOptions, VolumeOptions
+from cluster.values.stack_label import AS_MOUNTED, STACK
 from tests.fakes.clock import ManualClock
 from worker.images.model import Image
 from worker.images.oci.config import ImageConfig
@@ -379,3 +380,32 @@ def test_a_server_that_nobody_knows(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
     with pytest.raises(VolumeUnavailable, match="Name or service not known"):
         mount_volume("v", tmp_path, {"type": "cifs", "device": "//nas.example/share"})
+
+
+def _mounted(volumes: VolumeStore, container: str, device: str, **labels: str) -> dict[str, str]:
+    driver = DriverConfig(options={"type": "nfs", "device": device} if device else None)
+    options = VolumeOptions(labels={STACK: "shop", **labels}, driver_config=driver)
+    mount = Mount(type="volume", source="data", target="/data", volume_options=options)
+    return dict(resolve_mounts(container, [mount], (), volumes)[0].options_of_volume)
+
+
+def test_a_volume_follows_a_marked_mount_and_the_way_back(tmp_path: Path) -> None:
+    volumes, mark = store(tmp_path), {AS_MOUNTED: "true"}
+    _mounted(volumes, "one", ":/old")
+    assert _mounted(volumes, "two", ":/new")["device"] == ":/old"
+    with pytest.raises(Conflict, match="is not this stack's"):
+        _mounted(volumes, "other", ":/new", **mark, **{STACK: "blog"})
+    assert _mounted(volumes, "three", ":/new", a="b", **mark)["device"] == ":/new"
+    assert store(tmp_path).get("data").labels["a"] == "b"
+    assert _mounted(store(tmp_path), "four", ":/old")["device"] == ":/old"
+
+
+def test_no_device_hides_a_volumes_folder(tmp_path: Path) -> None:
+    _mounted(store(tmp_path), "one", "")
+    volumes, mark = store(tmp_path), {AS_MOUNTED: "true"}
+    (file := volumes.get("data").path / "file").write_text("kept")
+    with pytest.raises(Conflict, match="is a folder of this node"):
+        _mounted(volumes, "two", ":/new", **mark)
+    assert (volumes.get("data").options, file.read_text()) == ({}, "kept")
+    file.unlink()
+    assert _mounted(volumes, "three", ":/new", **mark)["device"] == ":/new"

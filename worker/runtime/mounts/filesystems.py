@@ -32,6 +32,8 @@ _REMOTE = ("nfs", "cifs", "smb3")
 _ADDRESS_OPTIONS = {"addr", "ip"}
 _locks: dict[Path, threading.Lock] = defaultdict(threading.Lock)
 """Two containers that start at once must not mount the same volume twice."""
+_mounted: dict[Path, Mapping[str, str]] = {}
+"""While a volume changes its device, containers of both versions may start."""
 
 
 class VolumeUnavailable(ShoalError):
@@ -45,10 +47,12 @@ def mount_volume(name: str, path: Path, options: Mapping[str, str]) -> None:
     """
     kind, device = options.get("type", ""), options.get("device", "")
     with _locks[path]:
-        if is_mount_point(path):
+        if is_mount_point(path) and _mounted.get(path, options) == options:
             return
         flags, data, propagation = parse_options(options.get("o", ""))
         try:
+            unmount_volume(path)
+            _mounted[path] = options
             syscalls.mount(device, str(path), kind, flags, _resolved(kind, device, data))
             if flags & syscalls.MS_BIND and flags & ~(syscalls.MS_BIND | syscalls.MS_REC):
                 # Flags of a bind mount are looked at only when it is mounted again.
@@ -66,6 +70,7 @@ def unmount_volume(path: Path) -> None:
     """Unmount a volume's file system, if any. Raises OSError, and leaves what is still mounted alone."""
     while is_mount_point(path) and syscalls.unmount(str(path)):
         pass
+    _mounted.pop(path, None)
 
 
 def parse_options(text: str) -> tuple[int, str, int]:

@@ -25,6 +25,7 @@ from cluster.validation.specs import mode_word
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.quantities import amount, duration_text
 from cluster.values.stack_label import DEFAULTS
+from cluster.volumes.local_options import with_mark
 
 RESTARTS = "restarts"
 """This key counts how often a service's tasks were replaced on request."""
@@ -189,7 +190,8 @@ def _item(field: str, item: Any, networks: Mapping[str, str]) -> tuple[str, Entr
         case str() if field in _TEXTS:
             return item, Entry(item)
         case Mount():
-            return item.target, Entry(item, (item.source or item.type) + " (read-only)" * item.read_only)
+            text = (item.source or item.type) + " (read-only)" * item.read_only
+            return item.target, Entry(with_mark(item, marked=False), text)
         case PortConfig():
             published = f"{item.published_port}:" if item.published_port else ""
             return f"{published}{item.target_port}/{item.protocol}".removesuffix("/tcp"), Entry(item)

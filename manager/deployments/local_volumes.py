@@ -1,0 +1,64 @@
+"""A node keeps a local volume as its first mount has made it, unless a deployment marks the mount. Pure.
+
+Only a mount that is new or changed is marked, so that no restart gives a service another device.
+"""
+
+from msgspec.structs import replace
+
+from cluster.errors import Conflict, FailedPrecondition
+from cluster.objects import Deployment, Node, Service
+from cluster.spec import Mount, ServiceSpec
+from cluster.states import NodeState
+from cluster.values.stack_label import AS_MOUNTED, STACK
+from cluster.volumes.local_options import local_settings, with_mark
+from manager.constraint.enforcer import unfit
+from manager.replicated_volumes.users import volume_names
+from manager.store import View
+
+
+def with_volume_marks(view: View, spec: ServiceSpec, old: Service | None) -> ServiceSpec:
+    """Return the spec with a mark on each mount whose volume must follow it. Raises ShoalError."""
+    container = spec.task_template.container_spec
+    if container is None or not container.mounts:
+        return spec
+    had = {each.source: each for each in old.spec.task_template.mounts} if old else {}
+    mounts = [_marked(view, spec, each, had.get(each.source)) for each in container.mounts]
+    template = replace(spec.task_template, container_spec=replace(container, mounts=mounts))
+    return replace(spec, task_template=template)
+
+
+def _marked(view: View, spec: ServiceSpec, mount: Mount, old: Mount | None) -> Mount:
+    mount = with_mark(mount, marked=False)
+    new, had = local_settings(mount), local_settings(old) if old else None
+    if new is None or STACK not in new.labels:  # an external volume has no settings
+        return mount
+    if had is not None and (had.options, {**had.labels, AS_MOUNTED: ""}) == (
+        new.options,
+        {**new.labels, AS_MOUNTED: ""},
+    ):
+        return with_mark(mount, marked=AS_MOUNTED in had.labels)
+    if had is None and not new.options:
+        return mount
+    if had is not None and STACK in had.labels and bool(had.options) != bool(new.options):
+        where = "on the old device" if had.options else "in the node's folder"
+        raise Conflict(_hidden(mount.source, where))
+    names = {name for name, each in volume_names("", spec).items() if each.source == mount.source}
+    for node in view.all(Node):
+        if unfit(spec.task_template, node):
+            continue
+        if new.options and (filled := names & node.description.local_volumes.keys()):
+            raise Conflict(_hidden(min(filled), f"in its folder on {node.display_name}"))
+        knows = Deployment.kind in node.description.engine.knows or node.status.state is NodeState.UNKNOWN
+        if had is not None and not knows:
+            raise FailedPrecondition(
+                f"volume {mount.source} has other settings, but {node.display_name} has an earlier release, "
+                "and would keep the old ones: upgrade it first, or give the volume another name in the file"
+            )
+    return with_mark(mount, marked=True)
+
+
+def _hidden(name: str, where: str) -> str:
+    return (
+        f"volume {name} would no longer show the data that it has {where}, as its driver_opts are others. "
+        "Give the volume another name in the file, and copy the data if the service needs it"
+    )
