@@ -24,10 +24,10 @@ let caller = null;
 
 function go() {
   const [, name = "", ...which] = location.hash.split("/");
-  const words = which.map(decodeURIComponent);
+  const parts = which.map(decodeURIComponent);
   dismiss();
   view?.close?.();
-  view = new (VIEWS[name] ?? Overview)(...words);
+  view = new (VIEWS[name] ?? Overview)(...parts);
   main.replaceChildren(view.element);
   for (const each of document.querySelectorAll("nav a")) {
     if (each.getAttribute("href") === `#/${name}`) each.setAttribute("aria-current", "page");
@@ -39,12 +39,12 @@ function go() {
 
 // Who one is for this engine. Only a token can be put down: a certificate or a socket speaks for itself.
 async function tellWho() {
-  const found = await get("/shoal/whoami").catch(() => null); // the overview tells of a refusal
-  caller = found;
-  if (found) document.body.dataset.may = abilities(found).join(" ");
-  const stacks = found?.Stacks.length ? ` of ${found.Stacks.join(", ")}` : "";
-  const words = found ? [make("span", {}, `${found.Name ? `${found.Name}, ` : ""}${found.Role}${stacks}`)] : [];
-  who.replaceChildren(...words, ...(hasToken() ? [make("button", { type: "button", onclick: logOut }, "Log out")] : []));
+  const user = await get("/shoal/whoami").catch(() => null); // the overview tells of a refusal
+  caller = user;
+  if (user) document.body.dataset.may = abilities(user).join(" ");
+  const stacks = user?.Stacks.length ? ` of ${user.Stacks.join(", ")}` : "";
+  const label = user ? [make("span", {}, `${user.Name ? `${user.Name}, ` : ""}${user.Role}${stacks}`)] : [];
+  who.replaceChildren(...label, ...(hasToken() ? [make("button", { type: "button", onclick: logOut }, "Log out")] : []));
 }
 
 // Loading the page anew ends all that was asked with the token, and takes away what it has shown.
@@ -68,13 +68,13 @@ async function look() {
   const own = (turn += 1);
   const asked = view;
   try {
-    const found = await overview(asked.query);
+    const latest = await overview(asked.query);
     if (own !== turn) return;
     if (!caller) tellWho();
-    const down = found.Nodes.filter((node) => node.State !== "ready").length;
-    standing.textContent = `${found.Nodes.length} nodes${down ? `, ${down} not ready` : ""}; ${found.Problems.length || "no"} problem${found.Problems.length === 1 ? "" : "s"}`;
-    standing.className = found.Problems.length ? "bad" : "good";
-    await asked.update(found);
+    const down = latest.Nodes.filter((node) => node.State !== "ready").length;
+    standing.textContent = `${latest.Nodes.length} nodes${down ? `, ${down} not ready` : ""}; ${latest.Problems.length || "no"} problem${latest.Problems.length === 1 ? "" : "s"}`;
+    standing.className = latest.Problems.length ? "bad" : "good";
+    await asked.update(latest);
   } catch (error) {
     if (own !== turn) return;
     if (error.status === 401) {

@@ -27,10 +27,10 @@ function share(name, used, total) {
 }
 
 // Why an overview lacks a service or node. It may be only a part of the cluster, so only a 404 means removed.
-async function absence(kind, which, found) {
+async function absence(kind, which, overview) {
   try {
     const { ID, Spec, Description } = await get(`/${kind}s/${encodeURIComponent(which)}`);
-    if (named([{ ID, Name: Description?.Hostname ?? Spec.Name }], which)) return `The state of this ${kind} is not known just now. ${found.Note}`;
+    if (named([{ ID, Name: Description?.Hostname ?? Spec.Name }], which)) return `The state of this ${kind} is not known just now. ${overview.Note}`;
   } catch (error) {
     if (error.status !== 404) return error.message;
   }
@@ -59,8 +59,8 @@ const NODES = [
     name: "State",
     value: (row) => (row.State === "ready" && row.Availability !== "active" ? row.Availability : row.State),
     text: (row) => {
-      const words = row.State === "ready" && row.Availability !== "active" ? row.Availability : row.State;
-      return badge(words, row.State !== "ready" ? "bad" : words === "ready" ? "good" : "warn");
+      const text = row.State === "ready" && row.Availability !== "active" ? row.Availability : row.State;
+      return badge(text, row.State !== "ready" ? "bad" : text === "ready" ? "good" : "warn");
     },
   },
   { name: "Role", wide: true, value: (row) => (row.Leader ? "leader" : row.Role) },
@@ -88,12 +88,12 @@ export class Overview {
     this.element = make("div", {}, make("h1", {}, "Services"), this.note, this.problems, this.graphs.element, this.services.element);
   }
 
-  update(found) {
+  update(overview) {
     this.graphs.update();
-    this.note.textContent = found.Note;
-    this.problems.hidden = !found.Problems.length;
-    patch(this.problems, found.Problems.map((words) => make("li", {}, words)));
-    this.services.show([...found.Services].sort((a, b) => b.Why.length - a.Why.length));
+    this.note.textContent = overview.Note;
+    this.problems.hidden = !overview.Problems.length;
+    patch(this.problems, overview.Problems.map((text) => make("li", {}, text)));
+    this.services.show([...overview.Services].sort((a, b) => b.Why.length - a.Why.length));
   }
 }
 
@@ -107,8 +107,8 @@ export class Nodes {
 
   // Each node sends packets to the others, and says whom it hears.
   async check() {
-    const say = (lines) => this.paths.replaceChildren(...lines.map((words) => make("li", {}, words)));
-    say(["The nodes send each other packets …"]);
+    const show = (lines) => this.paths.replaceChildren(...lines.map((text) => make("li", {}, text)));
+    show(["The nodes send each other packets …"]);
     try {
       const { Nodes: nodes } = await get("/shoal/cluster/diagnosis");
       const known = new Map(nodes.map((node) => [node.ID, node]));
@@ -117,14 +117,14 @@ export class Nodes {
         const lost = (node.Asked ?? []).map((id) => known.get(id)).filter((other) => other?.Report && !(node.ID in (other.Report.Heard ?? {})));
         return lost.map((other) => `Packets from ${node.Hostname} do not reach ${other.Hostname}.`);
       });
-      say(lines.length ? lines : [`All ${nodes.length} nodes reach each other.`]);
+      show(lines.length ? lines : [`All ${nodes.length} nodes reach each other.`]);
     } catch (error) {
-      say([error.message]);
+      show([error.message]);
     }
   }
 
-  update(found) {
-    this.nodes.show(found.Nodes);
+  update(overview) {
+    this.nodes.show(overview.Nodes);
   }
 }
 
@@ -141,11 +141,11 @@ export class Node {
     this.element = make("div", {}, this.title, this.facts, this.details);
   }
 
-  async update(found) {
-    this.row = named(found.Nodes, this.which);
+  async update(overview) {
+    this.row = named(overview.Nodes, this.which);
     this.details.hidden = !this.row;
     if (!this.row) {
-      this.facts.textContent = await absence("node", this.which, found);
+      this.facts.textContent = await absence("node", this.which, overview);
       return;
     }
     if (this.row.ID !== this.id) {
@@ -160,7 +160,7 @@ export class Node {
     this.button.textContent = Availability === "active" ? "Drain" : "Activate";
     const used = MemoryTotal && Memory ? `; memory ${size(Memory)} of ${size(MemoryTotal)}, disk ${size(Disk)} of ${size(DiskTotal)}` : "";
     this.facts.textContent = `${Role}, ${State}${Message ? ` (${Message})` : ""}, ${Availability}${used}`;
-    const names = new Map(found.Services.map((row) => [row.ID, row.Name]));
+    const names = new Map(overview.Services.map((row) => [row.ID, row.Name]));
     const filters = encodeURIComponent(JSON.stringify({ node: [this.id], "desired-state": ["running"] }));
     const tasks = await get(`/tasks?filters=${filters}`);
     this.tasks.show(
@@ -211,12 +211,12 @@ export class Service {
     follow(log, () => serviceLog(row.ID, this.ending.signal));
   }
 
-  async update(found) {
-    const row = named(found.Services, this.which);
+  async update(overview) {
+    const row = named(overview.Services, this.which);
     this.details.hidden = !row;
     if (!row) {
       this.title.textContent = this.which;
-      this.absent.textContent = await absence("service", this.which, found);
+      this.absent.textContent = await absence("service", this.which, overview);
       return;
     }
     const isNew = row.ID !== this.row?.ID;
@@ -228,10 +228,10 @@ export class Service {
     this.scaling.hidden = row.Mode !== "replicated" || Boolean(row.Load);
     this.load.textContent = row.Load ?? "";
     this.title.textContent = `${row.Name}: ${row.Running} of ${row.Desired} run`;
-    const words = [...row.Why, ...row.Advice];
-    this.why.hidden = !words.length;
-    patch(this.why, words.map((text) => make("li", {}, text)));
-    this.tasks.show(isNew ? (await get(`/shoal/overview${this.query}`)).Tasks : found.Tasks);
+    const reasons = [...row.Why, ...row.Advice];
+    this.why.hidden = !reasons.length;
+    patch(this.why, reasons.map((text) => make("li", {}, text)));
+    this.tasks.show(isNew ? (await get(`/shoal/overview${this.query}`)).Tasks : overview.Tasks);
   }
 
   close() {
@@ -245,10 +245,10 @@ export class Stacks {
     this.drawn = "";
   }
 
-  update(found) {
+  update(overview) {
     const stacks = new Map();
-    for (const row of found.Services) stacks.set(row.Stack, [...(stacks.get(row.Stack) ?? []), row]);
-    const now = JSON.stringify(found.Services.map((row) => [row.ID, row.Running, row.Desired, row.Networks, row.Ports]));
+    for (const row of overview.Services) stacks.set(row.Stack, [...(stacks.get(row.Stack) ?? []), row]);
+    const now = JSON.stringify(overview.Services.map((row) => [row.ID, row.Running, row.Desired, row.Networks, row.Ports]));
     if (now === this.drawn) return;
     this.drawn = now;
     const heading = (name) => (name ? [make("h2", {}, name), releasesOf(name), " ", historyOf("stack", name, `History of ${name}`)] : [make("h2", {}, "In no stack")]);
@@ -295,9 +295,9 @@ export class Changes {
     this.index = null;
   }
 
-  async update(found) {
-    if (found.Index === this.index) return;
-    this.index = found.Index;
+  async update(overview) {
+    if (overview.Index === this.index) return;
+    this.index = overview.Index;
     this.table.show((await get("/shoal/audit?limit=500")).reverse());
   }
 }

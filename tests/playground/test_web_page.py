@@ -171,7 +171,7 @@ def test_releases_and_the_way_back(cluster: Cluster, page: tuple[Chrome, str]) -
     driver, address = page
     subject = "<img src=x onerror=alert(1)>"
     container = {"Image": "busybox", "Command": ["sleep", "1000"], "StopSignal": "SIGKILL"}
-    spec = {"Name": "site_web", "TaskTemplate": {"ContainerSpec": container}}
+    spec = {"Name": "gallery_web", "TaskTemplate": {"ContainerSpec": container}}
 
     def deploy(commit: str, **more: object) -> Release:
         wanted = {
@@ -180,7 +180,7 @@ def test_releases_and_the_way_back(cluster: Cluster, page: tuple[Chrome, str]) -
             "Subject": subject,
             "Timeout": 3600,
         }
-        return client.deploy_stack("site", wanted, resolve_image=False)
+        return client.deploy_stack("gallery", wanted, resolve_image=False)
 
     with Client(cluster.playground.host("host1").docker_host) as client:
         for commit in "ab":
@@ -189,15 +189,15 @@ def test_releases_and_the_way_back(cluster: Cluster, page: tuple[Chrome, str]) -
             )
         driver.get(f"{address}#/releases")
         eventually("the releases are listed", lambda: f"aaaaaaa {subject} deployed" in text(driver, "tbody"))
-        follow(driver, "site")
-        way_back = "shoal rollback --stack site returns to release 1."
+        follow(driver, "gallery")
+        way_back = "shoal rollback --stack gallery returns to release 1."
         eventually("the way back is named", lambda: way_back in text(driver, "main"))
         nowhere = {"ContainerSpec": container, "Placement": {"Constraints": ["node.labels.disk==none"]}}
         deploy("c", Mode={"Replicated": {"Replicas": 1}}, TaskTemplate=nowhere)
         eventually("the progress is shown", lambda: "Release 3: running" in text(driver, "main"))
-        assert "Release 3 is cancelled" in shoal(cluster, "cancel", "--stack", "site")
-        assert "back at release 1" in shoal(cluster, "rollback", "--stack", "site", "--release=1", "--yes")
-        assert client.service("site_web").json["Spec"]["Labels"]["of"] == "a"
+        assert "Release 3 is cancelled" in shoal(cluster, "cancel", "--stack", "gallery")
+        assert "back at release 1" in shoal(cluster, "rollback", "--stack", "gallery", "--release=1", "--yes")
+        assert client.service("gallery_web").json["Spec"]["Labels"]["of"] == "a"
     eventually("the rollback is listed", lambda: "deployed, rollback to 1" in text(driver, "main"))
     assert not [line for line in driver.get_log("browser") if line["level"] == "SEVERE"]
 

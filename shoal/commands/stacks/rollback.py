@@ -15,7 +15,7 @@ from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.commands.stacks.history import Revision, clock_time, differences, point
 from shoal.commands.stacks.releases import confirm, roll_back, stack_option
 
-_SHORTEST_SECONDS, _LONGEST_SECONDS = 0.001, 366 * 86400
+_MIN_SECONDS, _MAX_SECONDS = 0.001, 366 * 86400
 """The API takes these timeouts; its 0 means the default."""
 
 
@@ -69,7 +69,7 @@ def rollback(
                 "SERVICE and --all need --to, with a version or time that `shoal history` shows. "
                 "A stack goes back without it: `shoal rollback [--stack NAME] [--release N]`"
             )
-        seconds = 0 if timeout is None else min(max(timeout, _SHORTEST_SECONDS), _LONGEST_SECONDS)
+        seconds = 0 if timeout is None else min(max(timeout, _MIN_SECONDS), _MAX_SECONDS)
         return roll_back(session, stack, release or 0, yes=yes, dry_run=dry_run, timeout=seconds)
     if release:
         raise InvalidArgument("--release does not go with --to")
