@@ -11,7 +11,7 @@ from shoal.compose.project.variables import parse_env, read_env, substitute
 from shoal.compose.syntax.document import parse_all
 from shoal.compose.syntax.node import Node, Remarks
 
-_NAME_LINE = re.compile(r"""^["']?name["']?[ \t]*:.*""", re.MULTILINE)
+_NAME_LINE = re.compile(r"""^["']?name["']?[^\S\n]*:.*""", re.MULTILINE)
 
 
 def stack_name(folder: Path, environ: Mapping[str, str]) -> str:
@@ -26,6 +26,10 @@ def stack_name(folder: Path, environ: Mapping[str, str]) -> str:
     name, unset = "", list[str]()
     for path in discovered.files:
         for root in _documents(path):
+            if odd := [
+                key for key in root.items if key != "name" and key.split()[:1] in (["name"], ["name:"])
+            ]:
+                raise InvalidArgument(f"{path.name}: the key {odd[0]!a} has an odd blank: write `name: NAME`")
             if (node := root.items.get("name")) is not None and isinstance(node.value, str):
                 name = substitute(node.value, discovered.variables, unset.append) or name
     if unset:

@@ -35,6 +35,8 @@ def test_only_the_name_must_be_right(tmp_path: Path, compose: str, env: str, nam
     ("compose", "env"),
     [
         ("name: shop${STAGE}", ""),
+        ("name\u00a0: shop", ""),
+        ("name\u00a0: shop\nservices: [", ""),
         ("name: shop", "COMPOSE_PROJECT_NAME=${UNSET:?}"),
         ("<<<<<<< HEAD\nname: shop\n=======\nname: blog\n>>>>>>> other\n", ""),
     ],
