@@ -1,6 +1,6 @@
 """`shoal stack deploy` and `shoal plan stack` want a stack as docker would deploy it."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import cast
 
 from msgspec.structs import replace
@@ -15,10 +15,37 @@ from shoal.client.pinning import pin
 from shoal.client.stacks import deployments
 from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
-from shoal.deploy.following import failure_text, follow, stack_lines
+from shoal.deploy.following import News, failure_text, follow, no_line, stack_lines
 from shoal.deploy.result import Result, Status
 from shoal.deploy.wanted import check_preview, wanted_stack
 from shoal.stack.planning import with_reruns
+
+
+class _StartOrder(News):
+    """This tells once of each dependency that a service waits for, by the names in the files."""
+
+    def __init__(self, stack: Stack, line_of: Callable[[StepReport], str]) -> None:
+        super().__init__(line_of)
+        self._scope = stack.namespace.scope
+        self._services = {each.spec.name: each for each in stack.services}
+        self._steps: dict[str, StepReport] = {}
+        self._awaited: dict[tuple[str, str], str] = {}
+
+    def of(self, release: Release, now: float) -> Iterator[str]:
+        self._steps = {step.name: step for step in release.steps if step.kind == "service"}
+        return super().of(release, now)
+
+    def wait_line(self, step: StepReport, seconds: float) -> str:
+        if step.kind != "service" or (service := self._services.get(step.name)) is None:
+            return super().wait_line(step, seconds)
+        if step.progress is not Progress.PENDING and not step.migration:
+            return ""
+        for each in service.depends_on.values() if step.progress is Progress.PENDING else ():
+            other = self._steps.get(self._scope(each.name))
+            if other is not None and other.progress is Progress.RUNNING:
+                line = f"service {service.name}: waits for {each.name} ({each.condition}): {other.message}"
+                return self._awaited.setdefault((service.name, each.name), line)
+        return super().wait_line(step, seconds)
 
 
 class StackDeployment:
@@ -84,11 +111,11 @@ class StackDeployment:
                 return written(step)
             return f"service {step.name}: unchanged" if step.kind == "service" and step.image else ""
 
-        return self._follow(release, tell, _is_written, line_of)
+        return self._follow(release, tell, _is_written, _StartOrder(self._stack, line_of))
 
     def wait(self, release: Release, tell: Callable[[str], None]) -> None:
         """Follow the release to its end. Raises ShoalError unless it is deployed."""
-        self._follow(release, tell, lambda now: False, lambda step: "")
+        self._follow(release, tell, lambda now: False, News(no_line))
         tell("done")
 
     def _follow(
@@ -96,10 +123,10 @@ class StackDeployment:
         release: Release,
         tell: Callable[[str], None],
         until: Callable[[Release], bool],
-        line_of: Callable[[StepReport], str],
+        news: News,
     ) -> Release:
         result = Result()
-        release = follow(self._engine, release, result, tell, until=until, line_of=line_of)
+        release = follow(self._engine, release, result, tell, until=until, news=news)
         if result.status not in (Status.DEPLOYED, Status.UNCHANGED) and not until(release):
             raise ShoalError("\n".join([result.error, *map(failure_text, result.failures)]))
         return release

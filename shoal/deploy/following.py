@@ -23,6 +23,50 @@ _WRITTEN = {"create": "created", "update": "updated", "replace": "made anew", "r
 _STATUSES = {"deployed": Status.DEPLOYED, "canary": Status.CANARY, "rolled-back": Status.ROLLED_BACK}
 
 
+class News:
+    """This picks from the looks at one release what has not been told yet."""
+
+    def __init__(self, line_of: Callable[[StepReport], str] | None = None) -> None:
+        """`line_of` gives the line of a step that is written."""
+        self._line_of = line_of or written_line
+        self._told: set[tuple[int, str]] = set()
+        self._written: set[int] = set()
+        self._waits: dict[int, tuple[str, float]] = {}
+        """The step of each position has waited for this reason since this time."""
+
+    def of(self, release: Release, now: float) -> Iterator[str]:
+        """Yield the new lines; `now` is in seconds."""
+        for position, line in self._lines(release, now):
+            if line and (position, line) not in self._told:
+                self._told.add((position, line))
+                yield line
+
+    def wait_line(self, step: StepReport, seconds: float) -> str:
+        """Return the line of a step that has had its message for so long, or ""."""
+        back = "going back: " if step.progress is Progress.UNDOING else ""
+        return f"{step.kind} {step.name}: {back}{step.message}" if seconds >= _WAIT_SECONDS else ""
+
+    def _lines(self, release: Release, now: float) -> Iterator[tuple[int, str]]:
+        waiting = []
+        for position, step in enumerate(release.steps):
+            if step.written and position not in self._written:
+                self._written.add(position)
+                yield position, self._line_of(step)
+            if step.progress is Progress.SKIPPED:
+                yield position, f"{step.message}; the deployment goes on without it"
+            elif step.progress is Progress.UNDONE:
+                yield position, f"{step.kind} {step.name}: undone"
+            elif release.active and step.message and step.progress is not Progress.DONE:
+                if self._waits.get(position, ("", 0))[0] != step.message:
+                    self._waits[position] = step.message, now
+                if line := self.wait_line(step, now - self._waits[position][1]):
+                    waiting.append((step.progress is Progress.PENDING, position, line))
+        if release.status == "rolling-back":
+            cause = release.message.partition("\n")[0]
+            yield -1, f"release {release.number} is being rolled back: {cause}"
+        yield from ((position, line) for _, position, line in sorted(waiting)[:_MAX_WAITS])
+
+
 def follow(
     engine: Engine,
     release: Release,
@@ -30,14 +74,14 @@ def follow(
     tell: Callable[[str], None] = eprint,
     *,
     until: Callable[[Release], bool] = lambda release: False,
-    line_of: Callable[[StepReport], str] | None = None,
+    news: News | None = None,
 ) -> Release:
     """Tell a release's progress until it has ended, or meets `until`. Return it, and fill in the result.
 
-    `line_of` gives the line of a step that is written. Raises ShoalError if the cluster can't be asked.
+    Raises ShoalError if the cluster can't be asked.
     """
     result.stack, result.release = release.stack, release.number
-    news, failures = News(line_of or written_line), dict[str, Failure]()
+    news, failures = news or News(), dict[str, Failure]()
     for now in deployments.follow(engine, release, eprint):
         for step in now.steps:  # at once: a rollback removes a new service with its logs
             if step.task and step.name not in failures and len(failures) < _MAX_FAILURES:
@@ -94,50 +138,14 @@ def stack_lines(engine: Engine, stack: Stack) -> Callable[[StepReport], str]:
     return line_of
 
 
+def no_line(step: StepReport) -> str:
+    """Tell of no write."""
+    return ""
+
+
 def written_line(step: StepReport) -> str:
     """Return the line that tells of a step's write; "" if it writes nothing."""
     return f"{step.kind} {step.name}: {_WRITTEN[step.action]}" if step.action in _WRITTEN else ""
-
-
-class News:
-    """This picks from the looks at one release what has not been told yet."""
-
-    def __init__(self, line_of: Callable[[StepReport], str] = written_line) -> None:
-        self._line_of = line_of
-        self._told: set[tuple[int, str]] = set()
-        self._written: set[int] = set()
-        self._waits: dict[int, tuple[str, float]] = {}
-        """The step of each position has waited for this reason since this time."""
-
-    def of(self, release: Release, now: float) -> Iterator[str]:
-        """Yield the new lines; `now` is in seconds."""
-        for position, line in self._lines(release, now):
-            if line and (position, line) not in self._told:
-                self._told.add((position, line))
-                yield line
-
-    def _lines(self, release: Release, now: float) -> Iterator[tuple[int, str]]:
-        waiting = []
-        for position, step in enumerate(release.steps):
-            subject = f"{step.kind} {step.name}"
-            if step.written and position not in self._written:
-                self._written.add(position)
-                yield position, self._line_of(step)
-            if step.progress is Progress.SKIPPED:
-                yield position, f"{step.message}; the deployment goes on without it"
-            elif step.progress is Progress.UNDONE:
-                yield position, f"{subject}: undone"
-            elif release.active and step.message:
-                if self._waits.get(position, ("", 0))[0] != step.message:
-                    self._waits[position] = step.message, now
-                if step.progress is not Progress.DONE and now - self._waits[position][1] >= _WAIT_SECONDS:
-                    back = "going back: " if step.progress is Progress.UNDOING else ""
-                    waiting.append(
-                        (step.progress is Progress.PENDING, position, f"{subject}: {back}{step.message}")
-                    )
-        if release.status == "rolling-back":
-            yield -1, f"release {release.number} is being rolled back: {release.message.splitlines()[0]}"
-        yield from ((position, line) for _, position, line in sorted(waiting)[:_MAX_WAITS])
 
 
 def _log(engine: Engine, task_id: str) -> list[str]:

@@ -17,7 +17,7 @@ from shoal.client.stacks.state import name_of
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.blanked import ADVICE, blanked
-from shoal.deploy.following import follow, stack_lines
+from shoal.deploy.following import News, follow, no_line, stack_lines
 from shoal.deploy.identity import commit_of
 from shoal.deploy.preparation import NOTHING, Choices, Preparation, again
 from shoal.deploy.progress import explained
@@ -188,12 +188,12 @@ class Releasing(Preparation):
             if _migrates(running):
                 eprint(f"waiting for the migration of {name}")
                 running = follow(
-                    self._engine, running, Result(), until=lambda now: not _migrates(now), line_of=_no_line
+                    self._engine, running, Result(), until=lambda now: not _migrates(now), news=News(no_line)
                 )
             with suppress(Conflict):  # it has ended meanwhile
                 again(lambda: deployments.cancel(self._engine, running.stack, running.number))
         eprint(f"waiting for {name} to end")
-        follow(self._engine, running, Result(), line_of=_no_line)
+        follow(self._engine, running, Result(), news=News(no_line))
         return True
 
     def _post(self, wanted: WantedStack) -> Release:
@@ -208,15 +208,15 @@ class Releasing(Preparation):
         result, detach = self._result, self._choices.detach
         self.stage = "following"
         follow(
-            self._engine, release, result, until=lambda now: detach, line_of=stack_lines(self._engine, stack)
+            self._engine,
+            release,
+            result,
+            until=lambda now: detach,
+            news=News(stack_lines(self._engine, stack)),
         )
         if result.status is Status.DEPLOYED and not changes:
             result.status = Status.UNCHANGED
         self._conclude(stack, changes)
-
-
-def _no_line(step: StepReport) -> str:
-    return ""
 
 
 def _action(step: StepReport) -> str:

@@ -426,7 +426,7 @@ def test_a_migration_runs_once_for_each_change_and_guards_the_application(
         assert application() == before
 
     write(3, "good again", pause=2)
-    assert "waited 0 s" in attempt(cluster, *words, "--timeout=0").stderr
+    assert "is not ready after 0 s" in attempt(cluster, *words, "--timeout=0").stderr
     assert application() == before
     shoal(cluster, *words, "--wait")
     assert runs() == ["failed", "failed", "complete"]
@@ -440,7 +440,7 @@ def test_a_migration_runs_once_for_each_change_and_guards_the_application(
         eventually("the step runs", lambda: runs()[-1] == "running")
         while not wait([overtaken], 1).done:  # it may not have read its own write yet
             cluster.docker("service", "update", "-d", "--env-add", f"OTHER={time.monotonic()}", "m_migrate")
-    assert "somebody else has changed migrate" in overtaken.result().stderr
+    assert "somebody else has changed service m_migrate" in overtaken.result().stderr
     assert application() == before
 
 
