@@ -104,3 +104,25 @@ def test_bound_files_are_writable_and_edits_are_set_aside(cluster: Cluster, tmp_
     eventually("the entrypoint is done", lambda: "done" in log())
     assert "edited 2\nedited 1\none\nmore\ndone\n" in log()
     assert "shoal: /config/app.ini was written in the volume, and is now app.ini.set-aside" in log()
+
+
+def test_a_bad_release_of_a_plain_file_is_rolled_back_while_the_good_one_serves(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    def release(script: str, *arguments: str) -> tuple[int, Json]:
+        (tmp_path / "Dockerfile").write_text("FROM busybox\nCOPY run /www/\n")
+        (tmp_path / "run").write_text(script)
+        web = {"build": ".", "image": "web", "command": "sh /www/run", "ports": ["8081:80"]}
+        return deploy(cluster, write(tmp_path, web=web), *arguments)
+
+    good = "exec httpd -f -h /www"
+    assert release(good, "--detach")[1]["Status"] == "started"
+    code, result = release(good)
+    assert (code, result["Release"]) == (0, 1), result
+    (task,) = cluster.running("app_web", 1)
+    code, result = release("echo no database; exit 7")
+    assert (code, result["Status"], result["Release"]) == (3, "rolled-back", 2), result
+    assert result["Failures"][0]["Log"] == ["no database"]
+    assert "The site is up: app_web with 1 of 1 tasks." in result["Error"]
+    assert [each["ID"] for each in cluster.running("app_web", 1)] == [task["ID"]]
+    assert cluster.fetch("host1", 8081, "/run").strip() == good

@@ -289,12 +289,8 @@ def test_order_secrets_and_plans(cluster: Cluster, files: Path) -> None:
     assert "o_key has version 3; rolled to it: o_web" in said.stderr
     settled(cluster, "o_web")
     assert {cluster.enter(task, "cat /run/secrets/key") for task in cluster.running("o_web", 2)} == {"three"}
-    eventually(
-        "the version before the last is gone",
-        lambda: (
-            sorted(cluster.docker("secret", "ls", "--format", "{{.Name}}").split()) == ["o_key", "o_key.2"]
-        ),
-    )
+    names = cluster.docker("secret", "ls", "--format", "{{.Name}}").split()
+    assert sorted(names) == ["o_key", "o_key.1", "o_key.2"]  # `shoal rollback` would need the first
     cluster.docker("service", "rollback", "--detach", "o_web")
     eventually(
         "it is rolled back",
