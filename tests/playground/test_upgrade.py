@@ -80,6 +80,19 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     assert "service nonsense: label shoal.failover.after" in said
 
 
+def check_the_client_deploys(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder: Path) -> None:
+    """Check that a cluster that is not finalized is deployed to without releases."""
+    (file := folder / "early.yml").write_text("services: {one: {image: busybox, deploy: {replicas: 0}}}")
+    deploy = ("deploy", "-f", str(file), "-p", "early", "--yes", "--resolve-image", "never")
+    status, said = typed(old, capfd, *deploy)
+    assert (status, "Stack early is deployed." in said, "Release" in said) == (0, True, False), said
+    status, said = typed(old, capfd, *deploy, "one")
+    assert (status, "shoal cluster finalize" in said) == (1, True), said
+    status, said = typed(old, capfd, "stack", "deploy", "--wait", "--resolve-image=never", str(file), "early")
+    assert (status, "service early_one: " in said) == (0, True), said
+    assert typed(old, capfd, "stack", "rm", "--wait", "early")[0] == 0
+
+
 def check_way_back(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder: Path) -> None:
     """Check that `shoal upgrade` names all that the release would pass over, and nothing else."""
     checked = Checked(2) if old.release == SECOND else Checked(3, version=VERSIONS[old.release])
@@ -175,6 +188,7 @@ def test_an_upgrade_from_a_release(
             check_way_back(old, capfd, tmp_path)
         if old.release == THIRD:
             check_reminders(old, capfd)
+            check_the_client_deploys(old, capfd, tmp_path)
         follower = next(each for each in MANAGERS if each != leader(old, "host1"))
         restart(old.downgrade, follower)
         restart(old.upgrade, follower)
