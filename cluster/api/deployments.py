@@ -79,7 +79,7 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     @property
     def objects(self) -> int:
         """Return how many objects are wanted."""
-        return sum(map(len, (self.services, self.networks, self.volumes, self.secrets, self.configs)))
+        return len([*self.services, *self.networks, *self.volumes, *self.secrets, *self.configs])
 
 
 class WantedRelease(Request, frozen=True, forbid_unknown_fields=True):
