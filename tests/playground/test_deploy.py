@@ -77,7 +77,7 @@ def test_it_takes_over_a_stack_and_stops_at_a_canary(cluster: Cluster, tmp_path:
     after = {"depends_on": ["web"]}
     file = write(tmp_path, web=web, debug={"profiles": ["debug"]}, later=after)
     code, result = deploy(cluster, file, "--prune")
-    assert (code, "deploys what depends on it" in result["Error"]) == (4, True), result
+    assert (code, "deploys the rest" in result["Error"]) == (4, True), result
     assert cluster.docker("service", "ls", "--format", "{{.Name}}").split() == ["app_debug", "app_web"]
 
 
@@ -116,12 +116,13 @@ def test_a_bad_release_of_a_plain_file_is_rolled_back_while_the_good_one_serves(
         return deploy(cluster, write(tmp_path, web=web), *arguments)
 
     good = "exec httpd -f -h /www"
-    assert release(good, "--detach")[1]["Status"] == "started"
+    started = release(good, "--detach")[1]
+    assert started["Status"] == "started", started
     code, result = release(good)
-    assert (code, result["Release"]) == (0, 1), result
+    assert (code, result["Release"]) == (0, started["Release"]), result
     (task,) = cluster.running("app_web", 1)
     code, result = release("echo no database; exit 7")
-    assert (code, result["Status"], result["Release"]) == (3, "rolled-back", 2), result
+    assert (code, result["Status"], result["Release"]) == (3, "rolled-back", started["Release"] + 1), result
     assert result["Failures"][0]["Log"] == ["no database"]
     assert "The site is up: app_web with 1 of 1 tasks." in result["Error"]
     assert [each["ID"] for each in cluster.running("app_web", 1)] == [task["ID"]]
