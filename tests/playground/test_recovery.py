@@ -138,9 +138,25 @@ def test_a_manager_comes_up_at_another_address(hosts: Cluster) -> None:
     hosts.clear()
 
 
+def begin_deployment(hosts: Cluster, stack: str) -> str:
+    """Begin a deployment that waits for a node, and return its path."""
+    task = {"ContainerSpec": {"Image": "busybox"}, "Placement": {"Constraints": ["node.hostname==nowhere"]}}
+    path, service = f"/shoal/stacks/{stack}/deployments", {"Name": f"{stack}_one", "TaskTemplate": task}
+    assert hosts.curl("host1", "POST", path, {"Services": [{"Spec": service}]})[0] == 201
+    eventually(
+        "its service is written", lambda: hosts.curl("host1", "GET", f"/services/{stack}_one")[0] == 200
+    )
+    return f"{path}/1"
+
+
+def await_abandoned(hosts: Cluster, path: str) -> None:
+    eventually("the deployment ends", lambda: "was recovered" in str(hosts.curl("host1", "GET", path)[1]))
+
+
 def test_one_survivor_of_a_lost_majority_goes_on_and_the_others_come_back(hosts: Cluster) -> None:
     hosts.run("web", "--mode", "global", replicas=4)
     hosts.client().api.create_config("kept", b"x")
+    deployment = begin_deployment(hosts, "forced")
     before = {host: containers(hosts, host) for host in ("host1", "host4")}
     assert "no quorum is lost" in hosts.refused("swarm", "init", "--force-new-cluster")
     assert "needs the state" in hosts.refused("swarm", "init", "--force-new-cluster", host="host4")
@@ -163,6 +179,7 @@ def test_one_survivor_of_a_lost_majority_goes_on_and_the_others_come_back(hosts:
     assert hosts.client().api.configs()[0]["Spec"]["Name"] == "kept"
     hosts.client().api.create_config("new", b"x")
     assert {host: containers(hosts, host) for host in before} == before  # nothing was restarted
+    await_abandoned(hosts, deployment)
 
     for host in ("host2", "host3"):  # both are back: a majority of the old managers
         hosts.playground.start(host)
@@ -183,7 +200,7 @@ def test_one_survivor_of_a_lost_majority_goes_on_and_the_others_come_back(hosts:
 def test_a_cluster_is_restored_from_a_backup(hosts: Cluster, tmp_path: Path) -> None:
     hosts.docker("secret", "create", "password", "-", stdin="hidden treasure")
     hosts.run("web", "--secret", "password", "--constraint", "node.hostname==host4")
-    running = containers(hosts, "host4")
+    running, deployment = containers(hosts, "host4"), begin_deployment(hosts, "restored")
     follower = next(host for host, role in roles(hosts).items() if role == "follower")
     file = tmp_path / "backup"
     taken = shoal(hosts, follower, "cluster", "backup", str(file))
@@ -209,6 +226,7 @@ def test_a_cluster_is_restored_from_a_backup(hosts: Cluster, tmp_path: Path) -> 
     assert info["Cluster"]["ID"] == cluster_id
     assert roles(hosts) == {"host1": "leader"}
     assert hosts.client().api.configs() == []
+    await_abandoned(hosts, deployment)
     # The worker comes back by itself, with its task; the secret still is what it was.
     eventually("the worker is back", lambda: hosts.nodes()["host4"]["Status"]["State"] == "ready")
     (task,) = hosts.running("web", 1)
@@ -230,4 +248,4 @@ def test_a_cluster_is_restored_from_a_backup(hosts: Cluster, tmp_path: Path) -> 
         return [node["Status"]["State"] for node in hosts.client().api.nodes()].count("ready")
 
     eventually("what host1 was before is down", lambda: ready() == 4)
-    hosts.docker("service", "rm", "web")
+    hosts.docker("service", "rm", "web", "restored_one")
