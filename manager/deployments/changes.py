@@ -2,9 +2,10 @@
 
 from msgspec.structs import replace
 
-from cluster.extensions import discovery, health, restart
+from cluster.extensions import discovery
 from cluster.extensions.autoscaling import scaling
 from cluster.extensions.readiness import PORTS
+from cluster.extensions.task_ends import HEALTH_ACTION, RESTART_LOST
 from cluster.objects import DeploymentStep, Network, Service
 from cluster.objects.deployment import FieldChange, StepState
 from cluster.spec import ServiceSpec
@@ -15,7 +16,7 @@ from manager.planning.file_keys import DEFAULTS_KEY, RESTARTS, Listing, label_ke
 from manager.store import View
 
 _BOOKKEEPING = (STACK, IMAGE, REVISION, "shoal.stack.depends-on")
-_SAFE_LABELS = {label_key(each)[0] for each in (discovery.LABEL, health.LABEL, restart.LABEL, PORTS)}
+_SAFE_LABELS = {label_key(each)[0] for each in (discovery.LABEL, HEALTH_ACTION, RESTART_LOST, PORTS)}
 _SAFE_SECTIONS = ("deploy.update_config.", "deploy.rollback_config.")
 
 

@@ -5,11 +5,12 @@ from collections.abc import Callable, Iterable
 from msgspec.structs import replace
 
 from cluster.api.deployments import SAFE
-from cluster.extensions import discovery, health, restart
+from cluster.extensions import discovery
 from cluster.extensions.container import privilege_labels
 from cluster.extensions.http import http_routes
 from cluster.extensions.readiness import PORTS, ready_ports
 from cluster.extensions.registry import OPTIONS
+from cluster.extensions.task_ends import HEALTH_ACTION, RESTART_LOST
 from cluster.networks.drivers import HOST
 from cluster.objects import Node, Service
 from cluster.spec import ServiceSpec, UpdateConfig
@@ -22,7 +23,7 @@ from manager.task_versions import same_version
 
 _AT_ONCE = 3
 """So many new tasks start beside the old ones."""
-_OF_TASKS = (PORTS, health.LABEL)
+_OF_TASKS = (PORTS, HEALTH_ACTION)
 """A change of these labels replaces tasks."""
 
 
@@ -53,14 +54,14 @@ def with_safe_defaults(
             if with_defaults(stored(same)) == with_defaults(old.spec):
                 return same
         return _labelled(spec, _supported(view, labels))
-    spec = _with_updates(_labelled(spec, _supported(view, {**labels, restart.LABEL: "always"})), called)
+    spec = _with_updates(_labelled(spec, _supported(view, {**labels, RESTART_LOST: "always"})), called)
     if old is not None and is_safe([old]):  # what was learnt since is no reason to replace tasks
         had = old.spec.labels or {}
         same = _labelled(spec, {label: had[label] for label in _OF_TASKS if label in had})
         if same_version(old.spec, stored(same)):
             return same
     ports = ",".join(map(str, sorted(_ports(view, spec, old))))
-    return _labelled(spec, _supported(view, {health.LABEL: "unready", **({PORTS: ports} if ports else {})}))
+    return _labelled(spec, _supported(view, {HEALTH_ACTION: "unready", **({PORTS: ports} if ports else {})}))
 
 
 def takes_traffic(spec: ServiceSpec) -> bool:

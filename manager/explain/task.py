@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from cluster.extensions.health import STAYS_UNREADY
 from cluster.extensions.readiness import PORTS
+from cluster.extensions.task_ends import STAYS_UNREADY
 from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
 from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState

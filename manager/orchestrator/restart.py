@@ -9,7 +9,7 @@ goes on where the old one stopped.
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from cluster.extensions.restart import RESTARTS_LOST
+from cluster.extensions.task_ends import RESTARTS_LOST
 from cluster.objects import RestartHistory, Service, Task
 from cluster.seams import MILLISECOND, SECOND, Random
 from cluster.spec import RestartPolicy

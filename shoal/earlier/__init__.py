@@ -5,7 +5,6 @@
 | `compose/`, `new_reading` | Compose files that the first release read otherwise |
 | `command_lines` | command lines that it took, or read otherwise |
 | `older_managers` | managers that lack an option or a route |
-| `restored_services` | a stack's restore before the upgrade is finalized |
 | `upgrade/` | upgrades from earlier releases, and the way back |
 
 Today's features call into it, and add nothing here. Released Python names are kept by `shoal.released`.

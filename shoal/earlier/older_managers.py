@@ -4,41 +4,14 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from cluster.errors import Conflict, ShoalError
-from cluster.extensions import http
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.affinity import affinity
-from cluster.extensions.options import NAMESPACE
 from cluster.extensions.registry import option_of
-from cluster.objects.formats import NEWEST_FORMAT, Format
+from cluster.objects.formats import Format
 from shoal.cli.output import eprint
 from shoal.client.engine.requests import Engine, OlderEngine
 from shoal.compose.stack import Stack
-from shoal.earlier.upgrade.releases import releases
-
-_GROUPS = {
-    Format.FIRST: {"publish"},
-    Format.SECOND: {
-        *("container", "depends-on", "http", "min-running", "move", "priority"),
-        *("ready", "rebalance", "release", "scale", "schedule"),
-    },
-}
-"""The earlier releases introduced these groups of options, each named by its labels' second part."""
-_SECOND_OF_HTTP = (http.HOST, http.PATH, http.PORT, http.TLS, http.PROTOCOL)
-
-
-def introduced(label: str) -> Format:
-    """Return the format of the first release that has an option."""
-    option = option_of(label)
-    if option is None or option.label not in _labels_of(Format.THIRD):
-        return NEWEST_FORMAT
-    if label.startswith(http.PREFIX) and label not in _SECOND_OF_HTTP:
-        return Format.THIRD
-    group = label.removeprefix(NAMESPACE).partition(".")[0]
-    return next((each for each, groups in _GROUPS.items() if group in groups), Format.THIRD)
-
-
-def _labels_of(known: Format) -> frozenset[str]:
-    return next(each.labels for each in releases() if each.version == known.release)
+from shoal.earlier.upgrade.releases import introduced
 
 
 def warn_of_ignored_options(engine: Engine, labels: Iterable[str]) -> None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from cluster.errors import MissingBindSource, ShoalError
 from cluster.extensions.depends_on import NEVER_HEALTHY
-from cluster.extensions.job_timeout import TIMEOUT
+from cluster.extensions.task_ends import TIMEOUT
 from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SECOND, Clock

@@ -11,8 +11,7 @@ from collections.abc import Collection, Sequence
 from msgspec.structs import replace
 
 from cluster import earlier_messages
-from cluster.extensions.health import STAYS_UNREADY
-from cluster.extensions.restart import RESTARTS_LOST
+from cluster.extensions.task_ends import RESTARTS_LOST, STAYS_UNREADY
 from cluster.objects import Task, UpdateStatus
 from cluster.objects.cluster_image import images_of
 from cluster.spec import UpdateConfig

@@ -22,7 +22,6 @@ from manager.store import View
 from manager.store.tables import references, stack_of
 from manager.versions.payloads import OF
 from shoal.backup.node import Manager
-from shoal.earlier.restored_services import write_services
 
 _PATHS: dict[Any, str] = {Network: "/networks", Secret: "/secrets", Config: "/configs"}
 _POLL_SECONDS = 0.1
@@ -54,7 +53,7 @@ async def restore_stack(
     except ShoalError as error:
         if error.error_code != ErrorCode.NOT_FINALIZED and error.status not in _ONE_BY_ONE:
             raise
-        await write_services(proxy, wanted.services, present, report)
+        await _write_services(proxy, wanted.services, present, report)
         return
     release = msgspec.convert(posted, Release)
     while release.active and any(step.progress is Progress.PENDING for step in release.steps):
@@ -93,6 +92,25 @@ async def _restore_objects(
                 report(f"{old.kind} {name} was replaced since the backup, and keeps its present content")
             ids[old.id] = present[name]
     return ids
+
+
+async def _write_services(
+    proxy: Manager,
+    services: Sequence[WantedService],
+    present: Mapping[str, Json],
+    report: Callable[[str], None],
+) -> None:
+    """Write the services that differ from those `present` one by one, where no deployment can be stored."""
+    for service in services:
+        spec, old = spec_json(service.spec), present.get(service.spec.name)
+        if old is not None and old["Spec"] == spec:
+            continue
+        path = (
+            f"/services/{old['ID']}/update?version={old['Version']['Index']}" if old else "/services/create"
+        )
+        headers = {"X-Registry-Auth": service.registry_auth} if service.registry_auth else {}
+        await proxy.ask("POST", path, spec, headers=headers)
+        report(f"{'updated' if old else 'created'} service {service.spec.name}")
 
 
 def _wanted(service: Service, present: Json | None, ids: Mapping[str, str]) -> WantedService:

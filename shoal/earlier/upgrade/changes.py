@@ -11,7 +11,7 @@ from cluster.rbac import SHARED
 from cluster.spec import ServiceSpec
 from cluster.validation.combinations import stored_faults
 from cluster.volumes.replicated import DRIVER, follows
-from shoal.earlier.older_managers import introduced
+from shoal.earlier.upgrade.releases import introduced
 
 _FIRST_DEPENDS_ON = "shoal.stack.depends-on"
 _ELSEWHERE = {

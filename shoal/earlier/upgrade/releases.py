@@ -6,7 +6,21 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.extensions import http
+from cluster.extensions.options import NAMESPACE
+from cluster.extensions.registry import option_of
+from cluster.objects.formats import NEWEST_FORMAT, Format
+
 KNOWN = Path(__file__).with_name("known.json")
+_GROUPS = {
+    Format.FIRST: {"publish"},
+    Format.SECOND: {
+        *("container", "depends-on", "http", "min-running", "move", "priority"),
+        *("ready", "rebalance", "release", "scale", "schedule"),
+    },
+}
+"""The earlier releases introduced these groups of options, each named by its labels' second part."""
+_SECOND_OF_HTTP = (http.HOST, http.PATH, http.PORT, http.TLS, http.PROTOCOL)
 
 
 class Release(NamedTuple):
@@ -41,3 +55,18 @@ def gone_back_to(version: str, running: set[str]) -> Release | None:
         return None
     place = versions.index(version)
     return releases()[place] if running - {"", *versions[: place + 1]} else None
+
+
+def introduced(label: str) -> Format:
+    """Return the format of the first release that has an option."""
+    option = option_of(label)
+    if option is None or option.label not in _labels_of(Format.THIRD):
+        return NEWEST_FORMAT
+    if label.startswith(http.PREFIX) and label not in _SECOND_OF_HTTP:
+        return Format.THIRD
+    group = label.removeprefix(NAMESPACE).partition(".")[0]
+    return next((each for each, groups in _GROUPS.items() if group in groups), Format.THIRD)
+
+
+def _labels_of(known: Format) -> frozenset[str]:
+    return next(each.labels for each in releases() if each.version == known.release)

@@ -1,28 +1,13 @@
 """A restored stack uses the present content of its secrets and configs."""
 
-from typing import Any, cast
+from typing import cast
 
 import pytest
 
-from cluster.errors import ERROR_CODE
 from shoal.backup.restoring.stack import restore_stack
-from shoal.daemon.manager.proxy import ManagerProxy, remote_error
+from shoal.daemon.manager.proxy import ManagerProxy
 from tests.unit.api.manager import Api
-
-
-class Proxy:
-    """Sends a restore's requests to the test's manager."""
-
-    def __init__(self, api: Api) -> None:
-        self._client = api.client
-
-    async def call(self, method: str, path: str, body: Any = None, headers: Any = None, **_: Any) -> Any:
-        response = await self._client.request(method, path, json=body, headers=headers)
-        if not response.ok:
-            raise remote_error(response.status, await response.read(), response.headers.get(ERROR_CODE))
-        return await response.json()
-
-    ask = call
+from tests.unit.api.proxy import Proxy
 
 
 @pytest.mark.parametrize("kind", ["Secret", "Config"])

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from cluster.errors import NotFound
 from cluster.objects import (
     ClusterImage,
+    Deployment,
     Mirror,
     Network,
     Node,
@@ -129,6 +130,7 @@ CASES = [
         lambda id: ReplicatedVolume(id=id, sync=Mirror(size=1, minor=int(id == BAD), rebuild_after=1)),
     ),
     Case("images", "images.controller:settled", lambda id: ClusterImage(id=id, published_at=1 << 62)),
+    Case("deployments", "deployments.controller:history", lambda id: Deployment(id=id, stack=id, number=1)),
     Case("rebalance", "orchestrator.rebalancer:is_rebalanced"),
     Case("task metrics", "metrics.measured:TaskLives.note", seconds=0.5),
     Case("dispatcher", "dispatcher.dataplane:service_records"),

@@ -9,8 +9,7 @@ from cluster.objects import Network, Node, Secret, Task, Volume
 from cluster.spec.payload import is_template
 from cluster.values.stack_label import AS_MOUNTED, STACK
 from tests.unit.deployments.live import Json, Live, migration, service
-from tests.unit.deployments.test_deploying import AFTER, secret, with_secret
-from tests.unit.deployments.test_plan_text import preview
+from tests.unit.deployments.shop import AFTER, preview, secret, with_secret
 
 ON = {"Networks": [{"Target": "shop_default"}], "RestartPolicy": {"Condition": "none"}}
 FIXED = {"IPAM": {"Config": [{"Subnet": "10.9.0.0/24"}]}}

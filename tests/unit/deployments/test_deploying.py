@@ -1,34 +1,13 @@
 """A deployment ends wholly applied or wholly rolled back, with a status and a sentence."""
 
-import base64
-
 import pytest
 
 from cluster.objects import AuditRecord, Deployment, DeploymentStep, Secret, Service, Task
 from cluster.spec.payload import payload_bytes
-from tests.unit.deployments.live import PATH, Json, Live, migration, service
+from tests.unit.deployments.live import PATH, Json, Live, service
+from tests.unit.deployments.shop import secret, shop, with_secret
 
-AFTER = "migrate:service_completed_successfully"
 V1 = {"db": {"pg"}, "web": {"v1"}, "worker": {"v1"}}
-
-
-def shop(web: str = "v1", worker: str = "", migrate: str = "") -> list[Json]:
-    data = {"Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/data"}]}
-    return [
-        service("web", web, port=8080, DependsOn=AFTER),
-        service("worker", worker or "v2" * (web != "v1") or "v1", DependsOn=AFTER),
-        migration(migrate or "v2" * (web != "v1") or "v1", DependsOn="db:service_healthy"),
-        service("db", "pg", Container=data),
-    ]
-
-
-def secret(content: str) -> Json:
-    return {"Secrets": [{"Name": "shop_key", "Data": base64.b64encode(content.encode()).decode()}]}
-
-
-def with_secret(name: str, image: str = "v1", **more: object) -> Json:
-    file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o400}
-    return service(name, image, Container={"Secrets": [{"SecretName": "shop_key", "File": file}]}, **more)
 
 
 def content(live: Live, name: str = "") -> bytes:

@@ -6,12 +6,8 @@ from typing import Any
 from cluster.objects import DeploymentStep
 from cluster.objects.deployment import FieldChange, StepAction
 from manager.deployments.plan_text import MAX_STEPS, plan_lines
-from tests.unit.deployments.live import PATH, Json, Live, migration, service
-from tests.unit.deployments.test_deploying import secret, shop, with_secret
-
-
-async def preview(live: Live, *services: Json, **wanted: Any) -> Json:
-    return dict(await live.api.ok("POST", f"{PATH}?dry-run=1", {"Services": services, **wanted}))
+from tests.unit.deployments.live import Json, Live, migration, service
+from tests.unit.deployments.shop import preview, secret, shop, with_secret
 
 
 async def by_hand(live: Live, name: str, **container: Any) -> None:

@@ -12,7 +12,7 @@ from cluster.objects.formats import Format
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from manager.store import View
 from shoal.backup.restoring.stack import restore_stack
-from tests.unit.api.test_restore_stack import Proxy
+from tests.unit.api.proxy import Proxy
 from tests.unit.deployments.live import PATH, Live, migration, service
 
 RECORD = "/shoal/backup/restore/record"

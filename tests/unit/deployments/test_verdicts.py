@@ -9,7 +9,7 @@ from shoal.client.convergence import Convergence
 from shoal.client.engine.requests import Engine
 from shoal.client.observing import observe_all
 from tests.unit.deployments.live import Live, migration, service
-from tests.unit.deployments.test_waits import ONCE, running
+from tests.unit.deployments.shop import ONCE, running
 
 
 def own_rule(*_: object) -> bool:

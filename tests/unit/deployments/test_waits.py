@@ -8,9 +8,7 @@ from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskReason, TaskState
 from manager.orchestrator.readiness import readiness
 from tests.unit.deployments.live import Json, Live, migration, service
-
-AFTER = "migrate:service_completed_successfully"
-ONCE = {"RestartPolicy": {"Condition": "none"}}
+from tests.unit.deployments.shop import AFTER, ONCE, running
 
 
 async def change_node(live: Live, name: str, **fields: object) -> None:
@@ -25,10 +23,6 @@ async def set_availability(live: Live, name: str, availability: Availability) ->
 async def end(live: Live, task: Task, reason: TaskReason = TaskReason.NONE) -> None:
     status = TaskStatus(state=TaskState.FAILED, error="gone", reason=reason)
     await live.store.update(lambda tx: tx.update(replace(tx.get(Task, task.id), status=status)))
-
-
-def running(live: Live, image: str) -> list[Task]:
-    return [task for task in live.view.all(Task) if task.running and task.spec.image == image]
 
 
 @pytest.mark.parametrize("hours", [1, -1])

@@ -4,7 +4,7 @@ import asyncio
 
 from cluster.objects import Deployment
 from tests.unit.deployments.live import PATH, Json, Live, migration, service
-from tests.unit.deployments.test_deploying import AFTER, secret, with_secret
+from tests.unit.deployments.shop import AFTER, secret, with_secret
 
 CANARY = {"Labels": {"shoal.release.canary": "1"}}
 ANN = {"X-Shoal-Caller": '{"name": "ann", "role": 2, "stacks": ["shop"]}'}
