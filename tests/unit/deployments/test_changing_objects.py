@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from cluster.objects import Network, Node, Secret, Task, Volume
 from cluster.spec.payload import is_template
 from cluster.values.stack_label import AS_MOUNTED, STACK
-from tests.unit.deployments.live import Json, Live, migration, service
+from tests.unit.deployments.live import PATH, Json, Live, migration, service
 from tests.unit.deployments.shop import AFTER, preview, secret, with_secret
 
 ON = {"Networks": [{"Target": "shop_default"}], "RestartPolicy": {"Condition": "none"}}
@@ -82,6 +82,33 @@ async def test_a_failure_brings_the_old_network_back(live: Live, web: str, job: 
     assert_all_on_it(live)
     release = await live.deploy(*shop("v3", "v3"), **net(Internal=True, **FIXED))
     assert (release["Status"], live.images()["web"]) == ("deployed", {"v3"})
+    assert_all_on_it(live)
+
+
+@pytest.mark.parametrize("ticks", [0, 1, 3])
+async def test_a_cancelled_remake_goes_back_under_another_leader(live: Live, ticks: int) -> None:
+    await live.deploy(*shop(), **net(**FIXED))
+    release = await live.post(*shop("v2"), **net(Internal=True, **FIXED))
+    while not network(live).spec.internal:
+        await live.run(0)
+    for _ in range(ticks):
+        await live.run(0)
+    await live.api.ok("POST", f"{PATH}/{release['Number']}/cancel")
+    await live.elect()
+    assert ((await live.ended(release))["Status"], network(live).spec.internal) == ("cancelled", False)
+    assert live.images() == {"db": {"pg"}, "web": {"v1"}}
+    assert_all_on_it(live)
+
+
+async def test_the_services_that_a_deployment_leaves_out_move_too(live: Live) -> None:
+    await live.deploy(*shop(), **net())
+    assert (await live.deploy(shop()[0], **net(Internal=True), Partial=True))["Status"] == "deployed"
+    await live.run(10)
+    assert_all_on_it(live)
+    plan = await preview(live, *shop(), **net(Internal=True))
+    assert (plan["Lines"], plan["Warnings"]) == ([], [])
+    await live.deploy(*shop("v2"), **net())
+    assert ((await live.roll_back())["Status"], network(live).spec.internal) == ("deployed", True)
     assert_all_on_it(live)
 
 
