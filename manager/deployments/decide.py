@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cluster.api.deployments import Progress
 from cluster.extensions.canary import release
-from cluster.objects import DeploymentStep, Service
+from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
 from cluster.seams import SECOND
 from cluster.spec.effective import update_config, update_monitor
@@ -85,31 +85,28 @@ def _go_on(plan: Plan, view: View, context: Context, term: Term) -> None:
     elif survey.due or asked:
         for change in (*(Write(context, step) for step in survey.due), *asked):
             plan.do(change)
-    elif waiting or pending or _awaits_return(plan, view, context, term, failed):
-        return
-    elif failed:
-        half_done = any(step.id in survey.blocked and step.stage < Stage.CLEAN_UP for step in survey.steps)
-        if deployment.rolls_back and half_done and not any(map(_file_forbids_rollback, failed)):
-            status = DeploymentStatus.ROLLING_BACK
-        elif all(_has_returned(view, step) for step in failed):
-            status = DeploymentStatus.ROLLED_BACK
-        else:
-            status = DeploymentStatus.FAILED
-        _end(plan, context, status, "\n".join([reasons, *_left(survey, status)]))
-    elif canaries := survey.having(Progress.CANARY):
+    elif not (waiting or pending or _awaits_return(plan, view, context, term, failed)):
+        _end(plan, context, *_outcome(view, deployment, survey))
+
+
+def _outcome(view: View, deployment: Deployment, survey: Survey) -> tuple[DeploymentStatus, str]:
+    """Return the status and the message of a deployment that has nothing left to write or to wait for."""
+    blocked = [step for step in survey.steps if step.id in survey.blocked]
+    failed, canaries = survey.having(Progress.FAILED), survey.having(Progress.CANARY)
+    if canaries and not failed:
         texts = [f"service {step.name}: {survey.standings[step.id].text}" for step in canaries]
-        after = ["After the promotion, the same command deploys the rest"] if survey.blocked else []
-        _end(plan, context, DeploymentStatus.CANARY, _told([*texts, *after]))
-    elif survey.blocked:
-        step = next(step for step in survey.steps if step.id in survey.blocked)
-        plan.do(
-            Fail(
-                step,
-                Standing(Progress.FAILED, f"service {step.name} {survey.standings[step.id].text} in vain"),
-            )
-        )
-    else:
-        _end(plan, context, DeploymentStatus.DEPLOYED, "")
+        after = ["After the promotion, the same command deploys the rest"] if blocked else []
+        return DeploymentStatus.CANARY, _told([*texts, *after])
+    if not failed and not blocked:
+        return DeploymentStatus.DEPLOYED, ""
+    in_vain = (f"service {step.name} {survey.standings[step.id].text} in vain" for step in blocked[:1])
+    reasons = _told([step.error for step in failed] or in_vain)
+    half_done = any(step.stage < Stage.CLEAN_UP for step in blocked)
+    if deployment.rolls_back and half_done and not any(map(_file_forbids_rollback, failed)):
+        return DeploymentStatus.ROLLING_BACK, reasons
+    returned = failed and all(_update_state(view, step) is UpdateState.ROLLBACK_COMPLETED for step in failed)
+    status = DeploymentStatus.ROLLED_BACK if returned else DeploymentStatus.FAILED
+    return status, "\n".join([reasons, *_left(survey)])
 
 
 def _timed(view: View, waiting: list[DeploymentStep]) -> list[DeploymentStep]:
@@ -211,18 +208,12 @@ def _update_state(view: View, step: DeploymentStep) -> UpdateState | None:
     return service.update_status.state if service and service.update_status else None
 
 
-def _has_returned(view: View, step: DeploymentStep) -> bool:
-    return _update_state(view, step) is UpdateState.ROLLBACK_COMPLETED
-
-
-def _left(survey: Survey, status: DeploymentStatus) -> list[str]:
+def _left(survey: Survey) -> list[str]:
     """Say what a failure leaves on which version, if nothing is taken back."""
     services = [step for step in survey.steps if step.object_kind is StepKind.SERVICE and step.changed]
     ahead = [s.name for s in services if s.service and survey.standings[s.id].progress is Progress.DONE]
     behind = [step.name for step in services if step.id in survey.blocked]
     lists = {"These have the new version": ahead, "These are left as they were": behind}
-    if status is DeploymentStatus.ROLLING_BACK:
-        return []
     return [f"{text}: {_told(names, ', ')}" for text, names in lists.items() if names]
 
 

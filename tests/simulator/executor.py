@@ -69,6 +69,8 @@ class SimExecutor:
             if machine.pulls_fail:
                 raise TaskRejected(f"No such image: {image}")
             machine.images.add(image)
+        if task.pulls_for:
+            return
         try:
             await self._following.prepare(task)
         except (ShoalError, OSError) as error:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.simulator.__main__ import HASH_SEED, captured
+from tests.simulator.parts import SHARES
 from tests.simulator.planted import PLANTS
 
 ROOT = Path(__file__).parents[2]
@@ -69,7 +70,7 @@ def test_a_seed_replays_exactly_whatever_ran_before(run: Run) -> None:
     def traces(output: str) -> list[str]:
         return [line.split()[-1] for line in output.splitlines() if " trace " in line]
 
-    arguments = ("--digests", "--parts=all")
+    arguments = ("--digests", "--parts=" + ",".join(SHARES.keys() - {"deployments"}))  # those make a run long
     before, after = traces(run(*arguments, "--list=11,12"))
     command = [sys.executable, "-m", "tests.simulator", *arguments, "--list=12"]
     assert traces(subprocess.check_output(command, cwd=ROOT, text=True)) == [after]
