@@ -2,9 +2,14 @@
 
 import asyncio
 
+import pytest
+
+from cluster.extensions.autoscaling import PREFIX as SCALE
+from cluster.extensions.autoscaling import with_replicas
 from cluster.objects import Deployment
+from manager.admission.revisions import scaled
 from tests.unit.deployments.live import PATH, Json, Live, migration, service
-from tests.unit.deployments.shop import AFTER, secret, with_secret
+from tests.unit.deployments.shop import AFTER, ONCE, secret, with_secret
 
 CANARY = {"Labels": {"shoal.release.canary": "1"}}
 ANN = {"X-Shoal-Caller": '{"name": "ann", "role": 2, "stacks": ["shop"]}'}
@@ -91,3 +96,39 @@ async def test_the_largest_spec_is_deployed_and_taken_back(live: Live) -> None:
         size = size * 9 // 10
     assert (await live.ended({"Number": 1}))["Status"] == "deployed"
     assert (await live.deploy(large("crash", size - 5)))["Status"] == "rolled-back"
+
+
+@pytest.mark.parametrize(
+    ("image", "status", "left"), [("slow", "deployed", "slow"), ("deaf", "rolled-back", "v1")]
+)
+async def test_the_autoscaler_s_work_stays(live: Live, image: str, status: str, left: str) -> None:
+    labels = {"Labels": {f"{SCALE}min": "1", f"{SCALE}max": "5", f"{SCALE}connections": "10"}}
+    await live.deploy(service("web", port=80, replicas=1, Spec=labels))
+    release = await live.post(service("web", image, port=80, replicas=1, Spec=labels))
+    await live.run(5)
+    web = live.service("web")
+    await live.store.update(lambda tx: tx.update(scaled(tx, web, with_replicas(web.spec, 2))))
+    assert (await live.ended(release))["Status"] == status
+    await live.run(3)
+    assert (live.images(), live.service("web").spec.mode.replicated.replicas) == ({"web": {left}}, 2)
+
+
+async def test_a_host_name_goes_back_to_the_service_that_gave_it_up(live: Live) -> None:
+    routed = {"Labels": {"shoal.http.host": "shop.example.com", "shoal.http.port": "80"}}
+    await live.deploy(service("web", Spec=routed))
+    before = live.service("web").spec
+    release = await live.deploy(
+        service("app", "crash", Spec=routed), service("web", DependsOn="app:service_healthy")
+    )
+    assert (release["Status"], live.service("web").spec) == ("rolled-back", before)
+
+
+async def test_a_global_migration_runs_once_on_each_node_before_the_rest(live: Live) -> None:
+    def stack(web: str, migrate: str) -> list[Json]:
+        job = service("migrate", migrate, Spec={"Mode": {"GlobalJob": {}}}, Template=ONCE)
+        return [service("web", web, DependsOn=AFTER), job]
+
+    await live.deploy(*stack("v1", "v1"))
+    assert (await live.deploy(*stack("v2", "v1")))["Status"] == "deployed"
+    assert (await live.deploy(*stack("v3", "crash")))["Status"] == "failed"
+    assert (live.images(), live.starts["migrate", "v1"]) == ({"web": {"v2"}}, 2)
