@@ -122,7 +122,7 @@ PLANTS: dict[str, Plant] = {
         lambda: [rewritten(manager.audit.records, "_record", "and not differences", "")],
         parts=frozenset(["traveller"]),
     ),
-    "a rollback leaves a service out": Plant(
+    "services are not rolled back": Plant(
         lambda: [rewritten(manager.deployments.services, "needs_undo", "step.one_way or", "step.since or")],
         parts=frozenset(["deployments"]),
     ),
@@ -131,6 +131,7 @@ PLANTS: dict[str, Plant] = {
             rewritten(manager.deployments.service_drafts, "_restarted", "if again else", "if True else")
         ],
         parts=frozenset(["deployments"]),
+        first=2,
     ),
     "start order ignored": Plant(
         lambda: [(manager.orchestrator.start_order, "waits_for", lambda view, service: iter(()))],

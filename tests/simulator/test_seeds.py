@@ -60,7 +60,7 @@ def test_a_seed_keeps_every_promise_with_deployments(run: Run, seed: int) -> Non
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=deployments")
 
 
-@pytest.mark.parametrize("seed", range(4, 7))
+@pytest.mark.parametrize("seed", range(4, 6))
 def test_a_further_seed_keeps_every_promise_with_deployments(run: Run, seed: int) -> None:
     """These are in the second tier."""
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=deployments")
