@@ -17,6 +17,7 @@ from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS
 from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND, Clock, Random
+from cluster.spec import Placement, ServiceSpec
 from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from manager.deployments.context import Context
 from manager.deployments.planner import Planner
@@ -97,8 +98,15 @@ async def plan(
 
 
 def _digest(wanted: WantedStack) -> str:
-    same = replace(wanted, id="", revision="", timeout=0, supersede=False)
+    services = [replace(each, spec=_without_platforms(each.spec), written=None) for each in wanted.services]
+    same = replace(wanted, id="", revision="", timeout=0, supersede=False, services=services)
     return hashlib.sha256(msgspec.json.encode(same, order="deterministic")).hexdigest()
+
+
+def _without_platforms(spec: ServiceSpec) -> ServiceSpec:
+    """They go with the image, and a client copies them from a service once that is written."""
+    placement = replace(spec.task_template.placement or Placement(), platforms=None)
+    return replace(spec, task_template=replace(spec.task_template, placement=placement))
 
 
 def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:

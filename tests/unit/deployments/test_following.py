@@ -52,3 +52,9 @@ def test_a_wait_is_told_once_when_it_lasts() -> None:
     step = StepReport(kind="service", name="web", action="keep", progress=Progress.RUNNING, message="why")
     release, news = Release(stack="shop", number=1, status="running", active=True, steps=[step]), News()
     assert [list(news.of(release, now)) for now in (0, 0.5, 1, 2)] == [[], [], ["service web: why"], []]
+
+
+async def test_the_platforms_of_its_image_make_no_other_deployment(live: Live) -> None:
+    first = await live.post(service("web"))
+    copied = {"Placement": {"Platforms": [{"Architecture": "amd64", "OS": "linux"}]}}
+    assert (await live.post(service("web", Template=copied)))["Number"] == first["Number"]
