@@ -14,7 +14,7 @@ from cluster.api.deployments import (
 )
 from cluster.api.spec_json import spec_json
 from cluster.errors import Conflict, InvalidArgument, ShoalError
-from cluster.spec import ConfigSpec, SecretSpec, ServiceSpec
+from cluster.spec import ConfigSpec, SecretSpec, TaskSpec
 from cluster.validation.handover import claims
 from shoal.cli.output import print_warnings
 from shoal.client.answers import ServiceJson, SpecJson
@@ -50,7 +50,8 @@ def wanted_stack(
     def wanted(service: Service) -> WantedService:
         given: SpecJson = spec_json(service.spec)
         set_image(engine, service, given, present.get(service.spec.name), login(service.image), resolve, pin)
-        spec, written = typed(given, ServiceSpec), service.written
+        spec = replace(service.spec, task_template=typed(given["TaskTemplate"], TaskSpec))
+        written = service.written
         if written is not None:
             template = replace(spec.task_template, restart_policy=written.task_template.restart_policy)
             written = replace(written, task_template=template)

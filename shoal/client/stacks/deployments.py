@@ -84,7 +84,21 @@ def _path(stack: str) -> str:
 
 def _send(engine: Engine, stack: str, wanted: Wanted, query: dict[str, bool]) -> object:
     path = f"/shoal/stacks/{stack}/rollback" if isinstance(wanted, WantedRelease) else _path(stack)
-    return engine.request("POST", path, query=query, body=spec_json(wanted), timeout=_PLAN_SECONDS)
+    return engine.request("POST", path, query=query, body=_body(wanted), timeout=_PLAN_SECONDS)
+
+
+def _body(wanted: WantedStack | WantedRelease) -> object:
+    """Return the request's JSON. Docker's defaults for updates would overrule the safe ones."""
+    body = spec_json(wanted)
+    for at, service in enumerate(wanted.services if isinstance(wanted, WantedStack) else ()):
+        configs = {"UpdateConfig": service.spec.update_config, "RollbackConfig": service.spec.rollback_config}
+        for key, config in configs.items():
+            if config is not None:
+                body["Services"][at]["Spec"][key] |= {
+                    "Order": config.order,
+                    "FailureAction": config.failure_action,
+                }
+    return body
 
 
 def _patiently(ask: Callable[[], T], tell: Tell) -> T:

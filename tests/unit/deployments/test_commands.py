@@ -120,6 +120,27 @@ async def test_a_service_alone_keeps_its_defaults_and_waits_for_no_other(shoal: 
     assert live.service("db").spec.update_config == before
 
 
+async def test_an_update_config_keeps_the_safe_defaults_that_it_does_not_name(
+    shoal: Shell, live: Live
+) -> None:
+    configs = "update_config: {parallelism: 2}, rollback_config: {delay: 1s}"
+    write(f"services: {{web: {{image: v1:1, ports: ['80:80'], deploy: {{{configs}}}}}}}")
+    await shoal.deploy()
+    update, back = live.service("web").spec.update_config, live.service("web").spec.rollback_config
+    assert update is not None
+    assert back is not None
+    assert (update.parallelism, update.failure_action) == (2, "rollback")
+    assert update.order == back.order == "start-first"
+
+
+async def test_a_stack_that_the_client_has_written_is_unchanged(shoal: Shell, live: Live) -> None:
+    write("services: {web: {image: v1:1, deploy: {update_config: {parallelism: 2}, rollback_config: {}}}}")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("shoal.client.stacks.deployments.releases", lambda engine, stack: None)
+        assert (await shoal.deploy())["Release"] == 0
+    assert (await shoal.deploy())["Plan"][0] == "Nothing would change."
+
+
 async def test_force_recreate_replaces_tasks_and_runs_no_migration(shoal: Shell, live: Live) -> None:
     await shoal.deploy()
     await shoal.deploy("--force-recreate web")
