@@ -154,7 +154,7 @@ def _goes_on(plan: Plan, context: Context, left: int) -> bool:
 
 
 def _pauses(step: DeploymentStep) -> int:
-    """Return how long the service's own settings let its update stand still, in ns."""
+    """Return how long the service's own settings may keep its update waiting, in ns."""
     if step.service is None:
         return 0
     config = update_config(step.service.update_config)

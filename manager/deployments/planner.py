@@ -112,7 +112,7 @@ class Planner:
             yield from self._add("network", network.name, draft)
         for name, old in self._present.items():
             if (moved := self.view.get(Service, old.id)) is not None and moved is not old:
-                self._present[name], self._was_ready[old.id] = moved, readiness(before, old, now=now).met
+                self._present[name], self._was_ready[old.id] = moved, readiness(before, old, now=now).works
 
     def _own(self, spec: _Spec) -> _Spec:
         """Return the spec with the stack's label. Raises InvalidArgument."""

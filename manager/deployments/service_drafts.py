@@ -125,7 +125,7 @@ def _step(view: View, context: Context, spec: ServiceSpec, old: Service | None) 
         step,
         action=StepAction.KEEP if same else StepAction.UPDATE,
         before=None if same else _before(old),
-        was_ready=state.met,
+        was_ready=state.works,
         crashes=state.crashes if same else 0,
     )
 

@@ -50,6 +50,11 @@ class Readiness(NamedTuple):
     reached: int = 0
     """So many slots have got there."""
 
+    @property
+    def works(self) -> bool:
+        """Return whether it is met, or all slots are there and only an update still watches them."""
+        return self.met or (0 < self.wanted <= self.reached and not self.failed)
+
 
 def readiness(
     view: View, service: Service, condition: str = READY, now: int = 0, *, or_busy: bool = False

@@ -28,6 +28,8 @@ PATH = f"/shoal/stacks/{STACK}"
 DB, MIGRATE, WEB, WORKER, KEY = (f"{STACK}_{name}" for name in ("db", "migrate", "web", "worker", "key"))
 BUSY = 100.0
 """Virtual seconds with faults: enough for several deployments, with an election at many of their steps."""
+ENDS_WITHIN = 700.0
+"""Without faults, a deployment ends within its longest wait and the way back."""
 ENTRY = 3
 """An entry of a batch holds so many objects, so that this stack is stored as a large one is."""
 _GOOD = ("steady", "slow", "work")

@@ -166,6 +166,12 @@ async def _rest(world: World) -> None:
 
 
 async def _converge(world: World) -> None:
+    if deployments.PART in world.parts:
+        await world.until(
+            lambda: not deployments.unended(world.checks.newest()),
+            deployments.ENDS_WITHIN,
+            "the deployment's end",
+        )
     deadline = world.loop.now + int(CONVERGES_WITHIN * SECOND)
     good, last = 0, ""
     while good < (STEADY_FOR if steady(world) else 2):

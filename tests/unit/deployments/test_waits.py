@@ -7,7 +7,7 @@ from cluster.objects import Node, NodeStatus, Task, TaskStatus
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskReason, TaskState
 from manager.orchestrator.readiness import readiness
-from tests.unit.deployments.live import Json, Live, migration, service
+from tests.unit.deployments.live import PATH, Json, Live, migration, service
 from tests.unit.deployments.shop import AFTER, ONCE, running
 
 
@@ -123,6 +123,19 @@ async def test_a_slot_whose_task_went_with_a_removed_node_is_not_given_up(live: 
     await live.store.update(lambda tx: tx.delete(Task, running(live, "v1")[0].id))
     state = readiness(live.view, live.service("web"))
     assert (state.met, state.failed) == (False, "")
+
+
+async def test_a_service_that_has_just_gone_back_counts_as_one_that_works(live: Live) -> None:
+    await live.deploy(service("web", port=80))
+    release = await live.post(
+        service("web", "v2", port=80), service("other", "long", Spec={"Mode": {"ReplicatedJob": {}}})
+    )
+    await live.run(15)
+    await live.api.ok("POST", f"{PATH}/2/cancel")
+    await live.ended(release)
+    assert live.service("web").updating
+    release = await live.deploy(service("web", "deaf", port=80))
+    assert "is not ready after 60 s" in release["Message"]
 
 
 async def test_an_optional_migration_may_fail(live: Live) -> None:
