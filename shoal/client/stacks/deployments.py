@@ -87,7 +87,7 @@ def _send(engine: Engine, stack: str, wanted: Wanted, query: dict[str, bool]) ->
     return engine.request("POST", path, query=query, body=_body(wanted), timeout=_PLAN_SECONDS)
 
 
-def _body(wanted: WantedStack | WantedRelease) -> object:
+def _body(wanted: Wanted) -> object:
     """Return the request's JSON. Docker's defaults for updates would overrule the safe ones."""
     body = spec_json(wanted)
     for at, service in enumerate(wanted.services if isinstance(wanted, WantedStack) else ()):
