@@ -73,7 +73,8 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     assert status == 0, said
     assert "shoal cluster finalize" in said.splitlines()[-1]
     if old.release == THIRD:
-        assert not re.search("service (working|nonsense):", said), said
+        assert "service examples: label shoal.ready.ports=" in said
+        assert "service working:" not in said
         return
     assert "service working: label shoal.allow=80=web did nothing" in said
     assert ("shoal.container.privileged=true did nothing" in said) == (old.release == FIRST)
@@ -104,7 +105,7 @@ def check_way_back(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
         services = {f"service {name}" for name in ("examples", "nonsense", "working")}
         assert named - {"replicated volume copied"} == services, said  # it has a lease, or soon will
     else:
-        assert named == {"channel chat"}, said
+        assert named == {"channel chat", "service examples"}, said
 
 
 def check_reminders(old: MixedCluster, capfd: pytest.CaptureFixture[str]) -> None:
