@@ -73,7 +73,7 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     assert status == 0, said
     assert "shoal cluster finalize" in said.splitlines()[-1]
     if old.release == THIRD:
-        assert "service examples: label shoal.ready.ports=" in said
+        assert "service examples: label shoal.discovery.early=" in said
         assert "service working:" not in said
         return
     assert "service working: label shoal.allow=80=web did nothing" in said
