@@ -40,7 +40,8 @@ class Withdrawals(Rounds):
             else:  # between two sessions, as after a change of leader: the next must not begin with the stop
                 node = view.get(Node, task.node_id)
                 present = node is not None and node.status.state != NodeState.DOWN
-                known = replace(task, desired_state=TaskState.RUNNING) if present else None
+                begun = task.status.state >= TaskState.STARTING  # another would be started by this
+                known = replace(task, desired_state=TaskState.RUNNING) if present and begun else None
             if known is not None and not known.desired_state.stops:
                 self.begin(known, now)
 

@@ -201,3 +201,22 @@ async def test_a_node_s_next_session_does_not_begin_with_a_stop_that_others_have
         two.say(Applied(sequence=two.knows.sequence))
         await cluster.talk()
         assert again.knows.tasks["t1"].desired_state == TaskState.SHUTDOWN
+
+
+async def test_a_task_that_is_stopped_between_two_sessions_is_not_started_first(cluster: Cluster) -> None:
+    await cluster.nodes("n1", "n2")
+    await cluster.web()
+    task = cluster.get(Task, "t1")
+    waiting = replace(task.status, state=TaskState.READY)
+    await cluster.put(replace(task, id="t3", slot=3, desired_state=TaskState.READY, status=waiting))
+    async with running(cluster):
+        one, two = await cluster.agent("n1"), await cluster.agent("n2")
+        await cluster.talk()
+        two.applies = False
+        one.drop()
+        await stop(cluster, "t1")  # n2 has not applied this, so later withdrawals wait for it, too
+        await cluster.talk()
+        await stop(cluster, "t3")
+        again = await cluster.agent("n1")
+        await cluster.talk()
+        assert again.knows.tasks["t3"].desired_state == TaskState.SHUTDOWN
