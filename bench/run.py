@@ -27,6 +27,7 @@ from bench import (
     create_hundred,
     daily,
     deploy,
+    deployments,
     dns_speed,
     east_west,
     encryption,
@@ -90,6 +91,7 @@ BARS: dict[str, Callable[[Options], Bar]] = {
         power_cycles,
         rolling_update,
         deploy,
+        deployments,
         ingress,
         list_speed,
         east_west,
@@ -116,7 +118,7 @@ BARS: dict[str, Callable[[Options], Bar]] = {
         tunnels,
         orchestrators,
     )
-} | {"own_client": daily.own_client}
+} | {"own_client": daily.own_client, "changed_line": deployments.changed_line}
 ON_MACHINES = {"sync_failover", "sync_speed"}
 """These bars need the machines of `tests/machines`, and run only when they are named."""
 LEFTOVER_SECONDS = 5.0
