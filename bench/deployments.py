@@ -202,13 +202,14 @@ def change(site: Site, version: str) -> tuple[float, float]:
 
         def live() -> bool:
             now = {task["ID"] for task in running(engine, WEB)}
-            return (len(now) == len(old) and not now & old and site.serves(version)) or bool(command.poll())
+            return len(now) == len(old) and not now & old and site.serves(version)
 
-        until(f"{version} is live", live)
+        until(f"{version} is live", lambda: command.poll() is not None or live())
         took = time.monotonic() - begun
         output, _ = command.communicate()
-    assert command.returncode == 0, output
-    return took, time.monotonic() - begun
+        ended = time.monotonic() - begun
+    assert command.returncode == 0 and live(), output
+    return took, ended
 
 
 def changed_line(options: Options) -> Bar:
