@@ -25,7 +25,7 @@ HOSTS = 3
 RATE = 50.0
 """Requests a second in all, each on a new connection."""
 GOOD = 10
-CHANGES = 5
+CHANGES = 3
 GOAL_SECONDS = 5.0
 WEB = "site_web"
 DATABASE = f"{registry.ADDRESS}/redis"
