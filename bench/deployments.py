@@ -208,7 +208,8 @@ def change(site: Site, version: str) -> tuple[float, float]:
         took = time.monotonic() - begun
         output, _ = command.communicate()
         ended = time.monotonic() - begun
-    assert command.returncode == 0 and live(), output
+    assert command.returncode == 0, output
+    assert live(), output
     return took, ended
 
 
