@@ -69,6 +69,8 @@ class Deployment(StoreObject, frozen=True):
     allow_empty_volumes: bool = False
     cancelled_by: str = ""
     warnings: tuple[str, ...] = ()
+    repeats: int = 0
+    """It only restarts tasks of the good release of this number."""
 
     @property
     def rolls_back(self) -> bool:
@@ -217,6 +219,8 @@ class DeploymentStep(StoreObject, frozen=True):
     partners: tuple[str, ...] = ()
     needed_by: tuple[str, ...] = ()
     """The services of the steps with these ids wait for the image, whose whole name is `object_id`."""
+    had_ended: bool = False
+    """All tasks of the service had ended, so none stops."""
 
     @property
     def changed(self) -> bool:

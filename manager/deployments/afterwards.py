@@ -8,7 +8,7 @@ from cluster.api.deployments import Progress
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, StepKind
 from cluster.seams import SECOND
-from cluster.states import TaskReason, TaskState
+from cluster.states import RestartCondition, TaskReason, TaskState
 from manager.controller.plan import Plan
 from manager.deployments.payloads import without_content
 from manager.deployments.releases import LISTED, RESTORABLE, held, needs_of, services_of
@@ -24,6 +24,7 @@ WATCHED = 600 * SECOND
 """A crash loop that begins so soon after a deployment is that release's."""
 FORGOTTEN = 24 * 3600 * SECOND
 """The releases of a stack without services go so long after the last one."""
+RESTART_ADVICE = "With `restart: unless-stopped`, a task that crashes is replaced"
 
 
 def watch(view: View, release: Deployment, now: int) -> Plan:
@@ -54,7 +55,14 @@ def _crash(view: View, release: Deployment, step: DeploymentStep) -> Iterator[st
         failed = [task for task in slot.tasks if has_crashed(task) and task.version > release.version]
         if (len(failed) > 1 or (failed and slot.newest.has_no_successor)) and not interference(view, step):
             how = "keeps crashing" if len(failed) > 1 else "has crashed, and is not restarted"
-            yield f"service {step.name} {how}: {failed[-1].status.error}"
+            advice = f". {RESTART_ADVICE}" if is_never_restarted(service) else ""
+            yield f"service {step.name} {how}: {failed[-1].status.error}{advice}"
+
+
+def is_never_restarted(service: Service) -> bool:
+    """Return whether a service's policy replaces no task that fails."""
+    policy = service.spec.task_template.restart_policy
+    return policy is not None and policy.condition == RestartCondition.NONE
 
 
 def has_crashed(task: Task) -> bool:
@@ -71,18 +79,20 @@ def trim(view: View, releases: Sequence[Deployment], now: int) -> Plan:
         kept, gone = set(), last.ended_at + FORGOTTEN <= now
         if not gone:
             plan.wake(last.ended_at + FORGOTTEN, FORGOTTEN)
+    restorable = [each.id for each in releases if not each.repeats][:RESTORABLE]
     for index, release in enumerate(releases):
         if release.status.active:
             continue
         is_kept = release.id in kept
+        is_old = not is_kept and release.id not in restorable
         for step in view.steps_of(release.id):
             for task in view.pulls_for(step.id):
                 plan.do(Delete(task))
-            if gone or (index >= RESTORABLE and not is_kept):
+            if gone or (index >= RESTORABLE and is_old):
                 plan.do(Trim(step))
             elif (small := replace(without_content(step), holds=_used(step) if is_kept else ())) != step:
                 plan.do(Trim(step, small))
-        if gone or (index >= LISTED and not is_kept):
+        if gone or (index >= LISTED and is_old):
             plan.do(Trim(release))
     return plan
 

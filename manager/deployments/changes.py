@@ -14,10 +14,13 @@ from cluster.values.stack_label import IMAGE, REVISION, SEEN, STACK
 from manager.planning.comparison import changes_between
 from manager.planning.file_keys import DEFAULTS_KEY, RESTARTS, Listing, label_key, listing
 from manager.store import View
+from manager.task_versions import same_version
 
 _BOOKKEEPING = (STACK, IMAGE, REVISION, "shoal.stack.depends-on")
 _SAFE_LABELS = {label_key(each)[0] for each in (discovery.LABEL, HEALTH_ACTION, RESTART_LOST, PORTS)}
 _SAFE_SECTIONS = ("deploy.update_config.", "deploy.rollback_config.")
+_PACE = {section + key for section in _SAFE_SECTIONS for key in ("order", "parallelism")}
+"""Where tasks are replaced, the plan's heading tells what the safe defaults make of these keys."""
 
 
 def service_changes(
@@ -35,13 +38,14 @@ def service_changes(
     by_hand = _by_hand(view, step.before, old, released)
     stated = listing(written) if written else {}
     opts = old.get(DEFAULTS_KEY) != new.get(DEFAULTS_KEY)
+    implied = _SAFE_LABELS if same_version(step.before.spec, step.service) else _SAFE_LABELS | _PACE
 
     def is_shown(change: FieldChange) -> bool:
         key = change.field
         if key.endswith("labels") and (change.key in _BOOKKEEPING or change.key.startswith(SEEN)):
             return False
         safe = DEFAULTS_KEY in old or DEFAULTS_KEY in new
-        is_default = (safe and key in _SAFE_LABELS) or (opts and key.startswith(_SAFE_SECTIONS))
+        is_default = (safe and key in implied) or (opts and key.startswith(_SAFE_SECTIONS))
         return not is_default or key in stated or change.by_hand
 
     marked = (replace(each, by_hand=(each.field, each.key) in by_hand) for each in changes_between(old, new))

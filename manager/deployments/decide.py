@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cluster.api.deployments import Progress
 from cluster.extensions.canary import release
-from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
 from cluster.seams import SECOND
 from cluster.spec.effective import update_config, update_monitor
@@ -13,7 +13,7 @@ from cluster.states import TaskReason, TaskState, UpdateState
 from manager.controller.plan import Plan
 from manager.deployments import pulls
 from manager.deployments.context import Context, Standing
-from manager.deployments.services import interference
+from manager.deployments.services import interference, keeps_change
 from manager.deployments.stopwatch import Stopwatch
 from manager.deployments.survey import Survey, backward, forward
 from manager.deployments.writes import Fail, SetStatus, Write
@@ -29,6 +29,7 @@ CRASHES = 5
 STORING_TIMEOUT = 120 * SECOND
 _MAX_TOLD = 10
 _UNREADY = (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
+_GIVEN_UP = (DeploymentStatus.FAILED, DeploymentStatus.CANCELLED, DeploymentStatus.ROLLED_BACK)
 
 
 class Term(NamedTuple):
@@ -44,12 +45,18 @@ def decide(view: View, context: Context, term: Term) -> Plan:
     if deployment.status is DeploymentStatus.STORING:
         left = STORING_TIMEOUT - term.stopwatch.elapsed("storing")
         if deployment.created_version <= term.version or not _goes_on(plan, context, left):
-            _end(plan, context, DeploymentStatus.FAILED, "it was not stored whole, and has changed nothing")
+            _end(
+                plan,
+                view,
+                context,
+                DeploymentStatus.FAILED,
+                "it was not stored whole, and has changed nothing",
+            )
     elif deployment.status is DeploymentStatus.ROLLING_BACK:
         _go_back(plan, view, context, term)
     elif deployment.cancelled_by:
         status = DeploymentStatus.ROLLING_BACK if deployment.rolls_back else DeploymentStatus.CANCELLED
-        _end(plan, context, status, f"{deployment.cancelled_by} has cancelled it")
+        _end(plan, view, context, status, f"{deployment.cancelled_by} has cancelled it")
     else:
         _go_on(plan, view, context, term)
     return plan
@@ -62,7 +69,7 @@ def abandon(context: Context) -> Plan:
         "it was under way in the state from which the cluster was recovered, and is neither continued nor "
         "rolled back, as it may have gone further since. Check its jobs' work, then deploy again or roll back"
     )
-    _end(plan, context, DeploymentStatus.FAILED, text)
+    plan.do(SetStatus(context.deployment, DeploymentStatus.FAILED, text, context.now))
     return plan
 
 
@@ -79,14 +86,14 @@ def _go_on(plan: Plan, view: View, context: Context, term: Term) -> None:
     pulling = (step for step in waiting if step.object_kind is StepKind.IMAGE)
     asked = [each for step in pulling for each in pulls.requests(view, context, step)]
     if deployment.rolls_back and any(_turns_back(view, step) for step in failed):
-        _end(plan, context, DeploymentStatus.ROLLING_BACK, reasons)
+        _end(plan, view, context, DeploymentStatus.ROLLING_BACK, reasons)
     elif any(_stops_all(view, step) for step in failed):
-        _end(plan, context, DeploymentStatus.FAILED, reasons)
+        _end(plan, view, context, DeploymentStatus.FAILED, reasons)
     elif survey.due or asked:
         for change in (*(Write(context, step) for step in survey.due), *asked):
             plan.do(change)
     elif not (waiting or pending or _awaits_return(plan, view, context, term, failed)):
-        _end(plan, context, *_outcome(view, deployment, survey))
+        _end(plan, view, context, *_outcome(view, deployment, survey))
 
 
 def _outcome(view: View, deployment: Deployment, survey: Survey) -> tuple[DeploymentStatus, str]:
@@ -232,10 +239,17 @@ def _go_back(plan: Plan, view: View, context: Context, term: Term) -> None:
         step.name for step in survey.steps if step.one_way and step.service and step.since and step.changed
     ]
     ran = [f"Not undone: the work of {_told(jobs, ', ')}, as no job is run backwards"] if jobs else []
+    stuck += [
+        f"Not taken back: service {step.name} stays on the new version, with what somebody else has changed"
+        for step in survey.steps
+        if keeps_change(view, step)
+    ]
     if stuck:
         status = DeploymentStatus.FAILED
     elif deployment.cancelled_by:
         status = DeploymentStatus.CANCELLED
+    elif any(step.migration and step.state is StepState.FAILED for step in survey.steps):
+        status = DeploymentStatus.FAILED
     elif any(
         step.state is StepState.UNDONE and (step.object_kind is StepKind.SERVICE or step.old_network)
         for step in survey.steps
@@ -243,11 +257,22 @@ def _go_back(plan: Plan, view: View, context: Context, term: Term) -> None:
         status = DeploymentStatus.ROLLED_BACK
     else:
         status = DeploymentStatus.FAILED  # no service had been changed
-    _end(plan, context, status, "\n".join([deployment.message, *stuck[:_MAX_TOLD], *ran]))
+    _end(plan, view, context, status, "\n".join([deployment.message, *stuck[:_MAX_TOLD], *ran]))
 
 
-def _end(plan: Plan, context: Context, status: DeploymentStatus, message: str) -> None:
+def _end(plan: Plan, view: View, context: Context, status: DeploymentStatus, message: str) -> None:
+    running = [
+        step.name
+        for step in (view.steps_of(context.deployment.id) if status in _GIVEN_UP else ())
+        if step.migration and not all(map(_is_over, view.tasks_of_service(step.object_id)))
+    ]
+    if running:
+        message += f"\nStill running at its end: {_told(running, ', ')}. A migration is left to finish"
     plan.do(SetStatus(context.deployment, status, message, context.now))
+
+
+def _is_over(task: Task) -> bool:
+    return task.status.state.terminal or task.desired_state.stops
 
 
 def _told(texts: Iterable[str], between: str = "\n") -> str:

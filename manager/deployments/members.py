@@ -97,5 +97,14 @@ def first_members(ordered: Sequence[Member], new: Collection[str]) -> set[str]:
     return needed | free
 
 
+def needed_by(first: Iterable[Member], others: Sequence[Member]) -> list[Member]:
+    """Return the long-running `others`, which are in start order, for which the `first` members wait."""
+    needed = {name for each in first for name in _names(each.waits)}
+    for each in reversed(others):
+        if each.name in needed:
+            needed.update(_names(each.waits))
+    return [each for each in others if each.name in needed and not runs_once(each.wanted.spec)]
+
+
 def _names(waits: Iterable[Wait]) -> list[str]:
     return [each.name for each in waits]

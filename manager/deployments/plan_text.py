@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from cluster.objects import DeploymentStep
-from cluster.objects.deployment import FieldChange, StepAction, StepKind, StepState
+from cluster.objects.deployment import FieldChange, StepAction, StepKind
 from cluster.spec.effective import update_config
 from cluster.validation.specs import mode_word
 from manager.planning.comparison import listed, printable
@@ -23,21 +23,20 @@ def plan_lines(steps: Sequence[DeploymentStep]) -> list[str]:
     Of too many steps, those are shown that take something away.
     """
     changing = [step for step in steps if step.changed and step.object_kind is not StepKind.IMAGE]
-    resumed = [step.name for step in steps if _is_resumed(step)]
+    remade = {step.object_id for step in changing if step.action is StepAction.REPLACE}
     ranked = sorted(changing, key=lambda step: not _takes_away(step))
     shown = {step.id for step in ranked[:MAX_STEPS]}
     lines = list(_defaults(changing))
     for step in changing:
         if step.id in shown:
-            lines += [_heading(step), *(f"    {each}" for each in change_lines(step.changes))]
+            lines += [_heading(step, remade), *(f"    {each}" for each in change_lines(step.changes))]
     if rest := Counter((step.object_kind, step.action) for step in ranked[MAX_STEPS:]):
         counts = (f"{_counted(count, kind)} to {action}" for (kind, action), count in rest.items())
         lines.append(f"… and {', '.join(counts)}")
-    if resumed:
-        lines.append(f"Written again without a change: {listed(resumed)}")
-    kept = sum(step.object_kind is StepKind.SERVICE and not step.changed for step in steps) - len(resumed)
-    if lines and kept and all(step.action is not StepAction.REPLACE for step in changing):
-        lines.append(f"Unchanged: {_counted(kept, 'service')}")
+    services = [step for step in steps if step.object_kind is StepKind.SERVICE]
+    kept = {step.name for step in services} - {step.name for step in services if step.changed}
+    if lines and kept and not remade:
+        lines.append(f"Unchanged: {_counted(len(kept), 'service')}")
     return [printable(line) for line in lines]
 
 
@@ -60,11 +59,6 @@ def change_lines(changes: Sequence[FieldChange]) -> list[str]:
     return [printable(line) for line in lines]
 
 
-def _is_resumed(step: DeploymentStep) -> bool:
-    """Such a service gets a login, or its paused update goes on."""
-    return step.object_kind is StepKind.SERVICE and not step.changed and step.state is StepState.PENDING
-
-
 def _takes_away(step: DeploymentStep) -> bool:
     lossy = any(each.by_hand or each.how == "emptied" for each in step.changes)
     return lossy or step.migration or step.action in (StepAction.REMOVE, StepAction.REPLACE)
@@ -76,29 +70,33 @@ def _defaults(steps: Iterable[DeploymentStep]) -> Iterable[str]:
         yield f"The stack {'gives up' if 'removed' in hows else 'gets'} the safe defaults."
 
 
-def _heading(step: DeploymentStep) -> str:
+def _heading(step: DeploymentStep, remade: set[str]) -> str:
     kind = "migration" if step.migration else step.object_kind
-    way = _way(step)
+    way = _way(step, remade)
     return f"{_SIGNS.get(step.action, '~')} {kind} {step.name}{f' ({way})' if way else ''}"
 
 
-def _way(step: DeploymentStep) -> str:
-    """Return how a step goes about its change."""
+def _way(step: DeploymentStep, remade: set[str]) -> str:
+    """Return how a step goes about its change. The networks of the ids `remade` are made anew."""
     if step.action is StepAction.REMOVE:
         return "is removed"
     if step.action is StepAction.REPLACE:
         return "is made anew: its services stop together, a short outage"
     if step.service is None:
-        return ""
+        payload = step.object_kind in (StepKind.SECRET, StepKind.CONFIG)
+        return "gets its earlier content" if payload and step.old_id and not step.changes else ""
     spec, before = step.service, step.before
+    runs = before is not None and not step.had_ended and not mode_word(spec).endswith("job")
+    if runs and any(each.target in remade for each in spec.task_template.networks or ()):
+        return "stops with its network: an outage"
     if before is not None and same_version(before.spec, spec):
         return "its tasks stay" if step.changes else "only Shoal's own labels; its tasks stay"
     if step.migration:
         return "runs before the services are updated"
     if before is None:
         return ""
-    if mode_word(spec).endswith("job"):
-        return "runs again"
+    if not runs:
+        return "has ended, and runs again" if step.had_ended else "runs again"
     first = update_config(spec.update_config).order == "start-first"
     restarted = "is restarted; " if any(each.field == RESTARTS for each in step.changes) else ""
     return restarted + ("new task first" if first else _stopping(step))

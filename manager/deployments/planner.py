@@ -18,10 +18,11 @@ from cluster.validation.specs import mode_word
 from manager.deployments import networks, payloads, pulls, service_drafts, volumes
 from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
-from manager.deployments.members import Member, first_members, members, runs_once
+from manager.deployments.members import Member, first_members, members, needed_by, runs_once
 from manager.deployments.plan_text import by_hand_warning
 from manager.deployments.releases import released_steps, services_of
 from manager.deployments.steps import kind_of
+from manager.deployments.writers import second_writers
 from manager.orchestrator.readiness import CRASH, readiness
 from manager.orchestrator.start_first import NoRoom
 from manager.rbac import check_changes
@@ -82,7 +83,8 @@ class Planner:
         left_out = [each for name, each in self._present.items() if wanted.prune and name not in kept]
 
         yield from self._remove(left_out, first, Stage.CLEAR)
-        early = {name for each in first for name in _payload_names(each.wanted.spec)}
+        needed = needed_by(first, self._recorded)
+        early = {name for each in (*first, *needed) for name in _payload_names(each.wanted.spec)}
         yield from self._payloads(
             Stage.PREPARE, lambda kind, name, exists: not exists or (kind, name) in early
         )
@@ -93,13 +95,15 @@ class Planner:
         if self.refusals:  # the services would only repeat them
             return
         yield from self._record_services()
+        yield from self._followers(Stage.MIGRATE, lambda old: any(old.spec.name == e.name for e in needed))
         yield from self._services(first, Stage.MIGRATE)
         yield from self._remove(left_out, rest if context.deployment.safe else None, Stage.PRUNE, rest)
         yield from self._payloads(Stage.ROTATE, lambda *_: True)
         yield from self._services(rest, Stage.UPDATE)
-        yield from self._followers({each.id for each in left_out})
+        yield from self._followers(Stage.UPDATE, lambda old: all(old.id != each.id for each in left_out))
         yield from self._record_payloads()
         yield from self._remove(left_out, None, Stage.CLEAN_UP)
+        self._check_writers()
         self._link_partners()
         if not wanted.backup and (images := pulls.drafts(context, self.steps)):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
@@ -240,6 +244,18 @@ class Planner:
         partners = {self._givers[claim].id for claim in taken}
         return {"moving": tuple(sorted(taken | given)), "partners": tuple(sorted(partners))}
 
+    def _check_writers(self) -> None:
+        """Refuse a new service that would write a volume beside one that the files have lost, or warn."""
+        wanted = self._wanted
+        in_files = {*wanted.spare, *(each.name for each in self._members)}
+        lost = [old for name in self._present.keys() - in_files if (old := self._stored(name))]
+        new = [each.wanted.spec for each in self._members if each.name not in self._present]
+        for name, text in () if wanted.backup else second_writers(self.view, new, lost):
+            if self._context.deployment.safe:
+                self.refusals.append(Refusal(kind="service", name=name, message=text))
+            else:
+                self.warnings.append(f"service {name}: {text}")
+
     def _link_partners(self) -> None:
         """Tell the givers of host names and ports who takes them, for the way back."""
         takers: dict[str, set[str]] = {}
@@ -274,7 +290,7 @@ class Planner:
                 draft = partial(service_drafts.draft_removal, context=self._context, old=old, replaced=False)
                 yield from self._add("service", old.spec.name, draft, stage=stage, gate=shares)
 
-    def _followers(self, leaving: set[str]) -> Iterator[None]:
+    def _followers(self, stage: Stage, is_due: Callable[[Service], bool]) -> Iterator[None]:
         """Plan the services outside the files that use an older version of their secrets and configs."""
         view = scoped(Transaction(self.view), self._caller)
         newest: list[Secret | Config | None] = [
@@ -285,8 +301,8 @@ class Planner:
         own = {each.name for each in self._members}
         for old, spec in behind(view, list(filter(None, newest)), own):
             draft = partial(service_drafts.draft_follower, context=self._context, old=old, spec=spec)
-            if old.id not in leaving and not (self._context.deployment.restores and runs_once(spec)):
-                yield from self._add("service", old.spec.name, draft)
+            if is_due(old) and not (self._context.deployment.restores and runs_once(spec)):
+                yield from self._add("service", old.spec.name, draft, stage=stage)
 
 
 def _payload_names(spec: ServiceSpec) -> set[tuple[StepKind, str]]:

@@ -15,7 +15,7 @@ from manager.versions.payloads import used_by
 LISTED = 50
 """A stack keeps so many releases in its list."""
 RESTORABLE = 10
-"""So many of them keep their steps, and so does the last good one."""
+"""So many of them keep their steps, as does the last good one. One that repeats another is not counted."""
 
 
 def services_of(view: View, stack: str) -> list[Service]:
@@ -49,16 +49,23 @@ def history(view: View, stack: str) -> list[Deployment]:
     return sorted(view.deployments_of(stack), key=lambda each: -each.number)
 
 
+def in_force(releases: Sequence[Deployment]) -> Deployment | None:
+    """Return the newest release of a history that was not wholly taken back."""
+    back = (DeploymentStatus.ROLLED_BACK, DeploymentStatus.CANCELLED)
+    return next((each for each in releases if not (each.rolls_back and each.status in back)), None)
+
+
 def last_good(releases: Sequence[Deployment]) -> Deployment | None:
     """Return the release to which a rollback goes, from a stack's history.
 
     That is the newest good one, or the one before if nothing has come after it. A rollback stands in the
-    place of the release that it brought back, so the next one goes further once it has ended.
+    place of the release that it brought back, so the next one goes further once it has ended. One that
+    only repeats another stands in its place, too.
     """
     counted = [each for each in releases if not (each.status.active and each.restores)]
-    present = highest = counted[0].number if counted else 0
+    present = highest = (counted[0].repeats or counted[0].number) if counted else 0
     for each in counted:
-        good = each.status is DeploymentStatus.DEPLOYED
+        good = each.status is DeploymentStatus.DEPLOYED and not each.repeats
         if each.number <= highest:
             if good and each.number != present:
                 return each
@@ -77,7 +84,7 @@ def needs_of(spec: ServiceSpec) -> set[str]:
 def held(releases: Sequence[Deployment]) -> set[str]:
     """Return the ids of the releases whose secrets, configs and images are kept: the active one, the newest
     good one, and the one to which a rollback from there goes."""
-    good = [each for each in releases if each.status is DeploymentStatus.DEPLOYED]
+    good = [each for each in releases if each.status is DeploymentStatus.DEPLOYED and not each.repeats]
     since = [each for each in releases if good and each.number <= good[0].number]
     kept = (
         *(each for each in releases if each.status.active),

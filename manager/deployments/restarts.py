@@ -9,8 +9,9 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from cluster.extensions.depends_on import COMPLETED, Dependency, whole_name
-from cluster.objects import JobStatus, Service
+from cluster.objects import DeploymentStep, JobStatus, Service
 from cluster.spec import ServiceSpec
+from cluster.spec.stored_form import with_defaults
 from cluster.values.quantities import whole
 from cluster.values.stack_label import REVISION, SEEN
 from manager.orchestrator.jobs.job import is_job
@@ -32,6 +33,13 @@ def continued(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
     labels |= {key: value for key, value in (stored.labels or {}).items() if is_revision(key)}
     template = replace(spec.task_template, force_update=stored.task_template.force_update)
     return replace(spec, labels=labels, task_template=template)
+
+
+def is_only_restarted(step: DeploymentStep) -> bool:
+    """Return whether a step changes a service in nothing but its count of restarts."""
+    if step.service is None or step.before is None or step.migration:
+        return False
+    return with_defaults(continued(step.service, step.before.spec)) == with_defaults(step.before.spec)
 
 
 def forced(spec: ServiceSpec) -> ServiceSpec:

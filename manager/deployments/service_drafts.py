@@ -126,6 +126,7 @@ def _step(view: View, context: Context, spec: ServiceSpec, old: Service | None) 
         action=StepAction.KEEP if same else StepAction.UPDATE,
         before=None if same else _before(old),
         was_ready=state.works,
+        had_ended=restarts.has_ended(view, old),
         crashes=state.crashes if same else 0,
     )
 

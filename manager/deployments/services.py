@@ -102,6 +102,16 @@ def interference(view: View, step: DeploymentStep) -> str:
     return f"somebody else has changed service {step.name} during this deployment: {', '.join(paths)}"
 
 
+def keeps_change(view: View, step: DeploymentStep) -> bool:
+    """Return whether a rollback has left a service that is not as before, as somebody else has changed it."""
+    if step.one_way or not step.since or step.state in (StepState.UNDONE, StepState.STUCK):
+        return False
+    service = view.get(Service, step.object_id)
+    if service is None or not step.changed:
+        return False
+    return step.before is None or bool(_differences(step, way_back(step.before).spec, service.spec))
+
+
 def _differences(step: DeploymentStep, expected: ServiceSpec, spec: ServiceSpec) -> list[str]:
     """Return the fields that differ, but for a scale that is left open and the claims that move."""
     if spec == expected:

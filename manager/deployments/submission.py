@@ -21,7 +21,8 @@ from cluster.spec import Placement, ServiceSpec
 from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from manager.deployments.context import Context
 from manager.deployments.planner import Planner
-from manager.deployments.releases import history, newest, revision, services_of
+from manager.deployments.releases import history, in_force, last_good, newest, revision, services_of
+from manager.deployments.restarts import is_only_restarted
 from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
 from manager.planning.volumes import emptied
@@ -87,14 +88,34 @@ async def plan(
         step.object_id for step in planner.steps if step.object_kind is StepKind.SERVICE and step.changed
     ]
     empty = () if planner.refusals or wanted.backup else emptied(view, planner.view, written)
+    releases = history(view, stack) if present and not (restores or wanted.backup) else []
+    warnings = (*_crash_warning(releases), *planner.warnings[:_MAX_TOLD])
     return Planned(
-        replace(deployment, warnings=tuple(planner.warnings[:_MAX_TOLD])),
+        replace(deployment, warnings=warnings, repeats=_repeated(releases, planner.steps)),
         planner.steps,
         view,
         planner.view,
         planner.refusals,
         [Refusal(kind=each.kind, name=each.name, message=each.message) for each in empty],
     )
+
+
+def _crash_warning(releases: Sequence[Deployment]) -> list[str]:
+    last = in_force(releases)
+    if last is None or last.status is not DeploymentStatus.CRASHING:
+        return []
+    good = last_good(releases)
+    back = f". `shoal rollback --stack {last.stack}` goes back to release {good.number}" if good else ""
+    return [f"release {last.number} was crashing: {last.message}{back}"]
+
+
+def _repeated(releases: Sequence[Deployment], steps: Sequence[DeploymentStep]) -> int:
+    """Return the number of the good release that is in force, if the steps only restart its tasks; or 0."""
+    last = in_force(releases)
+    changing = [step for step in steps if step.changed and step.object_kind is not StepKind.IMAGE]
+    if last is None or last.status is not DeploymentStatus.DEPLOYED or not changing:
+        return 0
+    return last.repeats or last.number if all(map(is_only_restarted, changing)) else 0
 
 
 def _digest(wanted: WantedStack) -> str:

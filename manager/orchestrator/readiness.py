@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cluster.extensions.canary import ALL, release
 from cluster.extensions.cron import LABEL as SCHEDULE
 from cluster.extensions.depends_on import COMPLETED, HEALTHY, STARTED
@@ -225,12 +227,10 @@ def _probation(service: Service, slot: Slot) -> int:
     task = slot.newest
     if not task.running:
         return 0
-    if (
-        task.restarts.count
-        and len(slot.tasks) > 1
-        and (last := slot.tasks[-2]).status.state is TaskState.FAILED
-    ):
-        life = max(0, task.created_at - (last.running_at or task.created_at))
-        if life < CRASH:
+    if len(slot.tasks) > 1 and (last := slot.tasks[-2]).status.state is TaskState.FAILED:
+        end = task.created_at if task.restarts.count else last.updated_at
+        life = max(0, end - (last.running_at or end))
+        again = task.restarts.count or replace(last.spec, force_update=task.spec.force_update) == task.spec
+        if again and life < CRASH:
             return task.running_at + life + PROBATION
     return task.running_at + PROBATION if service.update_status is None else 0

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
-from manager.deployments.afterwards import WATCHED, has_crashed
+from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
 from manager.deployments.releases import history, last_good, newest
 from manager.deployments.report import row, serving
 from manager.deployments.safe_defaults import takes_traffic
@@ -54,6 +54,7 @@ def with_release_problems(
         if status == DeploymentStatus.CRASHING:
             if crashing := [each for _, each in services if _crashes(view, release, each, now)]:
                 text = f"{subject} began to crash soon after it was deployed: see {_named(crashing)}."
+                advice += f" {RESTART_ADVICE}." if any(map(is_never_restarted, crashing)) else ""
                 own.append(Problem(key, text, advice))
             continue
         untold = []

@@ -91,7 +91,7 @@ _LABEL_KEYS = {
 _PLAIN = (
     "name hostname dir user stop_signal isolation condition failure_action order mode runtime driver scope "
     "sharing availability group fs_type groups nameservers search capability_add capability_drop constraints "
-    "hosts retries pids max_attempts max_replicas replicas max_concurrent total_completions parallelism "
+    "retries pids max_attempts max_replicas replicas max_concurrent total_completions parallelism "
     "max_failure_ratio oom_score_adj memory_swappiness"
 )
 _DURATIONS = "stop_grace_period interval timeout start_period start_interval delay window monitor"

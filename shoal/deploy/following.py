@@ -1,7 +1,7 @@
 """A command follows a release: it tells each write and each wait, and then how the release has ended."""
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
 from cluster.api.deployments import Progress, Release, StepReport
@@ -115,8 +115,10 @@ def failure_text(failure: Failure) -> str:
     return "\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line
 
 
-def stack_lines(engine: Engine, stack: Stack) -> Callable[[StepReport], str]:
-    """Return a `line_of` that knows the stack's files."""
+def stack_lines(
+    engine: Engine, stack: Stack, steps: Sequence[StepReport] = ()
+) -> Callable[[StepReport], str]:
+    """Return a `line_of` that knows the stack's files, and the other services that have `steps`."""
     own = {each.spec.name for each in stack.services}
 
     def line_of(step: StepReport) -> str:
@@ -127,15 +129,19 @@ def stack_lines(engine: Engine, stack: Stack) -> Callable[[StepReport], str]:
             with suppress(ShoalError):
                 stored: ObjectJson = engine.get(f"/{step.kind}s/{step.id}")
                 version = (stored["Spec"].get("Labels") or {}).get("shoal.version", "1")
-                users = sorted(
-                    each.spec.name for each in stack.services if (step.kind, step.name) in payloads_of(each)
-                )
+                own_users = (e.spec.name for e in stack.services if (step.kind, step.name) in payloads_of(e))
+                users = sorted({*own_users, *(each.name for each in steps if _follows(each, step))})
                 return f"{step.kind} {step.name}: version {version}" + (
                     f", for {', '.join(users)}" if users else ""
                 )
         return written_line(step)
 
     return line_of
+
+
+def _follows(service: StepReport, payload: StepReport) -> bool:
+    changed = ((each.field, each.key) for each in service.changes)
+    return service.follows and (f"{payload.kind}s", payload.name) in changed
 
 
 def no_line(step: StepReport) -> str:

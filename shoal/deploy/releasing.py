@@ -56,6 +56,7 @@ class Releasing(Preparation):
         self._held = ExitStack()
         self._commit = commit_of(project.folder)
         self._prunes &= not choices.services
+        self._in_files = list(project.inactive)
 
     def deploy(self) -> None:
         """Deploy. Raises ShoalError if it ends before the deployment, or the cluster can't be asked."""
@@ -84,6 +85,7 @@ class Releasing(Preparation):
     def _chosen(self, stack: Stack) -> set[str] | None:
         if not self._choices.services:
             return None
+        self._in_files += [each.name for each in stack.services]
         present = set(map(name_of, self._services()))
         if running := self._running():  # so that the same command wants the same again
             present -= {step.name for step in running.steps if step.action == "create"}
@@ -116,7 +118,7 @@ class Releasing(Preparation):
         wanted = replace(
             wanted,
             prune=self._prunes,
-            spare=list(map(self._namespace.scope, project.inactive)),
+            spare=list(map(self._namespace.scope, self._in_files)),
             partial=bool(choices.services),
             defaults=SAFE if self._safe else PLAIN,
             commit=self._commit.name,
@@ -212,7 +214,7 @@ class Releasing(Preparation):
             release,
             result,
             until=lambda now: detach,
-            news=News(stack_lines(self._engine, stack)),
+            news=News(stack_lines(self._engine, stack, release.steps)),
         )
         if result.status is Status.DEPLOYED and not changes:
             result.status = Status.UNCHANGED

@@ -92,8 +92,9 @@ def _print_details(release: Release) -> None:
 @click.command()
 @stack_option
 @flag("-d --detach", "Don't wait for its end")
+@flag("-y --yes", "Changes nothing, as this command does not ask")
 @pass_session
-def cancel(session: Session, stack: str | None, detach: bool) -> int:
+def cancel(session: Session, stack: str | None, detach: bool, yes: bool) -> int:
     """Cancel the deployment of a stack, and wait until it has ended.
 
     A stack with the safe defaults is rolled back; another stays as far as it has got. A migration that runs

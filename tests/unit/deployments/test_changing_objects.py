@@ -77,7 +77,8 @@ async def test_a_network_is_made_anew_and_a_rollback_takes_that_back(live: Live,
 async def test_a_failure_brings_the_old_network_back(live: Live, web: str, job: str) -> None:
     await live.deploy(*shop(), **net(**FIXED))
     release = await live.deploy(*shop(web, job), **net(Internal=True, **FIXED))
-    assert (release["Status"], network(live).spec.internal) == ("rolled-back", False)
+    status = "failed" if job == "crash" else "rolled-back"
+    assert (release["Status"], network(live).spec.internal) == (status, False)
     assert live.images() == {"db": {"pg"}, "web": {"v1"}}
     assert_all_on_it(live)
     release = await live.deploy(*shop("v3", "v3"), **net(Internal=True, **FIXED))

@@ -242,3 +242,24 @@ def test_a_commit_is_marked_if_its_files_have_changed(tmp_path: Path) -> None:
     name, subject = commit_of(tmp_path)
     (tmp_path / "file").write_text("other")
     assert (subject, commit_of(tmp_path).name) == ("Open the shop", f"{name}-dirty")
+
+
+async def test_a_secret_names_all_who_get_it(shoal: Shell) -> None:
+    write(SHOP.replace('"${DB:-v1}:1"', "v1:1, secrets: [key]"))
+    await shoal.deploy()
+    assert "version 2, for shop_db, shop_worker" in (await shoal.deploy("worker", KEY="two"))["Told"]
+    assert "is not being deployed" in (await shoal("cancel -y -p shop")).err
+
+
+async def test_a_renamed_database_is_refused_also_alone(shoal: Shell) -> None:
+    def files(*names: str) -> None:
+        services = (f"  {name}: {{image: v1:1, volumes: ['data:/data']}}\n" for name in names)
+        write(f"volumes: {{data: }}\nservices:\n  web: {{image: v1:1}}\n{''.join(services)}")
+
+    files("db")
+    await shoal.deploy()
+    files("pg")
+    for part in ("", "pg"):
+        assert "--prune" in (await shoal.deploy(f"--take-over {part}", code=2))["Error"]
+    files("db", "pg")
+    await shoal.deploy("pg")
