@@ -7,6 +7,7 @@ from cluster.objects import DeploymentStep
 from cluster.objects.deployment import FieldChange, StepAction, StepKind
 from cluster.spec.effective import update_config
 from cluster.validation.specs import mode_word
+from manager.deployments.safe_defaults import takes_traffic
 from manager.planning.comparison import listed, printable
 from manager.planning.file_keys import DEFAULTS_KEY, RESTARTS
 from manager.task_versions import same_version
@@ -107,6 +108,10 @@ def _stopping(step: DeploymentStep) -> str:
     replicated, at_once = step.service.mode.replicated, update_config(step.service.update_config).parallelism
     if at_once and (replicated is None or at_once < (replicated.replicas or 0)):
         return f"stops first, {_counted(at_once, 'task')} at a time"
+    if takes_traffic(step.service) and any(
+        each.type != "tmpfs" and not each.read_only for each in step.service.task_template.mounts
+    ):
+        return "has a volume, and stops first: an outage until the new task is ready, or the old one is back"
     return "stops first: a short outage"
 
 
