@@ -5,9 +5,11 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
+from cluster.extensions.http import http_routes
 from cluster.extensions.options import SINCE_SECOND_RELEASE, Extension, Form, Labels, Option, Who
 from cluster.extensions.parsers import number, time
 from cluster.seams import SECOND
+from cluster.spec import EndpointSpec, ServiceSpec
 from cluster.values.ports import port as port_number
 
 PREFIX = "shoal.ready."
@@ -40,6 +42,22 @@ def readiness(labels: Labels) -> Readiness | None:
 def ready_ports(labels: Labels) -> tuple[int, ...]:
     """Return the TCP ports on which a new task must listen before it counts as running, in rising order."""
     return READINESS.by_label[PORTS].get(labels) or ()
+
+
+def routed_ports(spec: ServiceSpec) -> set[int]:
+    """Return the container's ports to which HTTP routes lead."""
+    return {route.port for route in http_routes(spec) if route.port and route.redirect is None}
+
+
+def published_targets(spec: ServiceSpec) -> set[int]:
+    """Return the container's TCP ports that are published, in the routing mesh or in host mode."""
+    return {port.target_port for port in spec.ports if port.protocol in ("", "tcp")}
+
+
+def outer_ports(labels: Labels, endpoint: EndpointSpec | None) -> set[int]:
+    """Return the container's TCP ports that are published or routed."""
+    spec = ServiceSpec(labels=dict(labels or {}), endpoint_spec=endpoint)
+    return published_targets(spec) | routed_ports(spec)
 
 
 def _build(labels: Labels) -> Readiness | None:

@@ -40,8 +40,9 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     reason: str = ""  # a TaskReason, or a later release's; read `known_reason`
     missing_path: str = ""  # the bind source for lack of which it was rejected
     quote: str = ""  # what `error` leaves out, as it may hold secrets: cluster.values.task_output
-    listening: tuple[int, ...] = ()  # those of its published TCP target ports that were seen to listen
+    listening: tuple[int, ...] = ()  # those of its `outer_ports` that were seen to listen
     deadline: int = 0  # by its node's clock, when a job's task is stopped as failed; 0: never
+    loopback: tuple[int, ...] = ()  # those of the others that listen only on a loopback address
 
     @property
     def known_reason(self) -> str:
@@ -52,6 +53,11 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     def blocked(self) -> bool:
         """Return whether `error` names the port or health check that keeps or kept the task from traffic."""
         return self.reason in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
+
+    @property
+    def confined(self) -> bool:
+        """Return whether the task's outer ports listen, but only on loopback."""
+        return bool(self.loopback) and not self.listening
 
     @property
     def fit(self) -> bool:

@@ -26,6 +26,8 @@ START_TIMEOUT = 60 * SECOND
 """Likewise for a started task of a service that worked before, until it listens and is healthy."""
 CRASHES = 5
 """A slot that has crashed so often in one deployment is not waited for any longer."""
+LOG_TIME = 2 * SECOND
+"""A new service that has failed is removed so much later, as its log goes with it and clients show that."""
 STORING_TIMEOUT = 120 * SECOND
 _MAX_TOLD = 10
 _UNREADY = (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
@@ -140,7 +142,8 @@ def _judge(plan: Plan, context: Context, term: Term, survey: Survey, waiting: li
         standing, subject = survey.standings[step.id], f"{step.object_kind} {step.name}"
         limit, elapsed, task = deployment.timeout or TIMEOUT + _pauses(step), idle, standing.task
         replaces = deployment.rolls_back and step.was_ready and step.changed
-        if replaces and not deployment.timeout and task and task.status.reason in _UNREADY:
+        unready = task and (task.status.confined or (replaces and task.status.reason in _UNREADY))
+        if task and unready and not deployment.timeout:
             limit, elapsed = START_TIMEOUT, term.stopwatch.elapsed(task.id, (task.status.state,))
         if standing.crashes >= CRASHES and not coming and not deployment.as_docker:
             text = f"{subject} does not start: a task has failed {CRASHES} times"
@@ -231,7 +234,9 @@ def _go_back(plan: Plan, view: View, context: Context, term: Term) -> None:
     written = [step for step in undoing if step.state is StepState.UNDONE]
     _judge(plan, context, term, survey, _timed(view, written))
     for step in () if plan.steps else survey.due:
-        plan.do(Write(context, step, back=True))
+        has_log = step.task_id and step.object_kind is StepKind.SERVICE and step.action is StepAction.CREATE
+        if not (has_log and _goes_on(plan, context, LOG_TIME - term.stopwatch.elapsed(step.id))):
+            plan.do(Write(context, step, back=True))
     if plan.steps or undoing:
         return
     stuck = [f"The way back has failed, too: {s.error}" for s in survey.steps if s.state is StepState.STUCK]

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from cluster.objects import DeploymentStep
 from cluster.objects.deployment import FieldChange, StepAction, StepKind
 from cluster.spec.effective import update_config
+from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
 from manager.deployments.safe_defaults import takes_traffic
 from manager.planning.comparison import listed, printable
@@ -73,7 +74,7 @@ def _defaults(steps: Iterable[DeploymentStep]) -> Iterable[str]:
 
 def _heading(step: DeploymentStep, remade: set[str]) -> str:
     kind = "migration" if step.migration else step.object_kind
-    way = _way(step, remade)
+    way = "; ".join(filter(None, (_way(step, remade), _handover(step))))
     return f"{_SIGNS.get(step.action, '~')} {kind} {step.name}{f' ({way})' if way else ''}"
 
 
@@ -101,6 +102,15 @@ def _way(step: DeploymentStep, remade: set[str]) -> str:
     first = update_config(spec.update_config).order == "start-first"
     restarted = "is restarted; " if any(each.field == RESTARTS for each in step.changes) else ""
     return restarted + ("new task first" if first else _stopping(step))
+
+
+def _handover(step: DeploymentStep) -> str:
+    """Return the outage of the host names and ports that move to another service before that is ready."""
+    if step.action is StepAction.REMOVE:
+        moving = set(step.moving)
+    else:
+        moving = set(step.moving) - claims(step.service) if step.service and step.partners else set()
+    return f"an outage of {listed(sorted(moving))} until the service that gets it is ready" if moving else ""
 
 
 def _stopping(step: DeploymentStep) -> str:

@@ -21,6 +21,7 @@ from manager.deployments.context import Context
 from manager.deployments.members import Member, first_members, members, needed_by, runs_once
 from manager.deployments.plan_text import by_hand_warning
 from manager.deployments.releases import released_steps, services_of
+from manager.deployments.safe_defaults import answering
 from manager.deployments.steps import kind_of
 from manager.deployments.writers import second_writers
 from manager.orchestrator.readiness import CRASH, readiness
@@ -61,6 +62,14 @@ class Planner:
         self._recorded = [each for each in every if each.name in others]
         self._written = {} if earlier else {each.spec.name: each.spec for each in wanted.services}
         self._was_ready: dict[str, bool] = {}
+        self._answered = answering(view, self._present.values())
+        now = context.now + 2 * CRASH
+        self._worked = {
+            claim
+            for old in self._present.values()
+            if (held := claims(old.spec)) and readiness(view, old, now=now).works
+            for claim in held
+        }
         self._givers = {
             claim: old
             for each in self._members
@@ -191,7 +200,11 @@ class Planner:
                     "service", member.name, removal, stage=stage, gate=True, waits=member.waits
                 )
                 old, fields = None, {**fields, "one_way": True}
-            draft = partial(service_drafts.draft, context=context, member=member, old=old)
+            draft = partial(
+                service_drafts.draft, context=context, member=member, old=old, answered=self._answered
+            )
+            if old is None and context.deployment.rolls_back and self._worked & claims(member.wanted.spec):
+                fields["was_ready"] = True  # it stands for the service whose traffic it gets
             yield from self._add("service", member.name, draft, **fields)
 
     def _record_services(self) -> Iterator[None]:
@@ -285,10 +298,11 @@ class Planner:
         claimed = {each for one in group for each in claims(one.wanted.spec)}
         for old in left_out:
             shares = not data.isdisjoint(_sources(old.spec))
-            in_the_way = blocked is None or shares or not claimed.isdisjoint(claims(old.spec))
+            moving = tuple(sorted(claimed & claims(old.spec)))
+            in_the_way = blocked is None or shares or bool(moving)
             if in_the_way and self._stored(old.spec.name) is not None:
                 draft = partial(service_drafts.draft_removal, context=self._context, old=old, replaced=False)
-                yield from self._add("service", old.spec.name, draft, stage=stage, gate=shares)
+                yield from self._add("service", old.spec.name, draft, stage=stage, gate=shares, moving=moving)
 
     def _followers(self, stage: Stage, is_due: Callable[[Service], bool]) -> Iterator[None]:
         """Plan the services outside the files that use an older version of their secrets and configs."""

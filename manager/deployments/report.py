@@ -110,7 +110,9 @@ def serving(view: View, service: Service, now: int) -> Serving:
     """Return how many of a service's tasks take traffic."""
     tasks = view.tasks_of_service(service.id)
     slots = {
-        task.slot_key for task in tasks if task.running and task.status.fit and not on_down_node(view, task)
+        task.slot_key
+        for task in tasks
+        if task.running and task.status.fit and not task.status.confined and not on_down_node(view, task)
     }
     return Serving(
         service=service.spec.name, running=len(slots), wanted=readiness(view, service, now=now).wanted

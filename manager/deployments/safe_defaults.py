@@ -1,6 +1,6 @@
 """A safe stack's services get these settings wherever their specs leave them open. Pure."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 from msgspec.structs import replace
 
@@ -8,14 +8,15 @@ from cluster.api.deployments import SAFE
 from cluster.extensions import discovery
 from cluster.extensions.container import privilege_labels
 from cluster.extensions.http import http_routes
-from cluster.extensions.readiness import PORTS, ready_ports
+from cluster.extensions.readiness import PORTS, published_targets, ready_ports, routed_ports
 from cluster.extensions.registry import OPTIONS
 from cluster.extensions.task_ends import HEALTH_ACTION, RESTART_LOST
 from cluster.networks.drivers import HOST
-from cluster.objects import Node, Service
+from cluster.objects import Node, Service, Task
 from cluster.spec import ServiceSpec, UpdateConfig
 from cluster.spec.stored_form import with_defaults
 from cluster.states import NodeState
+from cluster.validation.handover import port_claim
 from cluster.values.stack_label import DEFAULTS
 from manager.deployments.members import runs_once
 from manager.store import View
@@ -39,11 +40,13 @@ def with_safe_defaults(
     stored: Callable[[ServiceSpec], ServiceSpec],
     *,
     called: bool,
+    answered: Collection[str] = (),
 ) -> ServiceSpec:
     """Return the spec with the defaults. `stored` gives a spec's stored form.
 
     Args:
         called: other services depend on it, so it takes traffic even without a port.
+        answered: the stack is `answering` at these ports, so whatever they lead to now must listen.
     """
     labels = {DEFAULTS: SAFE, discovery.LABEL: "true"}
     if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
@@ -55,12 +58,15 @@ def with_safe_defaults(
                 return same
         return _labelled(spec, _supported(view, labels))
     spec = _with_updates(_labelled(spec, _supported(view, {**labels, RESTART_LOST: "always"})), called)
-    if old is not None and is_safe([old]):  # what was learnt since is no reason to replace tasks
+    listening = _listening(view, old) if old else set()
+    needed = routed_ports(spec) | {port for claim, port in _targets(spec).items() if claim in answered}
+    # What was learnt since is no reason to replace tasks. Traffic for a port that they may lack is one.
+    if old is not None and is_safe([old]) and needed <= listening | routed_ports(old.spec):
         had = old.spec.labels or {}
         same = _labelled(spec, {label: had[label] for label in _OF_TASKS if label in had})
         if same_version(old.spec, stored(same)):
             return same
-    ports = ",".join(map(str, sorted(_ports(view, spec, old))))
+    ports = ",".join(map(str, sorted(needed | (published_targets(spec) & listening))))
     return _labelled(spec, _supported(view, {HEALTH_ACTION: "unready", **({PORTS: ports} if ports else {})}))
 
 
@@ -83,16 +89,36 @@ def _supported(view: View, labels: dict[str, str]) -> dict[str, str]:
     return {label: value for label, value in labels.items() if label not in lacking}
 
 
-def _ports(view: View, spec: ServiceSpec, old: Service | None) -> set[int]:
-    """Return the routed ports, and the published ones on which the version before has answered."""
-    routed = {route.port for route in http_routes(spec) if route.port and route.redirect is None}
-    if old is None:
-        return routed
-    answered = {
-        port for task in view.tasks_of_service(old.id) if task.running for port in task.status.listening
-    }
-    published = {port.target_port for port in spec.ports if port.protocol in ("", "tcp")}
-    return routed | (published & {*answered, *ready_ports(old.spec.labels)})
+def answering(view: View, services: Iterable[Service]) -> frozenset[str]:
+    """Return the published ports, as claims, at which these services answer."""
+    return frozenset(
+        claim
+        for service in services
+        for ports in (_listening(view, service),)
+        for claim, target in _targets(service.spec).items()
+        if target in ports
+    )
+
+
+def confined_task(view: View, service: Service) -> Task | None:
+    """Return a task of a safe stack whose published ports listen only on loopback, if at all."""
+    if not is_safe([service]) or PORTS in (service.spec.labels or {}):
+        return None
+    running = (task for task in view.tasks_of_service(service.id) if task.running)
+    return next((task for task in running if task.status.confined), None)
+
+
+def _targets(spec: ServiceSpec) -> dict[str, int]:
+    tcp = (port for port in spec.ports if port.protocol in ("", "tcp"))
+    return {port_claim(port): port.target_port for port in tcp if port.published_port}
+
+
+def _listening(view: View, service: Service) -> set[int]:
+    """Return the container's ports on which a service's tasks listen, or must."""
+    running = (task for task in view.tasks_of_service(service.id) if task.running)
+    return {port for task in running for port in task.status.listening}.union(
+        ready_ports(service.spec.labels)
+    )
 
 
 def _with_updates(spec: ServiceSpec, called: bool) -> ServiceSpec:

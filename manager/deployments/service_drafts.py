@@ -1,5 +1,6 @@
 """A wanted service is compared with the stored one, which gives its step. Nothing is written here."""
 
+from collections.abc import Collection
 from functools import partial
 
 from msgspec.structs import replace
@@ -21,7 +22,7 @@ from manager.deployments.context import Context
 from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
 from manager.deployments.releases import needs_of
-from manager.deployments.safe_defaults import with_safe_defaults
+from manager.deployments.safe_defaults import confined_task, with_safe_defaults
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.jobs.job_outcome import silent_hosts
 from manager.orchestrator.readiness import CRASH, readiness
@@ -30,14 +31,18 @@ from manager.rbac.scoped import unscoped, with_references
 from manager.store import Transaction, View
 
 
-def draft(tx: Transaction, context: Context, member: Member, old: Service | None) -> DeploymentStep:
+def draft(
+    tx: Transaction, context: Context, member: Member, old: Service | None, answered: Collection[str] = ()
+) -> DeploymentStep:
     """Return the step that makes a wanted service of `old`. Raises ShoalError."""
     wanted, deployment = member.wanted, context.deployment
     spec = with_volume_marks(tx, _form(tx, member, old), old)
     keeps_scale = deployment.safe and mode_word(spec) == "replicated" and _names_no_scale(spec)
     if keeps_scale and old is not None and old.spec.mode.replicated is not None:
         spec = replace(spec, mode=old.spec.mode)
-    spec = _stored(tx, old, spec if deployment.backup else _completed(tx, context, member, spec, old))
+    spec = _stored(
+        tx, old, spec if deployment.backup else _completed(tx, context, member, spec, old, answered)
+    )
     if old is not None and _is_same(spec, old.spec):
         spec = old.spec
     elif old is not None and any(each.restart for each in member.dependents):
@@ -63,13 +68,20 @@ def draft(tx: Transaction, context: Context, member: Member, old: Service | None
 
 
 def _completed(
-    tx: Transaction, context: Context, member: Member, spec: ServiceSpec, old: Service | None
+    tx: Transaction,
+    context: Context,
+    member: Member,
+    spec: ServiceSpec,
+    old: Service | None,
+    answered: Collection[str],
 ) -> ServiceSpec:
     """Return the spec with its stack's defaults, and with the restarts that it has had and is to have."""
     spec = restarts.continued(spec, old.spec if old else None)
-    if context.deployment.safe and not context.deployment.restores:  # a release has its defaults already
+    if context.deployment.safe:
         called = any(each.condition != COMPLETED for each in member.dependents)
-        spec = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called)
+        safe = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called, answered=answered)
+        # A release has its defaults already, but for the ports that have answered since.
+        spec = replace(spec, labels=safe.labels) if context.deployment.restores else safe
     return _restarted(tx, context, member, spec, old)
 
 
@@ -125,7 +137,7 @@ def _step(view: View, context: Context, spec: ServiceSpec, old: Service | None) 
         step,
         action=StepAction.KEEP if same else StepAction.UPDATE,
         before=None if same else _before(old),
-        was_ready=state.works,
+        was_ready=state.works and confined_task(view, old) is None,
         had_ended=restarts.has_ended(view, old),
         crashes=state.crashes if same else 0,
     )

@@ -31,7 +31,7 @@ from manager.dispatcher.records import (
     service_records,
     teams,
 )
-from manager.dispatcher.versions import is_mixed
+from manager.dispatcher.versions import is_mixed, may_hold_targets
 from manager.store import Event, View
 
 K = TypeVar("K")
@@ -159,6 +159,9 @@ class DataplaneIndex:
             match event.object:
                 case Task() as task:
                     tasks[task.id] = None
+                    owner = view.get(Service, task.service_id)
+                    if owner is not None and may_hold_targets(owner):
+                        services[owner.id] = None
                 case Service() as service:
                     services[service.id] = None
                     if _early(event.old) != _early(event.new) or any(
@@ -185,7 +188,10 @@ class DataplaneIndex:
                         if known.network is not None and (known.network.encrypted or before != self._teams):
                             self._network(view, known.network.id, delta)
         for service_id in services:
+            targets = self._targets(service_id)
             self._service(view, service_id, delta)
+            if targets != self._targets(service_id):
+                tasks.update((task.id, None) for task in view.tasks_of_service(service_id))
         for task_id in tasks:
             self._task(view, task_id, delta)
         if services or any(isinstance(event.object, Secret | Cluster) for event in events):
@@ -204,6 +210,9 @@ class DataplaneIndex:
         with self.retries.isolated(obj.id):
             return compute(obj)
         return fallback
+
+    def _targets(self, service_id: str) -> list[int]:
+        return [port.target for each in self._of_service.get(service_id, {}).values() for port in each.ports]
 
     def _keys(self, view: View, delta: Delta) -> None:
         routes = (route for each in self._with_keys.values() for route in each)

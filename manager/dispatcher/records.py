@@ -22,6 +22,7 @@ from cluster.protocol.dataplane import (
     PublishedPort,
     ServiceRecord,
     overhead,
+    port_name,
 )
 from cluster.rbac import STACK
 from cluster.spec.payload import payload_bytes
@@ -30,7 +31,15 @@ from cluster.validation.ipam import MIN_MTU, MIN_MTU6, MTU_OPTION
 from cluster.values.htpasswd import users_of
 from cluster.values.ports import Protocol
 from cluster.values.quantities import whole
-from manager.dispatcher.versions import asks_for, main_route, split_routes, traffic, untried_names
+from manager.dispatcher.versions import (
+    asks_for,
+    held_targets,
+    main_route,
+    misdirected,
+    split_routes,
+    traffic,
+    untried_names,
+)
 from manager.store import View
 
 
@@ -131,6 +140,7 @@ def endpoint_records(view: View, task: Task, *, admitted: bool = False) -> dict[
     may_serve = serving(task, node, admitted=admitted)
     service = view.get(Service, task.service_id)
     own = traffic(service, task, node)
+    without = tuple(sorted(misdirected(view, service, task, node).union(own.without)))
     early = service is not None and task.one_off is None and discovers_early(service.spec.labels)
     of_node = task.status.container.addresses if task.status.container is not None else {}
     return {
@@ -143,7 +153,7 @@ def endpoint_records(view: View, task: Task, *, admitted: bool = False) -> dict[
             address=held[0],
             aliases=attachment.aliases,
             serving=may_serve,
-            without=own.without,
+            without=without,
             http_port=own.http_port,
             http_ports=own.http_ports,
             early=early,
@@ -197,11 +207,12 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             aliases[network.id] = tuple(
                 dict.fromkeys((*aliases.get(network.id, ()), *(attachment.aliases or ())))
             )
+    held = held_targets(view, service)
     ports = tuple(
         PublishedPort(
             protocol=Protocol(port.protocol or "tcp"),
             published=port.published_port,
-            target=port.target_port,
+            target=held.get(port_name(port.protocol or "tcp", port.published_port), port.target_port),
             at=places(spec.labels, port.protocol or "tcp", port.published_port),
             name=port.name,
             policy=policy(spec.labels, port.protocol or "tcp", port.published_port),

@@ -1,5 +1,6 @@
 """While a service's tasks are of several versions, each gets the traffic that its version asks for. Pure."""
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -10,6 +11,7 @@ from cluster.objects import Node, Service, Task
 from cluster.protocol.dataplane import port_name
 from cluster.spec import PortConfig, ServiceSpec
 from cluster.states import UpdateState
+from manager.store import View
 from manager.task_versions import dirty
 
 _ENDED = (UpdateState.COMPLETED, UpdateState.ROLLBACK_COMPLETED)
@@ -98,9 +100,48 @@ def asks_for(spec: ServiceSpec, port: PortConfig) -> bool:
     )
 
 
+def may_hold_targets(service: Service) -> bool:
+    """Return whether the service may have tasks for which a published port has another target."""
+    status, before = service.update_status, service.previous_spec
+    if before is None or (status is not None and status.state in _ENDED):
+        return _returns(service)
+    return bool(_differing(_targets(before.ports), _targets(service.spec.ports)))
+
+
+def _targets(ports: Iterable[PortConfig]) -> dict[str, int]:
+    """Return the targets of the routing mesh's ports, by their names."""
+    meshed = (each for each in ports if each.published_port and each.publish_mode != "host")
+    return {port_name(each.protocol or "tcp", each.published_port): each.target_port for each in meshed}
+
+
+def _differing(one: dict[str, int], other: dict[str, int]) -> dict[str, int]:
+    return {name: target for name, target in one.items() if other.get(name, target) != target}
+
+
+def held_targets(view: View, service: Service) -> dict[str, int]:
+    """Return the published ports that keep an old target, as no task runs yet that has the new one."""
+    if service.endpoint is None or not may_hold_targets(service):
+        return {}
+    wanted, held = _targets(service.endpoint.ports), dict[str, int]()
+    for task in view.tasks_of_service(service.id):
+        if task.running and task.status.fit:
+            own = _targets(_version(service, task, view.get(Node, task.node_id)).ports)
+            if not (held := _differing(own, wanted)):
+                break
+    return held
+
+
+def misdirected(view: View, service: Service | None, task: Task, node: Node | None) -> set[str]:
+    """Return the published ports that lead to another target than the task's version has for them."""
+    if service is None or service.endpoint is None or not may_hold_targets(service):
+        return set()
+    served = _targets(service.endpoint.ports) | held_targets(view, service)
+    return set(_differing(_targets(_version(service, task, node).ports), served))
+
+
 def is_mixed(service: Service) -> bool:
     """Return whether the service may have tasks of versions that ask for different traffic."""
-    if service.last_good is not None or _returns(service):
+    if service.last_good is not None or may_hold_targets(service):
         return True
     status, before = service.update_status, service.previous_spec
     if before is None or (status is not None and status.state in _ENDED):
@@ -113,6 +154,7 @@ def traffic(service: Service | None, task: Task, node: Node | None) -> Traffic:
     """Return the names and ports of its service that a task does not get, and its own HTTP port.
 
     In an update without a canary, names and published ports change at once, so only the HTTP port differs.
+    A published port's target is up to `held_targets` and `misdirected`.
     """
     if service is None or task.one_off is not None or not is_mixed(service):
         return Traffic()
@@ -122,10 +164,13 @@ def traffic(service: Service | None, task: Task, node: Node | None) -> Traffic:
     if service.last_good is None and not _returns(service):
         return Traffic((), http_port, http_ports)
     names = {name for each in service.served_specs for name in routed_names(each)} - set(routed_names(spec))
+    own = _targets(spec.ports)
     names.update(
-        port_name(port.protocol or "tcp", port.published_port)
+        name
         for port in (service.endpoint.ports if service.endpoint else ())
-        if port.publish_mode != "host" and not asks_for(spec, port)
+        if (name := port_name(port.protocol or "tcp", port.published_port)) not in own
+        and port.publish_mode != "host"
+        and not asks_for(spec, port)
     )
     return Traffic(tuple(sorted(names)), http_port, http_ports)
 

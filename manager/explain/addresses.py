@@ -8,8 +8,11 @@ from itertools import islice
 import msgspec
 
 from cluster.extensions.affinity import affinity
+from cluster.extensions.autoscaling import scaling
 from cluster.extensions.http import http_routes
 from cluster.extensions.publish import is_interface, places
+from cluster.extensions.readiness import PORTS, outer_ports
+from cluster.extensions.registry import OPTIONS
 from cluster.objects import Node, Service
 from cluster.spec import PortConfig
 from cluster.states import NodeState
@@ -18,6 +21,8 @@ from manager.constraint.ingress import ingress_of
 from manager.controller.board import Board
 from manager.explain.failover import left_data
 from manager.explain.http import unreached
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.replicated import replicas
 from manager.replicated_volumes.problems import hostname
 from manager.store import View
 from manager.store.tables import stack_of
@@ -45,7 +50,46 @@ def addresses(view: View, stack: str, board: Board | None = None) -> Addresses:
     services = [each for each in view.all(Service) if stack_of(each) == stack]
     services.sort(key=lambda each: each.spec.name)
     unique = dict.fromkeys(at for each in services for at in (*_routes(view, each), *_ports(view, each)))
-    return Addresses(list(unique), list(stack_warnings(view, services, board)))
+    shown = {each.service for each in unique}
+    whys = ((each.spec.name, _unanswered(view, each)) for each in services if each.spec.name in shown)
+    dead = [f"service {name}: {why}" for name, why in whys if why]
+    return Addresses(list(unique), [*stack_warnings(view, services, board), *dead])
+
+
+def _unanswered(view: View, service: Service) -> str:
+    """Return why a service's addresses, or some of them, lead to nothing; "" if all is well."""
+    spec, settings = service.spec, scaling(service.spec)
+    tasks = [task for task in view.tasks_of_service(service.id) if task.running]
+    if not tasks:
+        if is_job(service) or (settings is not None and not settings.least):
+            return ""  # it runs when its time or a request comes
+        if spec.mode.replicated is not None and not replicas(service):
+            return f"it has 0 replicas, so nothing answers. `shoal service scale {spec.name}=1` starts it"
+        return "no task runs, so nothing answers" if view.tasks_of_service(service.id) else ""
+    tasks = [task for task in tasks if _reports_ports(view.get(Node, task.node_id))]
+    closed = outer_ports(spec.labels, spec.endpoint_spec) if tasks else set()
+    closed.difference_update(*(task.status.listening for task in tasks))
+    loopback = {port for task in tasks for port in task.status.loopback}
+    watched = {
+        port
+        for task in tasks
+        for port in outer_ports(task.service_labels, task.endpoint.spec if task.endpoint else None)
+    }
+    texts = {
+        "{} listens only on loopback (127.0.0.1), not on 0.0.0.0": closed & loopback,
+        "nothing listens on {} of its tasks so far": (closed & watched) - loopback,
+        "it is not known whether {} listens, as its tasks are older than that address": closed - watched,
+    }
+    return "; ".join(text.format(_named(ports)) for text, ports in texts.items() if ports)
+
+
+def _reports_ports(node: Node | None) -> bool:
+    return node is not None and OPTIONS[PORTS].node_feature in node.description.engine.knows
+
+
+def _named(ports: set[int]) -> str:
+    more = f" and {len(ports) - _SHOWN} more" if len(ports) > _SHOWN else ""
+    return f"port {', '.join(map(str, sorted(ports)[:_SHOWN]))}{more}"
 
 
 def stack_warnings(view: View, services: Sequence[Service], board: Board | None = None) -> Iterator[str]:

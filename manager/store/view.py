@@ -93,7 +93,8 @@ class View:
 
     def pulls_for(self, step_id: str) -> Sequence[Task]:
         """Return the tasks that get the image of a deployment's step onto nodes."""
-        return self._indexed(Task, SERVICE, step_id)
+        # A service that a rollback has made anew has its step's id.
+        return [task for task in self._indexed(Task, SERVICE, step_id) if task.pulls_for]
 
     def count_of_service(self, service_id: str) -> int:
         """Return how many tasks the service has, ended ones too."""

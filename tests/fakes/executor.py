@@ -3,7 +3,15 @@
 import asyncio
 
 from cluster.objects import ContainerStatus, Task
-from worker.agent.executor import ContainerPresence, Ended, ObstacleSink, Started, TaskFailed, ignore_obstacle
+from worker.agent.executor import (
+    ContainerPresence,
+    Ended,
+    Listening,
+    ObstacleSink,
+    Started,
+    TaskFailed,
+    ignore_obstacle,
+)
 
 
 class FakeExecutor:
@@ -18,7 +26,7 @@ class FakeExecutor:
         """Set for (task, True): it is ready no more."""
         self.blocked: dict[str, ObstacleSink] = {}
         """Call a task's to say what keeps it out of traffic."""
-        self.opened: asyncio.Queue[tuple[int, ...]] = asyncio.Queue()
+        self.opened: asyncio.Queue[Listening] = asyncio.Queue()
         self.found: dict[str, ContainerPresence] = {}
         self.prepare_gate: asyncio.Event | None = None
         self.take_over_gate: asyncio.Event | None = None
@@ -61,8 +69,8 @@ class FakeExecutor:
         self.blocked[task.id] = blocked
         await self.sick.setdefault(task.id, asyncio.Event()).wait()
 
-    async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
-        return await self.opened.get() if wait else task.status.listening
+    async def listening(self, task: Task, *, wait: bool = False) -> Listening:
+        return await self.opened.get() if wait else Listening(task.status.listening)
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         await self.turns.setdefault((task.id, ready), asyncio.Event()).wait()

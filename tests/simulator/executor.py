@@ -21,6 +21,7 @@ from worker.agent.execution.hooks import HookFailed, after_start, before_stop, h
 from worker.agent.executor import (
     ContainerPresence,
     Ended,
+    Listening,
     Obstacle,
     ObstacleSink,
     Started,
@@ -146,11 +147,11 @@ class SimExecutor:
     async def unhealthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> None:
         await asyncio.get_running_loop().create_future()
 
-    async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
+    async def listening(self, task: Task, *, wait: bool = False) -> Listening:
         if wait:
             await asyncio.get_running_loop().create_future()
         answers = task.service_labels.get(DEFAULTS) and not behaviour_of(image_of(task)).deaf
-        return (80,) if answers else ()
+        return Listening((80,) if answers else ())
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         container = self.machine.containers.get(task.id)

@@ -219,8 +219,8 @@ class TaskDriver:
         if not verdict:
             await self._end_unhealthy()
             return
-        listening = await self._executor.listening(self._present)
-        self.status = replace(self.status, ports=started.ports, listening=listening)
+        listening, loopback = await self._executor.listening(self._present)
+        self.status = replace(self.status, ports=started.ports, listening=listening, loopback=loopback)
         self._set(TaskState.RUNNING, started.message, started.reason, container=started.container)
 
     @property
@@ -323,7 +323,8 @@ class TaskDriver:
                 self.status = replace(self.status, ready=not self.status.ready)
                 self._set_running(self._obstacle)
             elif opened.done():
-                self.status = replace(self.status, listening=opened.result())
+                listening, loopback = opened.result()
+                self.status = replace(self.status, listening=listening, loopback=loopback)
                 self._report(self.task, self.status)
         finally:
             await _cancel(*watches)

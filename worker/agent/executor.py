@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from cluster.errors import ShoalError
 from cluster.objects import ContainerStatus, Task
@@ -25,6 +25,13 @@ class TaskFailed(ShoalError):
     def __init__(self, message: str, container: ContainerStatus | None = None) -> None:
         super().__init__(message)
         self.container = container
+
+
+class Listening(NamedTuple):
+    """These are `TaskStatus.listening` and `TaskStatus.loopback`."""
+
+    ports: tuple[int, ...] = ()
+    loopback: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -95,8 +102,8 @@ class Executor(Protocol):
         """Return when a container is to be replaced as unhealthy. One that stays never is; `blocked` hears
         whenever its check fails or passes."""
 
-    async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
-        """Return `TaskStatus.listening` as it is now; with `wait`, once it has a further port."""
+    async def listening(self, task: Task, *, wait: bool = False) -> Listening:
+        """Return which ports listen now; with `wait`, once that differs from the task's status."""
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         """Return when the container's readiness differs from `ready`; never, if it has no readiness check."""

@@ -20,7 +20,7 @@ from tests.fakes.executor import FakeExecutor
 from worker.agent import driver as driver_module
 from worker.agent.driver import TaskDriver
 from worker.agent.execution.hooks import HookFailed
-from worker.agent.executor import ContainerPresence, NoImage, Obstacle, TaskFailed, TaskRejected
+from worker.agent.executor import ContainerPresence, Listening, NoImage, Obstacle, TaskFailed, TaskRejected
 
 
 class Story:
@@ -262,11 +262,11 @@ async def test_why_a_start_waits_is_kept_unless_it_succeeds(story: Story, end: T
 async def test_a_port_that_opens_later_is_reported_without_a_new_time(story: Story) -> None:
     story.begin()
     running = await story.until(TaskState.RUNNING)
-    story.executor.opened.put_nowait((80,))
+    story.executor.opened.put_nowait(Listening((80,), (81,)))
     async with asyncio.timeout(5):
         while story.reports[-1] == running:
             await asyncio.sleep(0)
-    assert story.reports[-1] == replace(running, listening=(80,))
+    assert story.reports[-1] == replace(running, listening=(80,), loopback=(81,))
 
 
 @pytest.mark.parametrize("reason", [TaskReason.NONE, TaskReason.MACHINE_STOPS])

@@ -102,7 +102,7 @@ async def test_a_slow_starter_is_noticed(host: HostTask) -> None:
         host.socket.listen()
 
     _, ports = await asyncio.gather(start_slowly(), host.ports.more_listening(host.task, host.clock.now()))
-    assert ports == (host.port,)
+    assert ports == ((host.port,), ())
     assert host.clock.monotonic() < 70 * SECOND
 
 
@@ -113,9 +113,15 @@ async def test_a_port_that_never_listens_is_given_up(host: HostTask) -> None:
 
 async def test_another_programs_listener_in_the_hosts_network_does_not_count(host: HostTask) -> None:
     host.socket.listen()
-    assert await host.ports.listening(host.task) == (host.port,)
+    assert await host.ports.listening(host.task) == ((host.port,), ())
     await host.ports.before_start(host.task)
-    assert await host.ports.listening(host.task) == ()
+    assert await host.ports.listening(host.task) == ((), ())
+
+
+async def test_a_port_that_listens_only_on_loopback_is_reported_as_such() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        host = HostTask(server)
+        assert await host.ports.more_listening(host.task, host.clock.now()) == ((), (host.port,))
 
 
 def test_the_kernel_tells_an_open_request_from_an_answered_one() -> None:

@@ -1,6 +1,7 @@
 """The API with the leader's real controllers in virtual time. Nodes run each task as its image's name says.
 
 `crash`: fails at once. `late`: fails after 20 s. `deaf`: never listens. `slow`: listens after 25 s.
+`on81`: listens on port 81, not on 80. `local`: listens only on loopback.
 `missing`: can't be pulled. `long`: a job that takes 30 s. Any other runs, or completes if it is a job.
 """
 
@@ -182,10 +183,14 @@ class Live:
         if task.job_iteration is not None and age > (30 if "long" in image else 0):
             return TaskStatus(state=TaskState.COMPLETE, container=container)
         listens = "deaf" not in image and ("slow" not in image or age > 25)
-        if not listens and ready_ports(task.service_labels):
-            reason, error = TaskReason.NOT_LISTENING, "nothing listens on port 80"
+        ports = (81 if "on81" in image else 80,) * listens
+        listening, loopback = ((), ports) if "local" in image else (ports, ())
+        if closed := set(ready_ports(task.service_labels)).difference(listening):
+            reason, error = TaskReason.NOT_LISTENING, f"nothing listens on port {min(closed)}"
             return TaskStatus(state=TaskState.STARTING, error=error, reason=reason, container=container)
-        return TaskStatus(state=TaskState.RUNNING, container=container, listening=(80,) * listens)
+        return TaskStatus(
+            state=TaskState.RUNNING, container=container, listening=listening, loopback=loopback
+        )
 
 
 @asynccontextmanager

@@ -11,18 +11,16 @@ from functools import partial
 from typing import TypeVar
 
 from cluster.errors import ShoalError
-from cluster.extensions.http import http_routes
-from cluster.extensions.readiness import ready_ports
+from cluster.extensions.readiness import outer_ports, ready_ports
 from cluster.objects import Task
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.seams import MILLISECOND, SECOND, Clock
-from cluster.spec import ServiceSpec
 from cluster.states import TaskReason
 from netplane.kernel import netns
 from netplane.kernel.listening import tcp_listeners
 from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.plane import NetPlane
-from worker.agent.executor import Obstacle, ObstacleSink
+from worker.agent.executor import Listening, Obstacle, ObstacleSink
 from worker.model.task_ids import container_id
 
 log = logging.getLogger("shoal.agent")
@@ -35,25 +33,16 @@ USUAL_START = SECOND
 """A task that listens within this time says nothing of its wait."""
 WATCHED_FOR = 900 * SECOND
 """A published port that does not listen so long after the start is no longer looked for."""
-DRAINS_WITHIN = 5 * SECOND
-"""A stop signal waits at most this long for answers."""
+DRAINS_WITHIN = 30 * SECOND
+"""A stop signal waits for answers as long as the task's grace period, but at most so long."""
 _PAUSE_IN_ANSWER = SECOND
 _SHORTEST_PAUSE = 50 * MILLISECOND
 _ANY = "0.0.0.0"
 _MAX_NAMED = 5
 
 
-def published_ports(task: Task) -> set[int]:
-    """Return the container's TCP ports that are published, in the routing mesh or in host mode."""
-    ports = (task.endpoint.spec.ports if task.endpoint else None) or ()
-    return {port.target_port for port in ports if port.protocol in ("", "tcp")}
-
-
 def _outer_ports(task: Task) -> set[int]:
-    """Return the ports that are published, or that an HTTP route leads to."""
-    endpoint = task.endpoint.spec if task.endpoint else None
-    routes = http_routes(ServiceSpec(labels=task.service_labels, endpoint_spec=endpoint))
-    return published_ports(task) | {route.port for route in routes}
+    return outer_ports(task.service_labels, task.endpoint.spec if task.endpoint else None)
 
 
 def accepts(addresses: Collection[str], entrances: Collection[str] = ()) -> bool:
@@ -122,16 +111,17 @@ class TaskPorts:
                 blocked(Obstacle(TaskReason.NOT_LISTENING, why_closed(closed, listeners)))
             await self._clock.sleep(min(_pause(waited), SECOND))
 
-    async def listening(self, task: Task) -> tuple[int, ...]:
-        """Return the published ports that accept connections now, or did by the task's status."""
-        missing = published_ports(task).difference(task.status.listening)
-        accepting = (await self._accepting(task, missing))[0] if missing else ()
-        return tuple(sorted((*task.status.listening, *accepting)))
+    async def listening(self, task: Task) -> Listening:
+        """Return the published and routed ports that accept connections now, or did by the task's status."""
+        missing = _outer_ports(task).difference(task.status.listening)
+        accepting, listeners = await self._accepting(task, missing) if missing else (set(), {})
+        loopback = (port for port in missing if port in listeners and not accepts(listeners[port]))
+        return Listening(tuple(sorted((*task.status.listening, *accepting))), tuple(sorted(loopback)))
 
-    async def more_listening(self, task: Task, started_at: int) -> tuple[int, ...] | None:
-        """Return `listening` once it has grown, looking ever more seldom; None if it will not."""
-        while published_ports(task).difference(task.status.listening):
-            if (ports := await self.listening(task)) != task.status.listening:
+    async def more_listening(self, task: Task, started_at: int) -> Listening | None:
+        """Return `listening` once it has changed, looking ever more seldom; None if it will not."""
+        while _outer_ports(task).difference(task.status.listening):
+            if (ports := await self.listening(task)) != (task.status.listening, task.status.loopback):
                 return ports
             if (age := abs(self._clock.now() - started_at)) > WATCHED_FOR:
                 break

@@ -48,6 +48,7 @@ from worker.agent.execution.template import Template
 from worker.agent.executor import (
     ContainerPresence,
     Ended,
+    Listening,
     ObstacleSink,
     Started,
     TaskFailed,
@@ -236,13 +237,13 @@ class TaskExecutor:
         else:
             await self._health.unhealthy(identifier, blocked)
 
-    async def listening(self, task: Task, *, wait: bool = False) -> tuple[int, ...]:
-        """Return the published ports that were seen to listen; with `wait`, once there is a further one."""
+    async def listening(self, task: Task, *, wait: bool = False) -> Listening:
+        """Return the published and routed ports that were seen to listen; with `wait`, once that is news."""
         if not wait:
             return await self._task_ports.listening(task)
         state = self._state(container_id(task.id))
         ports = await self._task_ports.more_listening(task, state.started_at if state else 0)
-        return ports or await asyncio.Future[tuple[int, ...]]()
+        return ports or await asyncio.Future[Listening]()
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         """Return when the readiness check's result differs from `ready`."""

@@ -1,0 +1,135 @@
+"""A published port that has answered goes on answering, and no address is dead in silence."""
+
+import pytest
+
+from cluster.objects import Task
+from manager.dispatcher.dataplane import DataplaneIndex
+from manager.store import Event
+from tests.unit.deployments.live import PATH, Json, Live, service
+from tests.unit.deployments.shop import preview
+
+
+def web(
+    image: str = "v1", target: int = 80, *others: int, name: str = "web", replicas: int | None = None
+) -> Json:
+    ports = [{"TargetPort": each, "PublishedPort": 8080 + at} for at, each in enumerate((target, *others))]
+    return service(name, image, replicas=replicas, Spec={"EndpointSpec": {"Ports": ports}})
+
+
+def always_answering(live: Live) -> None:
+    """Check at each tick that the nodes' records lead port 8080 only to tasks that listen there."""
+    seen = live.view
+    index = DataplaneIndex(seen)
+
+    def check() -> None:
+        nonlocal seen
+        view, id = live.view, live.service("web").id
+        objects = [(seen.get(type(each), each.id), each) for each in (live.service("web"), *view.all(Task))]
+        gone = [(each, None) for each in seen.all(Task) if view.get(Task, each.id) is None]
+        index.apply(view, [Event(old, new) for old, new in (*objects, *gone) if old != new])
+        seen = view
+        assert index.networks == DataplaneIndex(view).networks
+        (ingress,) = (index.networks[each] for each in index.ingress)
+        target = ingress.services[id].ports[0].target
+        backends = [each for each in ingress.endpoints.values() if each.serving and not each.without]
+        assert backends
+        assert all(target in view.get(Task, each.task_id).status.listening for each in backends)
+
+    live.each_tick = check
+
+
+async def warnings(live: Live) -> list[str]:
+    return list((await live.api.ok("GET", "/shoal/stacks/shop/addresses"))["Warnings"])
+
+
+@pytest.mark.parametrize("image", ["v1", "v2"])
+async def test_a_wrong_target_is_rolled_back_and_never_gets_a_request(live: Live, image: str) -> None:
+    await live.deploy(web())
+    always_answering(live)
+    release = await live.deploy(web(image, 82))
+    assert release["Status"] == "rolled-back"
+    assert "nothing listens on port 82" in release["Message"]
+
+
+@pytest.mark.parametrize("replicas", [1, 5])
+async def test_each_task_gets_requests_at_its_own_target_there_and_back(live: Live, replicas: int) -> None:
+    await live.deploy(web("slow", replicas=replicas))
+    await live.run(30)
+    always_answering(live)
+    assert (await live.deploy(web("slow-on81", 81, replicas=replicas)))["Status"] == "deployed"
+    assert (await live.roll_back())["Status"] == "deployed"
+    assert live.images() == {"web": {"slow"}}
+
+
+async def test_a_failure_of_another_service_takes_the_target_back_without_a_gap(live: Live) -> None:
+    await live.deploy(web(), service("worker"))
+    await live.deploy(web("v2"), service("worker"))
+    always_answering(live)
+    release = await live.deploy(
+        web("on81", 81), service("worker", "deaf", Spec={"Labels": {"shoal.ready.ports": "80"}})
+    )
+    await live.run(5)
+    assert (release["Status"], live.images()["web"]) == ("rolled-back", {"v2"})
+
+
+async def test_a_route_to_a_wrong_port_is_rolled_back(live: Live) -> None:
+    def routed(port: str) -> Json:
+        return service("web", Spec={"Labels": {"shoal.http.host": "shop.test", "shoal.http.port": port}})
+
+    await live.deploy(routed("80"))
+    assert (await live.deploy(routed("82")))["Status"] == "rolled-back"
+
+
+@pytest.mark.parametrize("exists", [False, True])
+async def test_a_port_that_moves_to_another_service_must_answer_there(live: Live, exists: bool) -> None:
+    await live.deploy(web(), *[service("app", "deaf", port=9000)] * exists)
+    wanted = service("web"), web("deaf", name="app")
+    assert "an outage of 8080/tcp" in "".join((await preview(live, *wanted))["Lines"])
+    assert (await live.deploy(*wanted))["Status"] == "rolled-back"
+    assert [port.published_port for port in live.service("web").spec.ports] == [8080]
+
+
+async def test_a_bad_rename_goes_back_at_its_first_crash_and_the_old_service_stays(live: Live) -> None:
+    await live.deploy(web())
+    lines = (await preview(live, web("crash", name="app"), Prune=True))["Lines"]
+    assert "an outage of 8080/tcp" in lines[0]
+    release = await live.post(web("crash", name="app"), Prune=True)
+    while not (task := (await live.api.ok("GET", f"{PATH}/2"))["Steps"][-1].get("Task")):
+        await live.run(0)
+    await live.run(1)  # a client looks so often, and then reads the log
+    assert live.view.get(Task, task) is not None
+    release = await live.ended(release)
+    await live.run(10)
+    assert (release["Status"], release["Serving"][0]["Running"]) == ("rolled-back", 1)
+    assert (live.starts["app", "crash"], live.starts["web", "v1"]) == (1, 2)
+
+
+async def test_a_first_release_on_loopback_fails(live: Live) -> None:
+    for _ in range(2):
+        release = await live.ended(await live.post(web("local")), seconds=90)
+        assert (release["Status"], release["Serving"][0]["Running"]) == ("failed", 0)
+        assert "port 80 listens only on loopback" in release["Message"]
+    assert (await live.deploy(web()))["Status"] == "deployed"
+
+
+@pytest.mark.parametrize(
+    ("wanted", "defaults", "warning"),
+    [
+        (web(), "safe", ""),
+        (web("local"), "plain", "port 80 listens only on loopback (127.0.0.1), not on 0.0.0.0"),
+        (web("deaf"), "safe", "nothing listens on port 80 of its tasks so far"),
+        (web("v1", 80, 5678, 5679), "safe", "nothing listens on port 5678, 5679 of its tasks so far"),
+        (web(replicas=0), "safe", "it has 0 replicas"),
+    ],
+)
+async def test_a_dead_address_has_a_warning(live: Live, wanted: Json, defaults: str, warning: str) -> None:
+    assert (await live.deploy(wanted, Defaults=defaults))["Status"] == "deployed"
+    told = await warnings(live)
+    assert [each.startswith(f"service shop_web: {warning}") for each in told] == [True] * bool(warning)
+
+
+async def test_a_further_port_replaces_no_task_and_is_not_vouched_for(live: Live) -> None:
+    await live.deploy(web())
+    await live.deploy(web("v1", 80, 90))
+    assert live.starts["web", "v1"] == 1
+    assert "not known whether port 90 listens" in (await warnings(live))[0]
