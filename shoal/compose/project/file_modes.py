@@ -1,6 +1,7 @@
 """Give secrets and configs the modes of their files, as Compose does by binding them."""
 
 import os
+import sys
 from contextlib import suppress
 from pathlib import Path
 
@@ -68,8 +69,7 @@ def _user_id(given: LongService) -> int | None:
 def _owner(given: LongService, uid: int, gid: int) -> tuple[int, int]:
     """Return the service's user if its id is known, or else the file's. The ids of the person who deploys
     differ between machines, and mean nothing in an image."""
-    if uid and uid == os.getuid():
-        uid = _USUAL_ID
-    if gid and gid == os.getgid():
-        gid = _USUAL_ID
+    if sys.platform != "win32":
+        uid = _USUAL_ID if uid and uid == os.getuid() else uid
+        gid = _USUAL_ID if gid and gid == os.getgid() else gid
     return uid if (user := _user_id(given)) is None else user, gid
