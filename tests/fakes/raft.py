@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from cluster.errors import Unavailable
 from manager.raft import Environment, NotLeader, OutcomeUnknown, Raft, RaftLimits, TlsMaterial
 from manager.serving.port import ClusterPort
 
@@ -203,6 +204,15 @@ class TlsCluster:
                 return await work(leader.live)
             except (NotLeader, OutcomeUnknown):
                 continue
+
+    async def remove(self, node_id: str) -> None:
+        """Remove a member, once the leader has heard from those that stay: a new or busy one may not have."""
+        async with asyncio.timeout(30):
+            while True:
+                try:
+                    return await self.retry(lambda raft: raft.remove_member(node_id))
+                except Unavailable:
+                    await asyncio.sleep(0.05)
 
     async def propose(self, entry: bytes):
         return await self.retry(lambda raft: raft.propose(entry))

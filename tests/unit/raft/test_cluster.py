@@ -122,7 +122,7 @@ async def test_a_member_that_slept_through_a_change_of_all_others_comes_back(clu
     await sleeper.stop()
     for joins, leaves in (("n4", "n1"), ("n5", "n2")):
         await cluster.join(joins)
-        await cluster.retry(lambda raft, leaves=leaves: raft.remove_member(leaves))
+        await cluster.remove(leaves)
         await cluster.members.pop(leaves).stop()
     await cluster.propose(b"while you slept")
     await sleeper.start()  # It knows n1 and n2, who are gone, and has never heard of n4 and n5.
@@ -138,7 +138,7 @@ async def test_the_leader_hands_over_before_its_own_removal(cluster: TlsCluster)
     with pytest.raises(NotLeader) as refused:
         await leader.live.remove_member(leader.node_id)
     assert refused.value.leader_id != leader.node_id
-    await cluster.retry(lambda raft: raft.remove_member(leader.node_id))
+    await cluster.remove(leader.node_id)
     assert leader.node_id not in (await cluster.leader()).live.members
 
 
@@ -201,7 +201,7 @@ async def test_wiped_follower_installs_a_snapshot_under_a_new_name(compacting: T
     await wiped.stop()
     shutil.rmtree(wiped.directory)
     del compacting.members[wiped.node_id]
-    await compacting.retry(lambda raft: raft.remove_member(wiped.node_id))
+    await compacting.remove(wiped.node_id)
     term = leader.live.term
     fresh = await compacting.join("n9")
     assert len(await compacting.converge()) == 100
