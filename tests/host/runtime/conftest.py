@@ -19,7 +19,7 @@ from worker.runtime import hybrid
 from worker.runtime.oci import OCIRuntime
 from worker.runtime.resources.cgroups import detect
 
-PARENT = f"/shoal-tests/{os.getpid()}"
+PARENT = f"/shoal-runtime-{os.getpid()}"  # a runtime removes empty parents, so processes share none
 
 
 @pytest.fixture(scope="session")
