@@ -64,11 +64,20 @@ def _place(mount: Mount) -> str:
 
 
 def hidden_data(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[tuple[str, str]]:
-    """Yield a service's name and a warning for each new mount at a path that lies in a volume now."""
+    """Yield a service's name and a warning for each new mount at a path that lies in a volume now, and for
+    each folder of the node that becomes a folder of the project, as after `stack deploy`."""
+    of_project = stack.namespace.scope("bind.")
     for old, new in _updates(stack, deployed):
         mounted = {PurePosixPath(each.target): each for each in _mounts(old)}
         for mount in _mounts(new):
             target = PurePosixPath(mount.target)
+            had = mounted.get(target)
+            if had and had.type == "bind" and not had.read_only and mount.source.startswith(of_project):
+                warning = (
+                    f"service {new.name} has its node's folder {had.source} at {target}, and would get the "
+                    f"volume {_shown(mount)}: the data stays on the node, and is not copied"
+                )
+                yield new.name, warning
             outer = next((mounted[each] for each in target.parents if each in mounted), None)
             if target not in mounted and outer and outer in _volumes(old) and outer.source != mount.source:
                 warning = (

@@ -201,6 +201,8 @@ def test_a_secret_stays_one_and_restarts_nothing(folder: Folder, web: str) -> No
         ("./app:/app", "./app:/app, ./up:/app/a/up", True),
         ("/app", "/app, /srv:/app/up", True),
         ("./app:/app", "./app/up:/app/up", True),
+        ("/srv/data:/data", "./data:/data", True),
+        ("/srv/data:/data:ro", "./data:/data", False),
         ("./app:/app", "./app:/app/up", False),
         ("./app:/app", "./app:/app, ./up:/app2", False),
         ("./app:/app, /app/up", "./app:/app, /app/up", False),
