@@ -76,6 +76,60 @@ def test_each_case(
     assert (volume.start(files), volume.files()) == ([], expected)
 
 
+def shipping(text: str | None) -> dict[str, str]:
+    return {} if text is None else {"f": text}
+
+
+@pytest.mark.parametrize(
+    "versions", [("one", "two"), ("one", None), (None, "two"), ("", None), ("one", "two", None, "three")]
+)
+def test_a_rollback_brings_the_edited_file_back(volume: Volume, versions: tuple[str | None, ...]) -> None:
+    good = shipping(versions[0])
+    volume.start(good)
+    for data in ("own", "later"):
+        (volume.data / "f").write_text(data)
+        for version in versions[1:]:
+            for _ in range(2):
+                volume.start(shipping(version))
+                assert volume.files() == shipping(version) | {"f.set-aside": data}
+        assert volume.start(good) == ["/config/f is back from f.set-aside: it was written under this version"]
+        assert (volume.start(good), volume.files()) == ([], {"f": data})
+
+
+def test_a_rollback_keeps_both_edits_aside(volume: Volume) -> None:
+    for version in ("one", "two"):
+        volume.start({"f": version})
+        (volume.data / "f").write_text(f"own {version}")
+    volume.start({"f": "one"})
+    assert volume.files() == {"f": "one", "f.set-aside": "own one", "f.set-aside1": "own two"}
+
+
+@pytest.mark.parametrize("in_its_place", ["nothing", "link", "folder", "another edit"])
+def test_nothing_else_comes_back_for_a_removed_edit(volume: Volume, in_its_place: str) -> None:
+    volume.start({"f": "one"})
+    (volume.data / "f").write_text("own")
+    volume.start({"f": "two"})
+    (aside := volume.data / "f.set-aside").rename(volume.folder / "outside")
+    if in_its_place == "link":
+        aside.symlink_to(volume.folder / "outside")
+    elif in_its_place == "folder":
+        aside.mkdir()
+    elif in_its_place == "another edit":
+        (volume.data / "f").write_text("own two")
+        volume.start({"f": "three"})
+    assert (volume.start({"f": "one"}), volume.files()["f"]) == ([], "one")
+    assert os.path.lexists(aside) is (in_its_place != "nothing")
+
+
+def test_the_edit_comes_back_after_a_start_that_failed_halfway(volume: Volume) -> None:
+    volume.start({"f": "one"})
+    (volume.data / "f").write_text("own")
+    with pytest.raises(OSError, match="too long"):
+        volume.start({"f": "two", "x" * 300: ""})
+    volume.start({"f": "one"})
+    assert volume.files() == {"f": "own"}
+
+
 def test_another_service_of_the_volume_removes_nothing(volume: Volume) -> None:
     volume.start({"f": "one"})
     volume.start({}, service="backup")

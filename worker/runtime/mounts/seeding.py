@@ -1,7 +1,8 @@
 """Seeds a task's volumes with its configs, right before it starts: the task before may write until its end.
 
 A file is copied if the volume lacks it, or if the config has changed since it was last copied. A file that
-is no longer seeded is removed. What would be lost by either is renamed to NAME.set-aside.
+is no longer seeded is removed. What would be lost by either is renamed to NAME.set-aside. It comes
+back with the version under which it was written, unless the file in its place was edited too.
 
 Tasks control all that is in a volume. So no link is followed, no file is written in place, and the record of
 what was copied lies beside the volume's data.
@@ -37,6 +38,16 @@ class _Copy(msgspec.Struct, frozen=True):
     size: int
     mode: int
     service: str
+    edits: dict[str, str] = {}
+    """The names of the files that were set aside, by the `version` under which they were written."""
+
+    @property
+    def version(self) -> str:
+        return f"{self.digest} {self.mode:o}"
+
+
+_NO_COPY = _Copy(_EMPTY, 0, 0, "")
+"""The version of a path that is not seeded. No config has this mode."""
 
 
 def seed_volumes(config: ContainerConfig, contents: Path, tell: Callable[[str], None]) -> None:
@@ -83,36 +94,64 @@ class _Volume:
             except (FileNotFoundError, msgspec.DecodeError):  # then whatever differs is set aside
                 before = {}
             copies = dict(before)
-            for name, last in before.items():
-                if last.service == service and name not in files:
-                    self._remove(PurePosixPath(name), copies.pop(name))
-            for name, file in files.items():
-                digest = hashlib.sha256(file.data).hexdigest()
-                copies[name] = _Copy(digest, len(file.data), file.mode, service)
-                self._copy(PurePosixPath(name), file, copies[name], before.get(name))
-            if copies != before:
-                new = self._record.with_name(f"{RECORD}.new")
-                replace_synced(self._record, new, msgspec.json.encode(copies), 0o600)
-                sync_directory(self._data.parent)
+            try:
+                for name, last in before.items():
+                    if last.service == service and name not in files:
+                        edits = self._remove(PurePosixPath(name), last)
+                        copies[name] = msgspec.structs.replace(_NO_COPY, edits=edits)
+                for name, file in files.items():
+                    new = _Copy(hashlib.sha256(file.data).hexdigest(), len(file.data), file.mode, service)
+                    edits = self._copy(PurePosixPath(name), file, new, before.get(name, _NO_COPY))
+                    copies[name] = msgspec.structs.replace(new, edits=edits)
+            finally:  # a rollback must know what a failed start has changed
+                if copies != before:
+                    self._save({name: copy for name, copy in copies.items() if copy != _NO_COPY})
 
-    def _remove(self, path: PurePosixPath, last: _Copy) -> None:
+    def _save(self, copies: Mapping[str, _Copy]) -> None:
+        new = self._record.with_name(f"{RECORD}.new")
+        replace_synced(self._record, new, msgspec.json.encode(copies), 0o600)
+        sync_directory(self._data.parent)
+
+    def _remove(self, path: PurePosixPath, last: _Copy) -> dict[str, str]:
+        """Remove a copy, and return the path's `edits`."""
+        edits = dict(last.edits)
+        earlier = edits.pop(_NO_COPY.version, None)
         with suppress(FileNotFoundError, NotADirectoryError), self._folder_of(path, create=False) as folder:
-            if _digest(folder, path.name, last.size) == last.digest:
+            if _is_edited(folder, path.name, last):
+                aside = self._set_aside(folder, path, "the service no longer has this file")
+                edits = _with_edit(edits, last, aside)
+            elif not self._bring_back(folder, path, earlier):
                 os.unlink(path.name, dir_fd=folder)
-            else:
-                self._set_aside(folder, path, "the service no longer has this file")
             os.fsync(folder)
+        return edits
 
-    def _copy(self, path: PurePosixPath, file: InMemoryFile, new: _Copy, last: _Copy | None) -> None:
-        if last and (last.digest, last.mode) == (new.digest, new.mode) and not self._lacks(path):
-            return
-        known = {new.digest, last.digest if last else _EMPTY}
-        with self._folder_of(path, create=True) as folder, _written(folder, file) as temporary:
-            with suppress(FileNotFoundError):
-                if _digest(folder, path.name, max(new.size, last.size if last else 0)) not in known:
-                    self._set_aside(folder, path, "the service brings another version")
-            os.rename(temporary, path.name, src_dir_fd=folder, dst_dir_fd=folder)
+    def _copy(self, path: PurePosixPath, file: InMemoryFile, new: _Copy, last: _Copy) -> dict[str, str]:
+        """Copy a file if it is missing or has changed, and return the path's `edits`."""
+        edits = dict(last.edits)
+        if last.version == new.version and not self._lacks(path):
+            return edits
+        earlier = edits.pop(new.version, None)
+        with self._folder_of(path, create=True) as folder:
+            edited = _is_edited(folder, path.name, last, new)
+            if edited or not self._bring_back(folder, path, earlier):
+                with _written(folder, file) as temporary:
+                    if _is_edited(folder, path.name, last, new):  # again: a task may have written meanwhile
+                        aside = self._set_aside(folder, path, "the service brings another version")
+                        edits = _with_edit(edits, last, aside)
+                    os.rename(temporary, path.name, src_dir_fd=folder, dst_dir_fd=folder)
             os.fsync(folder)
+        return edits
+
+    def _bring_back(self, folder: int, path: PurePosixPath, aside: str | None) -> bool:
+        """Put a regular file that was set aside in the place of an unedited copy; False if there is none."""
+        try:
+            if aside is None or not stat.S_ISREG(os.lstat(aside, dir_fd=folder).st_mode):
+                return False
+            os.rename(aside, path.name, src_dir_fd=folder, dst_dir_fd=folder)
+        except FileNotFoundError:
+            return False
+        self._tell(f"{self._target / path} is back from {aside}: it was written under this version")
+        return True
 
     def _lacks(self, path: PurePosixPath) -> bool:
         try:
@@ -147,11 +186,25 @@ class _Volume:
         os.mkdir(path.name, dir_fd=folder)
         return True
 
-    def _set_aside(self, folder: int, path: PurePosixPath, why: str) -> None:
+    def _set_aside(self, folder: int, path: PurePosixPath, why: str) -> str:
         taken = os.listdir(folder)
         aside = next(new for at in count() if (new := f"{path.name}{ASIDE}{at or ''}") not in taken)
         os.rename(path.name, aside, src_dir_fd=folder, dst_dir_fd=folder)
         self._tell(f"{self._target / path} was written in the volume, and is now {aside}: {why}")
+        return aside
+
+
+def _with_edit(edits: Mapping[str, str], last: _Copy, aside: str) -> dict[str, str]:
+    """Add a file that was set aside. If an earlier one had its name, somebody has removed that."""
+    return {version: name for version, name in edits.items() if name != aside} | {last.version: aside}
+
+
+def _is_edited(folder: int, name: str, *copies: _Copy) -> bool:
+    """Return whether something has this name, and is none of these copies."""
+    try:
+        return _digest(folder, name, max(each.size for each in copies)) not in {c.digest for c in copies}
+    except FileNotFoundError:
+        return False
 
 
 def _digest(folder: int, name: str, most: int) -> str:
