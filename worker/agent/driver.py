@@ -185,6 +185,7 @@ class TaskDriver:
         if presence is ContainerPresence.ENDED and self.status.state >= TaskState.STARTING:
             self._ended(await self._executor.wait(self.task))
         elif presence is ContainerPresence.NOTHING and self.status.state >= TaskState.STARTING:
+            await self._executor.stop(self.task)  # its sandbox may be left, with addresses and ports
             error = "the container was lost while the node was down"
             self._set(TaskState.FAILED, "started", TaskReason.LOST, error=error)
         elif presence is ContainerPresence.RUNNING and self.status.state < TaskState.STARTING:

@@ -292,20 +292,30 @@ class TaskExecutor:
         self._task_ports.forget(task)
 
     async def find(self, task: Task) -> ContainerPresence:
-        """Return the state of the task's container, as after a restart."""
+        """Return the state of the task's container, as after a restart. One that was only created counts
+        as nothing, unless it can surely still be started."""
         state = self._state(container_id(task.id))
         if state is None:
             return ContainerPresence.NOTHING
         if state.running:
             self._note_use(task)  # a release that keeps no such record may have started it
             return ContainerPresence.RUNNING
-        return ContainerPresence.CREATED if state.status is RuntimeStatus.CREATED else ContainerPresence.ENDED
+        if state.status is not RuntimeStatus.CREATED:
+            return ContainerPresence.ENDED
+        return ContainerPresence.CREATED if self._still_prepared(task) else ContainerPresence.NOTHING
 
     def remains(self) -> Sequence[str]:
         """Return the ids of the tasks that have containers here, read from the containers' labels."""
         return [task_id for config, _ in self.runtime.list() if (task_id := task_id_of(config))]
 
     # --- parts --------------------------------------------------------------------------------------------
+
+    def _still_prepared(self, task: Task) -> bool:
+        """A reboot takes a created container's namespace, mounts and files in memory; only a namespace shows
+        that there was none. The files also go with a start that was cut short."""
+        config = self.runtime.get(container_id(task.id))[0]
+        sandbox = self.network.sandboxes().get(config.id)
+        return bool(sandbox and sandbox.netns) and not (config.files or config.secret_env)
 
     def _note_use(self, task: Task) -> None:
         for point in self.runtime.get(container_id(task.id))[0].mounts:
