@@ -11,7 +11,16 @@ from cluster.seams import SECOND
 from cluster.states import RestartCondition, TaskReason, TaskState
 from manager.controller.plan import Plan
 from manager.deployments.payloads import without_content
-from manager.deployments.releases import LISTED, RESTORABLE, held, needs_of, services_of
+from manager.deployments.releases import (
+    LISTED,
+    RESTORABLE,
+    held,
+    inherited,
+    inherited_steps,
+    is_unfinished,
+    needs_of,
+    services_of,
+)
 from manager.deployments.services import interference, is_back
 from manager.deployments.survey import forward
 from manager.deployments.writes import SetStatus, Trim
@@ -37,13 +46,21 @@ def watch(view: View, release: Deployment, now: int) -> Plan:
     elif release.status is DeploymentStatus.CANARY:
         survey = forward(view, release, now)
         if failed := survey.having(Progress.FAILED):
-            services = (view.get(Service, step.object_id) for step in failed if step.changed)
-            aborted = release.rolls_back and any(map(is_back, filter(None, services)))
-            status = DeploymentStatus.ROLLING_BACK if aborted else DeploymentStatus.FAILED
-            plan.do(SetStatus(release, status, survey.standings[failed[0].id].text, now))
+            status, text = DeploymentStatus.FAILED, survey.standings[failed[0].id].text
+            if release.rolls_back and (step := _aborted(view, release, failed)):
+                status = DeploymentStatus.ROLLING_BACK
+                text = text if step.changed else f"service {step.name} is back at its previous version"
+            plan.do(SetStatus(release, status, text, now))
         elif len(survey.having(Progress.DONE, Progress.SKIPPED)) == len(survey.steps):
             plan.do(SetStatus(release, DeploymentStatus.DEPLOYED, "", now))
     return plan
+
+
+def _aborted(view: View, release: Deployment, failed: Sequence[DeploymentStep]) -> DeploymentStep | None:
+    """Return a failed step whose service has gone back from this release's version, or an inherited one."""
+    changed = {step.object_id for step in (*failed, *inherited_steps(view, release)) if step.changed}
+    services = ((step, view.get(Service, step.object_id)) for step in failed if step.object_id in changed)
+    return next((step for step, service in services if service and is_back(service)), None)
 
 
 def _crash(view: View, release: Deployment, step: DeploymentStep) -> Iterator[str]:
@@ -75,8 +92,10 @@ def trim(view: View, releases: Sequence[Deployment], now: int) -> Plan:
     """Drop what a stack's releases, the newest first, need no more."""
     plan, last, kept = Plan(), releases[0], held(releases)
     gone = False
+    undoable = [last, *inherited(releases, last)] if last.status.active or is_unfinished(last) else []
+    whole = {each.id for each in undoable}
     if not last.status.active and not services_of(view, last.stack):
-        kept, gone = set(), last.ended_at + FORGOTTEN <= now
+        kept, whole, gone = set(), set(), last.ended_at + FORGOTTEN <= now
         if not gone:
             plan.wake(last.ended_at + FORGOTTEN, FORGOTTEN)
     restorable = [each.id for each in releases if not each.repeats][:RESTORABLE]
@@ -84,13 +103,14 @@ def trim(view: View, releases: Sequence[Deployment], now: int) -> Plan:
         if release.status.active:
             continue
         is_kept = release.id in kept
-        is_old = not is_kept and release.id not in restorable
+        is_old = not is_kept and release.id not in restorable and release.id not in whole
         for step in view.steps_of(release.id):
             for task in view.pulls_for(step.id):
                 plan.do(Delete(task))
+            holds = step.holds if release.id in whole else _used(step) if is_kept else ()
             if gone or (index >= RESTORABLE and is_old):
                 plan.do(Trim(step))
-            elif (small := replace(without_content(step), holds=_used(step) if is_kept else ())) != step:
+            elif (small := replace(without_content(step), holds=holds)) != step:
                 plan.do(Trim(step, small))
         if gone or (index >= LISTED and is_old):
             plan.do(Trim(release))

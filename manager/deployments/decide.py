@@ -13,6 +13,7 @@ from cluster.states import TaskReason, TaskState, UpdateState
 from manager.controller.plan import Plan
 from manager.deployments import pulls
 from manager.deployments.context import Context, Standing
+from manager.deployments.releases import history, inherited
 from manager.deployments.services import interference, keeps_change
 from manager.deployments.stopwatch import Stopwatch
 from manager.deployments.survey import Survey, backward, forward
@@ -262,7 +263,11 @@ def _go_back(plan: Plan, view: View, context: Context, term: Term) -> None:
         status = DeploymentStatus.ROLLED_BACK
     else:
         status = DeploymentStatus.FAILED  # no service had been changed
-    _end(plan, view, context, status, "\n".join([deployment.message, *stuck[:_MAX_TOLD], *ran]))
+    also = [
+        f"Release {each.number} was still on trial, and is taken back with it"
+        for each in inherited(history(view, deployment.stack), deployment)[:_MAX_TOLD]
+    ]
+    _end(plan, view, context, status, "\n".join([deployment.message, *also, *stuck[:_MAX_TOLD], *ran]))
 
 
 def _end(plan: Plan, view: View, context: Context, status: DeploymentStatus, message: str) -> None:

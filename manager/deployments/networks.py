@@ -5,7 +5,7 @@ without its network, and the new one can have the old one's subnet. Their tasks 
 as those on the old network can't reach the others.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -25,7 +25,7 @@ from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import readiness
 from manager.orchestrator.snapshot import update_paused
-from manager.planning.comparison import compared, keys_of
+from manager.planning.comparison import compared, keys_of, listed
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
@@ -59,9 +59,15 @@ def draft(tx: Transaction, context: Context, spec: NetworkSpec) -> DeploymentSte
             "change: write `external: true` to use it as it is, or give the network another name"
         )
     step = replace(step, changes=changes, old_id=old.id, old_network=old.spec)
-    if _in_place(present, wanted) == wanted:
+    if not is_remade(old, spec):
         return replace(step, action=StepAction.UPDATE)
     return replace(step, action=StepAction.REPLACE, object_id=new_id(context.rng), gate=True)
+
+
+def is_remade(network: Network, spec: NetworkSpec) -> bool:
+    """Return whether a network must be made anew to get this spec."""
+    present, wanted = comparable(network, spec)
+    return _in_place(present, wanted) != wanted
 
 
 def _in_place(present: NetworkSpec, wanted: NetworkSpec) -> NetworkSpec:
@@ -88,6 +94,26 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     names = ", ".join(sorted(each.spec.name for each in _users(tx, old) if not is_job(each)))
     outage = names and f"it is made anew, so these services stop together and start again: {names}"
     return _told(step, _remake(tx, old, step.network, step.object_id, context.now), outage)
+
+
+def move_warnings(view: View, steps: Sequence[DeploymentStep]) -> Iterator[str]:
+    """Warn of services that exchange a common network for another, each by its own update."""
+    moving: dict[str, list[str]] = {}
+    for step in steps:
+        if step.before is not None and step.service is not None:
+            old, new = _targets(step.before.spec), _targets(step.service)
+            for id in sorted(old - new) if new - old else ():
+                moving.setdefault(id, []).append(step.name)
+    for id, names in moving.items():
+        if len(names) > 1 and (network := view.get(Network, id)) is not None:
+            yield (
+                f"network {network.spec.name}: {listed(sorted(names))} leave it one by one. Those that have "
+                "moved and those that have not can't reach each other over it, also while a migration runs"
+            )
+
+
+def _targets(spec: ServiceSpec) -> set[str]:
+    return {each.target for each in spec.task_template.networks or ()}
 
 
 def _told(step: DeploymentStep, *warnings: str) -> list[str]:

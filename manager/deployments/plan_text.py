@@ -5,9 +5,12 @@ from collections.abc import Iterable, Sequence
 
 from cluster.objects import DeploymentStep
 from cluster.objects.deployment import FieldChange, StepAction, StepKind
+from cluster.spec import ServiceSpec
 from cluster.spec.effective import update_config
+from cluster.states import RestartCondition
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
+from manager.deployments.members import runs_once
 from manager.deployments.safe_defaults import takes_traffic
 from manager.planning.comparison import listed, printable
 from manager.planning.file_keys import DEFAULTS_KEY, RESTARTS
@@ -47,6 +50,31 @@ def by_hand_warning(step: DeploymentStep) -> list[str]:
     undone = [f"{each.field} {each.key}".strip() for each in step.changes if each.by_hand]
     text = f"{step.object_kind} {step.name} was changed by hand, and this undoes it: {listed(undone)}"
     return [printable(text)] if undone else []
+
+
+def restart_warning(step: DeploymentStep) -> list[str]:
+    """Return a warning if a step turns off the restarts of a service that always had them."""
+    if (
+        step.before is None
+        or step.service is None
+        or step.migration
+        or mode_word(step.service).endswith("job")
+    ):
+        return []
+    if (_restarts(step.before.spec), _restarts(step.service)) != (
+        RestartCondition.ANY,
+        RestartCondition.NONE,
+    ):
+        return []
+    return [
+        f"service {step.name} is restarted when it crashes, and this turns that off: write "
+        "`restart: unless-stopped` to keep it"
+    ]
+
+
+def _restarts(spec: ServiceSpec) -> str:
+    policy = spec.task_template.restart_policy
+    return (policy.condition if policy else "") or RestartCondition.ANY
 
 
 def change_lines(changes: Sequence[FieldChange]) -> list[str]:
@@ -97,6 +125,8 @@ def _way(step: DeploymentStep, remade: set[str]) -> str:
         return "runs before the services are updated"
     if before is None:
         return ""
+    if mode_word(spec).endswith("job") and not runs_once(spec):
+        return "from its next run on"
     if not runs:
         return "has ended, and runs again" if step.had_ended else "runs again"
     first = update_config(spec.update_config).order == "start-first"

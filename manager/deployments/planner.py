@@ -19,7 +19,7 @@ from manager.deployments import networks, payloads, pulls, service_drafts, volum
 from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
 from manager.deployments.members import Member, first_members, members, needed_by, runs_once
-from manager.deployments.plan_text import by_hand_warning
+from manager.deployments.plan_text import by_hand_warning, restart_warning
 from manager.deployments.releases import released_steps, services_of
 from manager.deployments.safe_defaults import answering
 from manager.deployments.steps import kind_of
@@ -114,6 +114,7 @@ class Planner:
         yield from self._remove(left_out, None, Stage.CLEAN_UP)
         self._check_writers()
         self._link_partners()
+        self.warnings += networks.move_warnings(self.view, self.steps)
         if not wanted.backup and (images := pulls.drafts(context, self.steps)):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
 
@@ -152,6 +153,8 @@ class Planner:
                 changes = service_changes(self.view, step, released, self._written.get(step.name))
                 step = replace(step, changes=changes)
             self.warnings += by_hand_warning(step)
+            if not (deployment.as_docker or deployment.restores or deployment.backup):
+                self.warnings += restart_warning(step)
             if step.state is StepState.PENDING:
                 self.warnings += kind_of(step).apply(seen, self._context, step)
                 check_changes(tx, self._caller)

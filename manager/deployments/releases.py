@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Sequence
+from itertools import takewhile
 
 from cluster.extensions.autoscaling import PREFIX as AUTOSCALING
 from cluster.objects import Deployment, DeploymentStep, Service
@@ -47,6 +48,25 @@ def newest(view: View, stack: str) -> Deployment | None:
 def history(view: View, stack: str) -> list[Deployment]:
     """Return a stack's deployments, the newest first."""
     return sorted(view.deployments_of(stack), key=lambda each: -each.number)
+
+
+def is_unfinished(release: Deployment) -> bool:
+    """Return whether a safe stack's release waits at a canary. The next deployment supersedes it."""
+    return release.rolls_back and release.status is DeploymentStatus.CANARY
+
+
+def inherited(releases: Sequence[Deployment], heir: Deployment) -> list[Deployment]:
+    """Return the unfinished releases whose place a deployment has taken, the newest first. Its way back
+    goes on through theirs, to the last good release."""
+    earlier = (each for each in releases if heir.rolls_back and each.number < heir.number)
+    return list(
+        takewhile(lambda each: each.rolls_back and each.status is DeploymentStatus.SUPERSEDED, earlier)
+    )
+
+
+def inherited_steps(view: View, heir: Deployment) -> list[DeploymentStep]:
+    """Return the steps of the releases that a deployment has inherited."""
+    return [step for each in inherited(history(view, heir.stack), heir) for step in view.steps_of(each.id)]
 
 
 def in_force(releases: Sequence[Deployment]) -> Deployment | None:

@@ -9,7 +9,7 @@ from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, StepState
 from cluster.values.timestamps import rfc3339
 from manager.deployments.context import Standing
-from manager.deployments.releases import newest, services_of
+from manager.deployments.releases import inherited_steps, newest, services_of
 from manager.deployments.safe_defaults import takes_traffic
 from manager.deployments.survey import backward, final_standing, forward
 from manager.failover.awaited import on_down_node
@@ -50,6 +50,7 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
     elif is_newest:  # an optional migration's failure is not stored
         surveyed = forward(view, deployment, now).standings if any(step.optional for step in steps) else {}
         standings = {id: each for id, each in surveyed.items() if each.progress is Progress.SKIPPED}
+    steps = [*steps, *(step for step in inherited_steps(view, deployment) if step.state is StepState.STUCK)]
     public = [
         each for each in services_of(view, deployment.stack) if takes_traffic(each.spec) and not is_job(each)
     ]
@@ -63,7 +64,7 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
 
 def within(view: View, release: Release, deployment: Deployment, stacks: tuple[str, ...]) -> Release:
     """Return a release as a team of these stacks sees it: without others' services that share its secrets."""
-    steps = view.steps_of(deployment.id) if stacks else ()
+    steps = (*view.steps_of(deployment.id), *inherited_steps(view, deployment)) if stacks else ()
     hidden = {step.name for step in steps if step.before is not None and not may_see(step.before, stacks)}
     if not hidden:
         return release

@@ -11,9 +11,10 @@ from msgspec.structs import asdict, replace
 from cluster.api.deployments import WantedRelease, WantedService, WantedStack
 from cluster.errors import FailedPrecondition, NotFound
 from cluster.extensions.depends_on import Dependency
-from cluster.objects import Deployment, DeploymentStep
+from cluster.objects import Deployment, DeploymentStep, Network
 from cluster.objects.deployment import DeploymentStatus, StepAction, StepKind
-from cluster.spec import ContainerSpec, ReplicatedMode, ServiceMode, ServiceSpec
+from cluster.spec import ContainerSpec, NetworkSpec, ReplicatedMode, ServiceMode, ServiceSpec
+from manager.deployments.networks import is_remade
 from manager.deployments.releases import history, last_good, services_of
 from manager.deployments.services import way_back
 from manager.store import View
@@ -63,10 +64,24 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
         f"job {name} has run in release {number}: what it did to the data stays, and it does not run again"
         for name, number in sorted(ran.items())
     ]
+    for network in wanted.networks:
+        present = view.by_name(Network, network.name)
+        if (
+            present is not None
+            and _subnets(present.spec)
+            and not _subnets(network)
+            and not is_remade(present, network)
+        ):
+            subnets = ", ".join(_subnets(present.spec))
+            irreversible.append(f"network {network.name} keeps subnet {subnets}, as that release names none")
     mounts = (mount for each in wanted.services for mount in each.spec.task_template.mounts)
     if any(mount.type != "tmpfs" and not mount.read_only for mount in mounts):
         irreversible.append("the data in volumes stays as it is now")
     return Rollback(release, steps, wanted, irreversible)
+
+
+def _subnets(spec: NetworkSpec) -> list[str]:
+    return [each.subnet for each in (spec.ipam.config if spec.ipam else None) or () if each.subnet]
 
 
 def _left_alone(steps: Sequence[DeploymentStep], later: Sequence[DeploymentStep]) -> list[DeploymentStep]:

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from cluster.api.deployments import Progress
 from cluster.errors import Conflict
 from cluster.extensions.autoscaling import replicas, with_replicas, with_scaled_replicas
+from cluster.extensions.canary import ALL
 from cluster.extensions.depends_on import COMPLETED
 from cluster.objects import DeploymentStep, Node, Service, Task, UpdateStatus
 from cluster.objects.deployment import StepAction, StepState
@@ -52,6 +53,8 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     if not step.follows:
         service = with_credential(service, old or service, step.registry_auth)
         service = replace(service, sent_objects=step.sent_objects)
+    if deployment.restores and service.rollout and service.last_good:  # a release that has run needs no trial
+        service = replace(service, rollout=replace(service.rollout, promoted=ALL, promoted_at=context.now))
     if old is not None:
         tx.update(service)
     else:  # a rollback runs no migration, so its services wait for none

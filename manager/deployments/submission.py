@@ -12,8 +12,8 @@ from cluster.api.deployments import MAX_OBJECTS, PLAIN, SAFE, Progress, Refusal,
 from cluster.cancellation import whole
 from cluster.errors import Conflict, ErrorCode, InvalidArgument, NotFound, Unavailable
 from cluster.ids import new_id
-from cluster.objects import Deployment, DeploymentStep
-from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
+from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects.deployment import DeploymentStatus, StepAction, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS
 from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND, Clock, Random
@@ -21,7 +21,16 @@ from cluster.spec import Placement, ServiceSpec
 from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from manager.deployments.context import Context
 from manager.deployments.planner import Planner
-from manager.deployments.releases import history, in_force, last_good, newest, revision, services_of
+from manager.deployments.releases import (
+    history,
+    in_force,
+    inherited_steps,
+    is_unfinished,
+    last_good,
+    newest,
+    revision,
+    services_of,
+)
 from manager.deployments.restarts import is_only_restarted
 from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
@@ -90,14 +99,51 @@ async def plan(
     empty = () if planner.refusals or wanted.backup else emptied(view, planner.view, written)
     releases = history(view, stack) if present and not (restores or wanted.backup) else []
     warnings = (*_crash_warning(releases), *planner.warnings[:_MAX_TOLD])
+    steps, refusals = planner.steps, planner.refusals
+    if last is not None and is_unfinished(last) and deployment.rolls_back:
+        steps = _with_first_versions(steps, [*view.steps_of(last.id), *inherited_steps(view, last)])
+        refusals = refusals or ([] if restores else _left_on_trial(present, steps, last))
     return Planned(
-        replace(deployment, warnings=warnings, repeats=_repeated(releases, planner.steps)),
-        planner.steps,
+        replace(deployment, warnings=warnings, repeats=_repeated(releases, steps)),
+        steps,
         view,
         planner.view,
-        planner.refusals,
+        refusals,
         [Refusal(kind=each.kind, name=each.name, message=each.message) for each in empty],
     )
+
+
+def _with_first_versions(
+    steps: Sequence[DeploymentStep], earlier: Sequence[DeploymentStep]
+) -> list[DeploymentStep]:
+    """Let a removed service return as it was before the `earlier` steps: they don't know its new id."""
+    first = {step.object_id: step.before for step in earlier if step.changed and step.since}
+    return [
+        replace(
+            step,
+            before=first[step.object_id] or step.before,
+            one_way=step.one_way or not first[step.object_id],
+        )
+        if step.action is StepAction.REMOVE and step.object_id in first
+        else step
+        for step in steps
+    ]
+
+
+def _left_on_trial(
+    present: Sequence[Service], steps: Sequence[DeploymentStep], last: Deployment
+) -> list[Refusal]:
+    """Refuse to take an unfinished release's place without its canaries: nothing would judge them."""
+    covered = {step.object_id for step in steps if not step.recorded}
+    return [
+        Refusal(
+            kind="service",
+            name=name,
+            message=f"its canary of release {last.number} is on trial, and this deployment leaves it out. "
+            f"Deploy it too, or first run `shoal release promote {name}` or `shoal release abort {name}`",
+        )
+        for name in sorted(each.spec.name for each in present if each.last_good and each.id not in covered)
+    ]
 
 
 def _crash_warning(releases: Sequence[Deployment]) -> list[str]:
@@ -173,13 +219,18 @@ def check(planned: Planned) -> None:
 
 
 def unchanged(planned: Planned, now: int) -> Deployment | None:
-    """Return the stack's newest release if it is good, all of it is ready, and the plan writes nothing."""
+    """Return the stack's newest release if the plan writes nothing, and would end as that has: all is ready,
+    or its canary still waits."""
     last, view = newest(planned.before, planned.deployment.stack), planned.before
-    idle = all(
-        step.state is StepState.APPLIED and kind_of(step).standing(view, step, now).progress is Progress.DONE
-        for step in planned.steps
+    if last is None or any(step.state is not StepState.APPLIED for step in planned.steps):
+        return None
+    left = {kind_of(step).standing(view, step, now).progress for step in planned.steps} - {Progress.DONE}
+    same = (
+        left == {Progress.CANARY}
+        if is_unfinished(last)
+        else not left and last.status is DeploymentStatus.DEPLOYED
     )
-    return last if idle and last is not None and last.status is DeploymentStatus.DEPLOYED else None
+    return last if same else None
 
 
 async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) -> Deployment:
@@ -232,7 +283,7 @@ def record_reversion(tx: Transaction, id: str, stack: str, version: int, user: s
 def _append(tx: Transaction, deployment: Deployment, now: int) -> None:
     last = newest(tx, deployment.stack)
     number = last.number + 1 if last else 1
-    if last is not None and last.status.active:
+    if last is not None and (last.status.active or is_unfinished(last)):
         message = f"release {number} has taken its place"
         tx.update(replace(last, status=DeploymentStatus.SUPERSEDED, message=message, ended_at=now, digest=""))
     tx.create(replace(deployment, number=number))

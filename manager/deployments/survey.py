@@ -7,6 +7,7 @@ from cluster.api.deployments import Progress
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState, Wait
 from manager.deployments.context import Standing
+from manager.deployments.releases import history, inherited
 from manager.deployments.steps import kind_of
 from manager.orchestrator.readiness import readiness
 from manager.store import View
@@ -117,21 +118,15 @@ def backward(view: View, deployment: Deployment, now: int) -> Survey:
 
     All goes back at once, except that a removed service returns when the new ones have stopped, that a
     network is made anew when the services have their old specs, and that new networks, secrets and configs go
-    last.
+    last. An inherited release follows as soon as nothing is left to write for the one after it.
     """
-    survey = Survey(view.steps_of(deployment.id))
-    todo = []
-    for step in survey.steps:
-        if step.state is StepState.UNDONE:
-            standing = kind_of(step).standing(view, step, now)
-            progress = {Progress.DONE: Progress.UNDONE, Progress.RUNNING: Progress.UNDOING}
-            standing = standing._replace(progress=progress.get(standing.progress, standing.progress))
-        elif step.state is not StepState.STUCK and kind_of(step).needs_undo(view, step):
-            standing = Standing(Progress.UNDOING)
-            todo.append(step)
-        else:
-            standing = final_standing(step)
-        survey.standings[step.id] = standing
+    survey = Survey(())
+    for release in (deployment, *inherited(history(view, deployment.stack), deployment)):
+        steps = view.steps_of(release.id)
+        survey.steps = [*survey.steps, *steps]
+        survey.standings |= {step.id: _standing_back(view, step, now) for step in steps}
+        if todo := [step for step in survey.having(Progress.UNDOING) if step.state is not StepState.UNDONE]:
+            break
     busy = survey.having(Progress.UNDOING)
     stopping = any(step.object_kind is StepKind.SERVICE and step.action is StepAction.CREATE for step in busy)
     changing = any(step.object_kind is StepKind.SERVICE for step in busy)
@@ -145,6 +140,16 @@ def backward(view: View, deployment: Deployment, now: int) -> Survey:
         if not waits:
             survey.due.append(step)
     return survey
+
+
+def _standing_back(view: View, step: DeploymentStep, now: int) -> Standing:
+    if step.state is StepState.UNDONE:
+        standing = kind_of(step).standing(view, step, now)
+        progress = {Progress.DONE: Progress.UNDONE, Progress.RUNNING: Progress.UNDOING}
+        return standing._replace(progress=progress.get(standing.progress, standing.progress))
+    if step.state is not StepState.STUCK and kind_of(step).needs_undo(view, step):
+        return Standing(Progress.UNDOING)
+    return final_standing(step)
 
 
 def final_standing(step: DeploymentStep) -> Standing:

@@ -22,10 +22,11 @@ from manager.api.workloads.plan import MAX_TASKS, simulated_outcome
 from manager.api.workloads.services import checked_credential
 from manager.deployments import submission
 from manager.deployments.plan_text import plan_lines
-from manager.deployments.releases import history, last_good, revision, services_of
+from manager.deployments.releases import history, is_unfinished, last_good, revision, services_of
 from manager.deployments.report import report, row, step_report, within
 from manager.deployments.rollback import Rollback, rollback
 from manager.deployments.safe_defaults import is_safe
+from manager.deployments.steps import kind_of
 from manager.deployments.survey import final_standing
 from manager.planning import Simulation
 from manager.planning.proposal import Applied
@@ -82,8 +83,9 @@ async def _deploy(
     submission.check(planned)
     now = access.clock.now()
     if running := submission.unchanged(planned, now):
-        steps = [step_report(step, final_standing(step)) for step in planned.steps]
-        return answer(replace(report(view, running, now), unchanged=True, steps=steps, warnings=[]))
+        steps = [step_report(step, kind_of(step).standing(view, step, now)) for step in planned.steps]
+        done = not is_unfinished(running)
+        return answer(replace(report(view, running, now), unchanged=done, steps=steps, warnings=[]))
     check_lease(request)
     return _reported(request, await submission.submit(access.store, planned, wanted, now), 201)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from cluster.api.deployments import Release, Releases, WantedRelease
+from cluster.api.deployments import Progress, Release, Releases, WantedRelease
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.values.records import Record
 from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
@@ -101,9 +101,15 @@ def cancel(session: Session, stack: str | None, detach: bool, yes: bool) -> int:
     is left to end. Exits with 1 if no deployment runs, or the way back fails.
     """
     engine, name = session.engine, _stack(stack)
-    running = next((each for each in _listed(engine, name).releases if each.active), None)
+    listed = _listed(engine, name).releases
+    running = next((each for each in listed if each.active), None)
     if running is None:
-        raise Conflict(f"stack {name} is not being deployed. `shoal rollback` returns to an earlier release")
+        advice = "`shoal rollback` returns to an earlier release"
+        if listed and listed[0].status == "canary":
+            steps = deployments.inspect(engine, name, listed[0].number).steps
+            if canary := next((step.name for step in steps if step.progress is Progress.CANARY), ""):
+                advice = f"A canary waits: `shoal release abort {canary}` ends it"
+        raise Conflict(f"stack {name} is not being deployed. {advice}")
     release = deployments.cancel(engine, name, running.number)
     if detach:
         return 0
@@ -130,7 +136,8 @@ def roll_back(
     if not (number := number or listed.rollback_to):
         raise Conflict(
             f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no good release "
-            f"before that. `shoal releases --stack {name}` lists them, and --release N takes any that ran"
+            f"before that. `shoal releases --stack {name}` lists them, and --release N takes any that ran. "
+            + _by_version(name)
         )
     wanted = WantedRelease(
         release=number,

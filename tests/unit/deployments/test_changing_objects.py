@@ -218,3 +218,25 @@ async def test_another_mode_is_refused_with_advice(live: Live) -> None:
     await live.deploy(service("web"))
     (refusal,) = (await preview(live, service("web", Spec={"Mode": {"Global": {}}})))["Refusals"]
     assert "would be global. Remove it first with `shoal service rm shop_web`" in refusal["Message"]
+
+
+async def test_a_rollback_says_that_an_added_subnet_stays(live: Live) -> None:
+    await live.deploy(*shop(), **net())
+    await live.deploy(*shop(), **net(**FIXED))
+    plan = await live.api.ok("POST", "/shoal/stacks/shop/rollback?dry-run=1", {})
+    assert plan["Irreversible"] == [
+        "network shop_default keeps subnet 10.9.0.0/24, as that release names none"
+    ]
+
+
+async def test_services_that_move_to_another_network_are_apart_meanwhile(live: Live) -> None:
+    def on(*names: str) -> list[Json]:
+        return [
+            service(each, Template={"Networks": [{"Target": n} for n in names]}) for each in ("db", "web")
+        ]
+
+    await live.deploy(*on("shop_default"), **net())
+    both = [{"Name": "shop_default"}, {"Name": "shop_back"}]
+    assert not (await preview(live, *on("shop_default", "shop_back"), Networks=both)).get("Warnings")
+    (warning,) = (await preview(live, *on("shop_back"), Networks=both[1:]))["Warnings"]
+    assert warning.startswith("network shop_default: shop_db, shop_web leave it one by one")

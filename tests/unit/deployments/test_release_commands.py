@@ -78,6 +78,7 @@ async def test_a_bare_rollback_shows_its_plan_asks_and_is_listed(live: Live, sho
     assert (await shoal("releases -p shop --format {{.Release}}")).out.split() == ["3", "2", "1"]
     status, _, err = await shoal("rollback --yes")
     assert (status, "has no good release before that" in err) == (1, True)
+    assert "`shoal rollback --stack shop --to VERSION`" in err
     assert (await shoal("rollback --stack shop --release 2 --yes", ticking=True)).status == 0
     assert live.images() == {"web": {"v2"}}
 
@@ -185,3 +186,10 @@ async def test_a_rollback_ends_a_plain_stacks_deployment_and_returns_to_what_ran
     status, out, _ = await shoal("rollback --yes", ticking=True)
     assert (status, "Release 3 is still being deployed" in out) == (0, True)
     assert live.images() == {"web": {"v2"}}
+
+
+async def test_cancel_names_the_abort_of_a_waiting_canary(live: Live, shoal: Shoal) -> None:
+    for image in ("v1", "v2"):
+        await live.deploy(service("web", image, replicas=3, Spec={"Labels": {"shoal.release.canary": "1"}}))
+    status, _, err = await shoal("cancel")
+    assert (status, "`shoal release abort shop_web`" in err) == (1, True)

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from cluster.extensions.cron import LABEL as SCHEDULE
 from cluster.objects import Task, TaskStatus
 from cluster.states import TaskState
 from manager.deployments.releases import RESTORABLE
@@ -138,3 +139,18 @@ async def test_a_renamed_database_needs_prune(live: Live, defaults: str, told: s
         await preview(live, pg, Spare=["shop_db"], Partial=True),
     ):
         assert "--prune" not in str(plan)
+
+
+async def test_turning_restarts_off_gets_a_warning(live: Live) -> None:
+    never = service("web", Template={"RestartPolicy": {"Condition": "none"}})
+    await live.deploy(service("web"), Defaults="plain")
+    (warning,) = (await live.deploy(never, Defaults="safe"))["Warnings"]
+    assert "write `restart: unless-stopped`" in warning
+    assert not (await preview(live, never)).get("Warnings")
+
+
+async def test_a_changed_cron_job_is_not_said_to_run(live: Live) -> None:
+    cron = {"Mode": {"ReplicatedJob": {}}, "Labels": {SCHEDULE: "0 3 1 1 *"}}
+    await live.deploy(service("cron", Spec=cron))
+    plan = await preview(live, service("cron", "v2", Spec=cron))
+    assert plan["Lines"][0] == "~ service shop_cron (from its next run on)"

@@ -43,6 +43,102 @@ async def test_a_second_canary_that_fails_is_nobody_else_s_change(live: Live) ->
     assert (release["Status"], "somebody else" in release["Message"]) == ("rolled-back", False)
 
 
+async def statuses(live: Live) -> list[str]:
+    return [each["Status"] for each in (await live.api.ok("GET", PATH))["Releases"]]
+
+
+async def abort(live: Live, release: Json) -> Json:
+    await live.api.ok("POST", "/shoal/services/shop_web/abort", {})
+    await live.run(2)
+    return await live.ended(release)
+
+
+@pytest.mark.parametrize(
+    "versions", [("crash", "crash"), ("crash", "v2"), ("v2", "crash"), ("v1", "crash"), ("v2", "missing")]
+)
+async def test_a_failure_after_a_canary_goes_back_to_the_good_release(
+    live: Live, versions: tuple[str, str]
+) -> None:
+    await live.deploy(*tried("v1", "v1"))
+    await live.deploy(*tried("v2", "v2"), service("new"))
+    release = await live.deploy(*tried(*versions), service("new"))
+    assert "Release 2 was still on trial, and is taken back with it" in release["Message"]
+    assert await statuses(live) == ["rolled-back", "superseded", "deployed"]
+    await live.run(5)
+    assert live.images() == {"web": {"v1"}, "worker": {"v1"}}
+
+
+@pytest.mark.parametrize("web", ["v2", "v3"])
+async def test_an_abort_takes_back_every_release_since_the_good_one(live: Live, web: str) -> None:
+    for number, image in enumerate(("v1", "v2", web, web), 1):
+        stack = tried(image, "")[0], with_secret("worker", f"v{number}")
+        release = await live.deploy(*stack, **secret(str(number)))
+        await live.run(30)
+        if number == 1:
+            good = live.service("worker").spec
+    assert "somebody else" not in (await abort(live, release))["Message"]
+    assert await statuses(live) == ["rolled-back", "superseded", "superseded", "deployed"]
+    assert (live.images(), live.service("worker").spec) == ({"web": {"v1"}, "worker": {"v1"}}, good)
+
+
+async def test_a_cancel_takes_back_an_inherited_canary(live: Live) -> None:
+    await live.deploy(*tried("v1", "v1"))
+    await live.deploy(*tried("v2", "v2"))
+    release = await live.post(*tried("v2", "v3"))
+    await live.api.ok("POST", f"{PATH}/3/cancel", {})
+    assert (await live.ended(release))["Status"] == "cancelled"
+    assert live.images() == {"web": {"v1"}, "worker": {"v1"}}
+
+
+async def test_a_service_that_is_pruned_after_a_canary_returns_in_its_good_version(live: Live) -> None:
+    await live.deploy(tried("v1", "")[0], service("old", "v1", port=80))
+    await live.deploy(tried("v2", "")[0], service("old", "v2", port=80))
+    release = await live.deploy(tried("v2", "")[0], service("new", "crash", port=80), Prune=True)
+    assert (release["Status"], live.images()) == ("rolled-back", {"web": {"v1"}, "old": {"v1"}})
+
+
+async def test_a_promotion_ends_the_inherited_way_back(live: Live) -> None:
+    for versions in (("v1", "v1"), ("v2", "v2"), ("v2", "v3")):
+        await live.deploy(*tried(*versions))
+    await live.api.ok("POST", "/shoal/services/shop_web/promote", {})
+    await live.run(30)
+    await live.deploy(*tried("v2", "crash"))
+    assert await statuses(live) == ["rolled-back", "deployed", "superseded", "deployed"]
+    assert live.images() == {"web": {"v2"}, "worker": {"v3"}}
+
+
+async def test_a_waiting_canary_is_neither_left_out_nor_released_twice(live: Live) -> None:
+    await live.deploy(*tried("v1", "v1"))
+    await live.deploy(*tried("v2", "v2"))
+    for partial in (True, False):
+        status, answer = await live.api(
+            "POST", PATH, {"Services": [service("worker", "v3")], "Partial": partial}
+        )
+        assert (status, "`shoal release abort shop_web`" in answer["message"]) == (400, True)
+    again = await live.post(*tried("v2", "v2"))
+    assert (again["Number"], again["Status"], bool(again.get("Unchanged"))) == (2, "canary", False)
+    assert [step["Name"] for step in again["Steps"] if step["Progress"] == "canary"] == ["shop_web"]
+
+
+async def test_a_plain_stack_s_canary_is_not_inherited(live: Live) -> None:
+    for worker in ("v1", "v2"):
+        await live.deploy(*tried(worker, worker), Defaults="plain")
+    await live.deploy(service("worker", "v3"), Partial=True)
+    assert await statuses(live) == ["deployed", "canary", "deployed"]
+
+
+@pytest.mark.parametrize("promoted", [True, False])
+async def test_a_rollback_goes_through_no_canary(live: Live, promoted: bool) -> None:
+    await live.deploy(*tried("v1", "v1"))
+    await live.deploy(*tried("v2", "v2"))
+    if promoted:
+        await live.api.ok("POST", "/shoal/services/shop_web/promote", {})
+        await live.run(30)
+    assert (await live.roll_back())["Status"] == "deployed"
+    assert live.images() == {"web": {"v1"}, "worker": {"v1"}}
+    assert (await live.deploy(*tried("v3", "v3")))["Status"] == "canary"
+
+
 async def test_a_release_of_one_service_stands_for_the_whole_stack(live: Live) -> None:
     await live.deploy(service("web"), with_secret("worker"), service("old"), **secret("one"))
     await live.deploy(service("web", "v2"))
