@@ -217,7 +217,7 @@ def test_a_tasks_own_stack_comes_first_in_names(lab: Lab) -> None:
     own = ServiceRecord(APP, "own", "a_db", aliases=("db",), vip="10.0.1.3/24", stack="a")
     other = ServiceRecord(APP, "db", "b_db", aliases=("db",), vip="10.0.1.4/24", stack="b")
     cluster.tell(DataplaneChanges(services=(own, other)))
-    assert cluster.resolve("web", "db")["records"] == ["10.0.1.3", "10.0.1.4"]
+    assert cluster.resolve("web", "db")["records"] == ["10.0.1.3"]
     cluster.teams("a", "b")
     for over in ("udp", "tcp"):
         assert cluster.resolve("web", "db", over=over)["records"] == ["10.0.1.3"]
