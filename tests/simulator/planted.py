@@ -249,7 +249,10 @@ PLANTS: dict[str, Plant] = {
     "commands after the start are not waited for": Plant(
         lambda: [
             rewritten(
-                TaskDriver, "_start", "await self._unless_stopped(self._executor.healthy(self.task))", "True"
+                TaskDriver,
+                "_start",
+                "await self._unless_stopped(self._executor.healthy(self.task, self._blocked))",
+                "True",
             )
         ],
         parts=frozenset(["hooks"]),
