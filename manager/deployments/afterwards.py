@@ -10,7 +10,8 @@ from cluster.objects.deployment import DeploymentStatus, StepKind
 from cluster.seams import SECOND
 from cluster.states import RestartCondition, TaskReason, TaskState
 from manager.controller.plan import Plan
-from manager.deployments.payloads import without_content
+from manager.deployments.kinds.payloads import without_content
+from manager.deployments.kinds.services import interference, is_back
 from manager.deployments.releases import (
     LISTED,
     RESTORABLE,
@@ -21,7 +22,6 @@ from manager.deployments.releases import (
     needs_of,
     services_of,
 )
-from manager.deployments.services import interference, is_back
 from manager.deployments.survey import forward
 from manager.deployments.writes import SetStatus, Trim
 from manager.orchestrator.jobs.job import is_job

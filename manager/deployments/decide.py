@@ -11,10 +11,10 @@ from cluster.seams import SECOND
 from cluster.spec.effective import update_config, update_monitor
 from cluster.states import TaskReason, TaskState, UpdateState
 from manager.controller.plan import Plan
-from manager.deployments import pulls
 from manager.deployments.context import Context, Standing
+from manager.deployments.kinds import pulls
+from manager.deployments.kinds.services import interference, keeps_change
 from manager.deployments.releases import history, inherited
-from manager.deployments.services import interference, keeps_change
 from manager.deployments.stopwatch import Stopwatch
 from manager.deployments.survey import Survey, backward, forward
 from manager.deployments.writes import Fail, SetStatus, Write

@@ -15,9 +15,10 @@ from cluster.rbac import STACK, Caller
 from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
-from manager.deployments import networks, payloads, pulls, service_drafts, volumes
+from manager.deployments import service_drafts
 from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
+from manager.deployments.kinds import networks, payloads, pulls, volumes
 from manager.deployments.members import Member, first_members, members, needed_by, runs_once
 from manager.deployments.plan_text import by_hand_warning, restart_warning
 from manager.deployments.releases import released_steps, services_of

@@ -14,9 +14,9 @@ from cluster.extensions.depends_on import Dependency
 from cluster.objects import Deployment, DeploymentStep, Network
 from cluster.objects.deployment import DeploymentStatus, StepAction, StepKind
 from cluster.spec import ContainerSpec, NetworkSpec, ReplicatedMode, ServiceMode, ServiceSpec
-from manager.deployments.networks import is_remade
+from manager.deployments.kinds.networks import is_remade
+from manager.deployments.kinds.services import way_back
 from manager.deployments.releases import history, last_good, services_of
-from manager.deployments.services import way_back
 from manager.store import View
 
 _WHOLE = (DeploymentStatus.DEPLOYED, DeploymentStatus.CRASHING, DeploymentStatus.CANARY)

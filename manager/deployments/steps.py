@@ -4,8 +4,8 @@ from typing import Protocol
 
 from cluster.objects import DeploymentStep
 from cluster.objects.deployment import StepKind
-from manager.deployments import networks, payloads, pulls, services, volumes
 from manager.deployments.context import Context, Standing
+from manager.deployments.kinds import networks, payloads, pulls, services, volumes
 from manager.store import Transaction, View
 
 

@@ -11,7 +11,7 @@ from cluster.rbac import caller_in
 from cluster.values.task_output import with_quote
 from manager.controller.plan import Change
 from manager.deployments.context import Context, Standing
-from manager.deployments.payloads import without_content
+from manager.deployments.kinds.payloads import without_content
 from manager.deployments.steps import kind_of
 from manager.rbac import check_changes, record_changes
 from manager.rbac.scoped import scoped

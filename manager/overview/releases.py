@@ -7,10 +7,10 @@ from msgspec.structs import replace
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
+from manager.deployments.kinds.services import interference
 from manager.deployments.releases import history, last_good, newest
 from manager.deployments.report import row, serving
 from manager.deployments.safe_defaults import takes_traffic
-from manager.deployments.services import interference
 from manager.explain.formatting import many
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.snapshot import group

@@ -6,7 +6,7 @@ from manager.store.tables import stack_of
 
 
 class Pulled:
-    """This index has the finished pulls (`manager.deployments.pulls`) by stack and image."""
+    """This index has the finished pulls (`manager.deployments.kinds.pulls`) by stack and image."""
 
     def __init__(self) -> None:
         self._keys: dict[str, tuple[str, str]] = {}

@@ -6,8 +6,8 @@ from typing import Any
 import manager.audit.records
 import manager.core
 import manager.csi.decide
+import manager.deployments.kinds.services
 import manager.deployments.service_drafts
-import manager.deployments.services
 import manager.dispatcher.assignments
 import manager.dispatcher.term
 import manager.orchestrator.jobs.cron
@@ -123,7 +123,9 @@ PLANTS: dict[str, Plant] = {
         parts=frozenset(["traveller"]),
     ),
     "services are not rolled back": Plant(
-        lambda: [rewritten(manager.deployments.services, "needs_undo", "step.one_way or", "step.since or")],
+        lambda: [
+            rewritten(manager.deployments.kinds.services, "needs_undo", "step.one_way or", "step.since or")
+        ],
         parts=frozenset(["deployments"]),
     ),
     "a migration runs again": Plant(
