@@ -92,6 +92,11 @@ class Filters(Mapping[str, tuple[str, ...]]):
         given = (wanted.partition("=")[::2] for wanted in self.get(name, ()))
         return all(name in have and (not value or have[name] == value) for name, value in given)
 
+    def label_value(self, name: str) -> str:
+        """Return a value that `swarm_labels` demands of this label, or "" if it takes any or none."""
+        given = (wanted.partition("=")[::2] for wanted in self.get("label", ()))
+        return next((value for label, value in given if label == name and value), "")
+
     def boolean(self, name: str) -> bool | None:
         """Return a boolean filter's value, or None if absent. Raises InvalidArgument for a non-boolean."""
         values = self.get(name, ())

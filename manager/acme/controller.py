@@ -51,6 +51,7 @@ from manager.controller.loop import PeriodicController
 from manager.rbac import record_changes
 from manager.rbac.owners import Owners
 from manager.store import Event, Store, Transaction, View
+from manager.store.service_keys import ACME
 from manager.versions.payloads import replaced
 
 log = logging.getLogger("shoal.acme")
@@ -156,7 +157,7 @@ class CertificateController(PeriodicController):
 
     def _look(self, view: View) -> dict[str, Secret]:
         """Note the names that want a certificate, and return the secrets of those that have one."""
-        asked = self.each(self.ready(view.all(Service)), hosts_of)
+        asked = self.each(self.ready(view.services_with(ACME)), hosts_of)
         cluster, now = view.cluster(), self.clock.monotonic()
         own = wanted_hosts(cluster.ingress, self.board, now) if cluster is not None else set()
         names = sorted(own | {host for _, hosts in asked for host in hosts})

@@ -1,22 +1,24 @@
 """A user names an object by its id, its name, or a prefix of the id that fits only one."""
 
+from collections.abc import Sequence
 from typing import TypeVar
 
 from cluster.errors import BadRequest, NotFound
 from cluster.objects import Network, Node, Service, StoreObject, Task
 from manager.store import View
+from manager.store.node_keys import hostname_key
 
 T = TypeVar("T", bound=StoreObject)
 
 
-def _find(view: View, cls: type[T], what: str, named: list[T]) -> T:
+def _find(view: View, cls: type[T], what: str, named: Sequence[T]) -> T:
     if (exact := view.get(cls, what)) is not None:
         return exact
-    for matches in (named, view.by_prefix(cls, what) if what else []):
-        if len(matches) == 1:
-            return matches[0]
-        if matches:
-            raise BadRequest(f"{cls.kind} {what} is ambiguous ({len(matches)} matches found)")
+    matches = named or (view.by_prefix(cls, what) if what else [])
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
+        raise BadRequest(f"{cls.kind} {what} is ambiguous ({len(matches)} matches found)")
     raise NotFound(f"{cls.kind} {what} not found")
 
 
@@ -41,8 +43,7 @@ def find_network(view: View, what: str) -> Network:
 
 def find_node(view: View, what: str) -> Node:
     """Return the node with this id, hostname or id prefix. Raises BadRequest if several have the hostname."""
-    named = [node for node in view.all(Node) if what and node.description.hostname == what]
-    return _find(view, Node, what, named)
+    return _find(view, Node, what, view.nodes_with(hostname_key(what)) if what else ())
 
 
 def find_task(view: View, what: str) -> Task:

@@ -25,6 +25,7 @@ from manager.failover.awaited import on_down_node
 from manager.orchestrator.snapshot import update_paused
 from manager.rbac import record_own
 from manager.store import Event, Store, Transaction, View
+from manager.store.service_keys import AUTOSCALED
 
 log = logging.getLogger("shoal.autoscaler")
 
@@ -193,7 +194,7 @@ def _hold(scaled: _Scaled) -> str:
 
 def _scaled(controller: PeriodicController) -> list[_Scaled]:
     view = controller.store.view()
-    services = controller.ready(view.all(Service))
+    services = controller.ready(view.services_with(AUTOSCALED))
     return [
         _Scaled(
             service,

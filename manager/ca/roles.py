@@ -12,6 +12,7 @@ from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.states import Role
 from manager.controller.loop import ControlLoop
 from manager.store import Event, Store, Transaction, View
+from manager.store.node_keys import CHANGING_ROLE
 
 log = logging.getLogger("shoal.roles")
 
@@ -66,9 +67,8 @@ class RoleManager(ControlLoop):
     async def reconcile(self) -> int:
         """Change every role that is not yet as its spec says, and remove stray members from Raft."""
         view, done = self.store.view(), True
-        for node in view.all(Node):
-            if node.spec.role is not node.role:
-                done &= await self._try(node.id, partial(self._change_role, node), _NO_ROLE)
+        for node in view.nodes_with(CHANGING_ROLE):
+            done &= await self._try(node.id, partial(self._change_role, node), _NO_ROLE)
         for node_id in _strays(view, self._members()):
             done &= await self._try(node_id, partial(self._remove_stray, node_id), _NO_REMOVAL)
         self._pending = not done

@@ -8,16 +8,15 @@ from typing import NamedTuple
 from cluster.errors import InvalidArgument
 from cluster.extensions.http import PORT, HttpRoute, acme_secret, http_routes, never_matches
 from cluster.objects import Node, Secret, Service
-from cluster.objects.formats import Format, format_of
 from cluster.pki.http_certificates import certificate_of, covers
 from cluster.spec.payload import payload_bytes
-from cluster.states import NodeState
 from manager.allocator.routes import password_fault
 from manager.certificate_status import is_for_another, public_part
 from manager.constraint.ingress import BLOCKED, FAILED, OFF, ingress_of, node_state
 from manager.controller.board import CERTIFICATES, Board
 from manager.dispatcher.versions import main_route
 from manager.store import View
+from manager.store.node_keys import HTTP, HTTP_FAILS, HTTPS, OLD_INGRESS, refused_key
 
 ENABLE_INGRESS = "Run `shoal ingress enable`; `shoal ingress status` shows each node."
 
@@ -54,8 +53,8 @@ def http_faults(view: View, service: Service, board: Board | None = None) -> Ite
             yield HttpFault(
                 HttpCause.ROUTE, f"only the very path {route.path} is routed, letter by letter; {fault}"
             )
-    if routes and (older := _older_nodes(view)):
-        too_old = f"node {older[0]} is too old for"
+    if routes and (older := view.nodes_with(OLD_INGRESS)):
+        too_old = f"node {min(node.display_name for node in older)} is too old for"
         if main_route(service) is None:
             yield HttpFault(HttpCause.ROUTE, f"{too_old} the options of its routes, and serves none of them")
         elif len(routes) > 1 or routes[0].sticky or routes[0].max_body or routes[0].rate:
@@ -70,26 +69,18 @@ def unreached(view: View, service: Service, board: Board | None = None) -> tuple
     return list(dict.fromkeys(each.why for each in faults)), list(dict.fromkeys(advice))
 
 
-def _older_nodes(view: View) -> list[str]:
-    """Return the nodes that take requests, and know only a service's first route without its options."""
-    taking = (node for node in view.all(Node) if _takes(node, by_tls=False) or _takes(node, by_tls=True))
-    older = (node for node in taking if (format_of(node.description) or Format.THIRD) < Format.THIRD)
-    return sorted(node.display_name for node in older)
-
-
 def _of_route(view: View, route: HttpRoute, board: Board | None) -> list[HttpFault]:
-    if not any(_takes(node, by_tls=bool(route.tls)) for node in view.all(Node)):
+    if not view.has_node_with(HTTPS if route.tls else HTTP):
         why = f"no node takes {'HTTPS' if route.tls else 'HTTP'} requests for {route.hosts[0]}"
         return [HttpFault(HttpCause.NO_INGRESS, why, _ingress_advice(view, by_tls=bool(route.tls)))]
     errors = [
         HttpFault(
             HttpCause.INGRESS_FAILS,
-            f"node {node.display_name} takes no HTTP requests: {trouble}",
+            f"node {node.display_name} takes no HTTP requests: {node.description.http_trouble}",
             "",
             node.id,
         )
-        for node in view.all(Node)
-        if node.status.state == NodeState.READY and (trouble := node.description.http_trouble)
+        for node in view.nodes_with(HTTP_FAILS)
     ]
     if errors:
         return errors
@@ -126,8 +117,7 @@ def _ingress_advice(view: View, *, by_tls: bool) -> str:
 
 def serves_http(view: View) -> bool:
     """Return whether a node's ingress takes requests, and does not fail."""
-    working = (node for node in view.all(Node) if not node.description.http_trouble)
-    return any(_takes(node, by_tls=False) or _takes(node, by_tls=True) for node in working)
+    return any(not node.description.http_trouble for key in (HTTP, HTTPS) for node in view.nodes_with(key))
 
 
 def _wrong(view: View, name: str, hosts: tuple[str, ...]) -> list[str]:
@@ -143,20 +133,11 @@ def _wrong(view: View, name: str, hosts: tuple[str, ...]) -> list[str]:
     return [f"the certificate in secret {name} is not for {host}" for host in others[:1]]
 
 
-def _takes(node: Node, *, by_tls: bool) -> bool:
-    ports = node.description
-    return node.status.state == NodeState.READY and bool(ports.https_port if by_tls else ports.http_port)
-
-
 def mistaken(view: View, service: Service) -> tuple[list[str], list[str]]:
     """Return the HTTP ports at which the service's tasks are known not to listen, and what to do."""
     why, advice = [], []
     for port, label in {each.port: each.label(PORT) for each in reversed(http_routes(service.spec))}.items():
-        nodes = sorted(
-            node.display_name
-            for node in view.all(Node)
-            if node.status.state == NodeState.READY and (service.id, port) in node.description.http_refused
-        )
+        nodes = sorted(node.display_name for node in view.nodes_with(refused_key(service.id, port)))
         if nodes:
             why.append(f"HTTP requests at node {nodes[0]} get no connection to port {port} of its tasks")
             advice.append(

@@ -8,12 +8,13 @@ from msgspec.structs import replace
 
 from cluster.extensions.failover import AWAITED
 from cluster.extensions.publish import POLICY_LABEL, Policy, is_interface, places, policy
-from cluster.objects import FloatingAddress, Node, Service, TakenPort, Task
-from cluster.states import NodeState, TaskReason, TaskState
+from cluster.objects import FloatingAddress, Service, TakenPort, Task
+from cluster.states import TaskReason, TaskState
 from manager.allocator.ports import ports_of, shoal_ports
 from manager.explain.formatting import host
 from manager.failover.awaited import awaited
 from manager.store import View
+from manager.store.node_keys import DOWN, PORT_TAKEN
 
 _MAX_SHOWN = 3
 TakenPorts = Mapping[tuple[str, int], list[tuple[str, TakenPort]]]
@@ -31,10 +32,9 @@ FLOATING_ADVICE = (
 def taken_ports(view: View) -> TakenPorts:
     """Return the ports of the routing mesh that somebody else has on a node that is up: hostname and port."""
     by_port: dict[tuple[str, int], list[tuple[str, TakenPort]]] = {}
-    for node in view.all(Node):
-        if node.status.state == NodeState.READY:
-            for port in node.description.taken_ports:
-                by_port.setdefault((port.protocol, port.port), []).append((node.display_name, port))
+    for node in view.nodes_with(PORT_TAKEN):
+        for port in node.description.taken_ports:
+            by_port.setdefault((port.protocol, port.port), []).append((node.display_name, port))
     return by_port
 
 
@@ -69,7 +69,7 @@ class Notices:
             key: whole for key, ports in taken_ports(view).items() if (whole := _everywhere(ports))
         }
         self._known: dict[str, str] = {}
-        self._down = {node.id for node in view.all(Node) if node.status.state is NodeState.DOWN}
+        self._down = {node.id for node in view.nodes_with(DOWN)}
 
     def of(self, task: Task) -> str:
         """Return the notice for a task; "" for most."""

@@ -19,6 +19,7 @@ from manager.orchestrator.plan import SetRollout
 from manager.orchestrator.rollout import recorded
 from manager.orchestrator.snapshot import ServiceSnapshot, TaskFactory, misplaced_on
 from manager.store import Event, Store, View
+from manager.store.service_keys import GLOBAL
 
 
 class Orchestrator(Controller):
@@ -32,7 +33,6 @@ class Orchestrator(Controller):
         super().__init__(store, clock)
         self._factory = TaskFactory(rng)
         self._leads_since = 0
-        self._everywhere: tuple[object, frozenset[str]] = (None, frozenset())
         self._awaiting: set[str] = set()
         """The services with awaited tasks: any node may become one that such a task could go to."""
 
@@ -58,7 +58,8 @@ class Orchestrator(Controller):
                 return {of.id} if of is not None and _matters(view, event, of) else set()
             case Node() as node if node_matters(event):
                 on_node = {task.service_id for task in view.tasks_on_node(node.id)}
-                return on_node | self._on_node_change(view) | self._awaiting | _updated_to_images(view)
+                everywhere = {each.id for each in view.services_with(GLOBAL) if runs_everywhere(each)}
+                return on_node | everywhere | self._awaiting | _updated_to_images(view)
             case DataMove() as move:
                 return {each.id for name, _ in move.slots if (each := view.by_name(Service, name))}
             case ClusterImage() as image:
@@ -68,14 +69,6 @@ class Orchestrator(Controller):
                 services = view.all(Service) if freed else ()
                 return {each.id for each in services if (each.spec.labels or {}).get(STACK) in freed}
         return set()
-
-    def _on_node_change(self, view: View) -> frozenset[str]:
-        """Services that any node's change concerns: it may have become eligible for them."""
-        services = view.by_id(Service)
-        if services is not self._everywhere[0]:  # many nodes may change while no service does
-            everywhere = frozenset(id for id, service in services.items() if runs_everywhere(service))
-            self._everywhere = services, everywhere
-        return self._everywhere[1]
 
     def size(self, view: View, subject: str) -> int:
         """Return the service's tasks, those to be made included."""
@@ -112,8 +105,7 @@ def _updated_to_images(view: View, reference: str = "") -> set[str]:
     """Return the services whose update may wait for this cluster image, or for any."""
     return {
         service.id
-        for service in (view.all(Service) if view.count(ClusterImage) else ())
-        if service.updating
+        for service in (view.updating_services() if view.count(ClusterImage) else ())
         if (images := served_by(service)) and (not reference or reference in images)
     }
 

@@ -22,6 +22,7 @@ from manager.orchestrator.snapshot import TaskFactory
 from manager.orchestrator.task_move import Move
 from manager.scheduler.table import NodeTable
 from manager.store import Event, Store
+from manager.store.service_keys import REBALANCED
 
 log = logging.getLogger("shoal.orchestrator.rebalance")
 
@@ -64,7 +65,7 @@ class Rebalancer(PeriodicController):
     async def _look(self) -> bool:
         """Move what would be better off elsewhere. Return whether a later look may find more."""
         begun, view, table = self.clock.monotonic(), self.store.view(), self._table()
-        services = [each for each, _ in self.each(self.ready(view.all(Service)), is_rebalanced)]
+        services = [each for each, _ in self.each(self.ready(view.services_with(REBALANCED)), is_rebalanced)]
         # The scheduler has a watch of its own, and may not yet have read the event that led to this look.
         behind = services and not all(map(table.has, view.all(Node)))
         writes = []

@@ -6,6 +6,9 @@ a version costs nothing, reading one costs one or two dict look-ups.
 """
 
 from collections.abc import Iterator, Mapping
+from functools import partial
+from itertools import chain, compress, filterfalse
+from operator import is_not
 from typing import Any, Final, Generic, TypeVar
 
 K = TypeVar("K")
@@ -17,6 +20,7 @@ class _Absent:
 
 
 ABSENT: Final = _Absent()
+_is_present = partial(is_not, ABSENT)
 _SMALLEST_FOLD = 32
 _LARGE_CHANGE = 32
 
@@ -47,27 +51,26 @@ class PersistentMap(Generic[K, V]):
         return self._length
 
     def items(self) -> Iterator[tuple[K, V]]:
-        """Yield the pairs in order of first insertion."""
-        base, delta = self._base, self._delta
-        if not delta:
-            yield from base.items()
-            return
-        for key, value in base.items():
-            current = delta.get(key)
-            if current is None:
-                yield key, value
-            elif current is not ABSENT:
-                yield key, current
-        for key, changed in delta.items():
-            if changed is not ABSENT and key not in base:
-                yield key, changed
+        """Return the pairs in order of first insertion."""
+        return zip(self, self.values(), strict=True)
 
     def __iter__(self) -> Iterator[K]:
-        return (key for key, _ in self.items())
+        if not self._delta:
+            return iter(self._base)
+        kept = compress(self._base, map(_is_present, map(self._delta.get, self._base)))
+        return chain(kept, self._added())
 
     def values(self) -> Iterator[V]:
-        """Return the values in order of first insertion."""
-        return (value for _, value in self.items())
+        """Return the values in order of first insertion. No Python code runs for each of them."""
+        base, delta = self._base, self._delta
+        if not delta:
+            return iter(base.values())
+        kept = filter(_is_present, map(delta.get, base, base.values()))
+        return chain(kept, map(delta.__getitem__, self._added()))
+
+    def _added(self) -> Iterator[K]:
+        """Return the keys that `base` lacks. None of them is ABSENT."""
+        return filterfalse(self._base.__contains__, self._delta)
 
     def changed_since(self, earlier: "PersistentMap[K, V]") -> list[K]:
         """Return the keys whose value is not the very same in another version; new ones in their order."""

@@ -5,8 +5,10 @@ A key only narrows the search: it stands for any spec that the service still has
 
 from collections.abc import Iterator
 
+from cluster.extensions.autoscaling import MAX
 from cluster.extensions.depends_on import depends_on, whole_name
 from cluster.extensions.http import http_routes
+from cluster.extensions.rebalance import may_move
 from cluster.objects import Service
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
@@ -14,6 +16,10 @@ from cluster.volumes.file_servers import is_file_server
 from cluster.volumes.task_data import mount_key
 
 GLOBAL = "global"
+REBALANCED = "rebalanced"
+AUTOSCALED = "autoscaled"
+ACME = "acme"
+"""The service wants certificates from the authority."""
 DEVICE = "device"
 """A volume of the service may be a folder or device of its node."""
 
@@ -82,11 +88,17 @@ def claim_keys(service: Service) -> set[str]:
 def _keys(spec: ServiceSpec) -> Iterator[str]:
     if spec.mode.global_ is not None or spec.mode.global_job is not None:
         yield GLOBAL
+    if may_move(spec.labels):
+        yield REBALANCED
+    if MAX in (spec.labels or ()):
+        yield AUTOSCALED
     for port in spec.ports:
         yield port_key(port.protocol, port.published_port, port.publish_mode)
     for route in http_routes(spec):
         yield from map(secret_key, filter(None, (route.tls, *route.secrets, route.password)))
         yield from map(route_key, route.names)
+        if route.acme_hosts:
+            yield ACME
         for host in route.hosts:
             yield host_key(host)
             yield from map(below_key, parents(host))

@@ -33,6 +33,7 @@ from cluster.quotas.stored import VERSION_OF, weight
 from cluster.rbac import STACK
 from cluster.spec import NetworkAttachmentConfig, TaskSpec
 from cluster.volumes.task_data import mount_key
+from manager.store.node_keys import condition_keys
 from manager.store.persistent import ABSENT, PersistentMap
 from manager.store.service_keys import claim_keys, previous_key
 
@@ -56,6 +57,7 @@ OWNER = "owner"
 ACTIVE = "active"
 CLAIM = "claim"
 VERSION = "version"
+CONDITION = "condition"
 ONE_OFF = "one-off"
 """One-offs have this key in the index of services, so that no service counts them among its tasks."""
 
@@ -108,6 +110,10 @@ def _service_claims(service: Service) -> Iterable[str]:
     return claim_keys(service).union(map(previous_key, named))
 
 
+def _updating(service: Service) -> Iterable[str]:
+    return (ACTIVE,) if service.updating else ()
+
+
 def _newest_name(payload: Secret | Config) -> Iterable[str]:
     return filter(None, [(payload.spec.labels or {}).get(VERSION_OF)])
 
@@ -116,6 +122,10 @@ def _task_service(task: Task) -> Iterable[str]:
     if task.one_off is not None:
         return (ONE_OFF,)
     return (owner,) if (owner := task.service_id or task.pulls_for) else ()
+
+
+def _task_stack(task: Task) -> Iterable[str]:
+    return (stack,) if (stack := task.service_labels.get(STACK)) else ()
 
 
 def _task_references(task: Task) -> Iterable[str]:
@@ -139,6 +149,7 @@ _KEYS: dict[str, dict[str, _Keys]] = {
         **_BY_STACK,
         REFERENCE: _Keys(_service_references, attrgetter("spec", "last_good")),
         CLAIM: _Keys(_service_claims, attrgetter("spec", "last_good", "previous_spec", "endpoint")),
+        ACTIVE: _Keys(_updating, attrgetter("update_status")),
     },
     Network.kind: {**_BY_NAME, **_BY_STACK},
     Secret.kind: _OF_PAYLOADS,
@@ -148,7 +159,8 @@ _KEYS: dict[str, dict[str, _Keys]] = {
     Node.kind: {
         MANAGER: _Keys(
             lambda node: (MANAGER,) if node.manager_status is not None else (), attrgetter("manager_status")
-        )
+        ),
+        CONDITION: _Keys(condition_keys, attrgetter("description", "status.state", "role", "spec.role")),
     },
     AuditRecord.kind: {
         CONTENT: _Keys(lambda record: (CONTENT,) if record.content else (), attrgetter("content")),
@@ -172,6 +184,7 @@ _KEYS: dict[str, dict[str, _Keys]] = {
         SERVICE: _Keys(_task_service, attrgetter("service_id")),
         NODE: _Keys(lambda task: (task.node_id,) if task.node_id else (), attrgetter("node_id")),
         REFERENCE: _Keys(_task_references, attrgetter("spec", "networks", "volumes")),
+        OWNER: _Keys(_task_stack, attrgetter("service_labels")),
     },
 }
 

@@ -1,6 +1,7 @@
 """Defines the immutable view of the cluster's state that every decision is made from."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import TypeVar, cast
 
 from cluster.objects import (
@@ -20,6 +21,7 @@ from manager.store.service_keys import in_stack
 from manager.store.tables import (
     ACTIVE,
     CLAIM,
+    CONDITION,
     CONTENT,
     KINDS,
     MANAGER,
@@ -107,6 +109,18 @@ class View:
         """Return the nodes that are managers, in the order in which they became such."""
         return self._indexed(Node, MANAGER, MANAGER)
 
+    def nodes_with(self, key: str) -> Sequence[Node]:
+        """Return the nodes with a key of `node_keys`, the oldest first."""
+        return sorted(self._indexed(Node, CONDITION, key), key=attrgetter("created_at"))
+
+    def has_node_with(self, key: str) -> bool:
+        """Return whether any node has a key of `node_keys`."""
+        return key in self.table(Node.kind).indexes[CONDITION]
+
+    def updating_services(self) -> Sequence[Service]:
+        """Return the services whose update or rollback is under way."""
+        return self._indexed(Service, ACTIVE, ACTIVE)
+
     def records_with_content(self) -> Sequence[AuditRecord]:
         """Return the audit records that keep an object's content, the oldest first."""
         return self._indexed(AuditRecord, CONTENT, CONTENT)
@@ -142,7 +156,7 @@ class View:
         return self._indexed(Service, REFERENCE, reference)
 
     def of_stack(self, cls: type[T], stack: str) -> Sequence[T]:
-        """Return a stack's services or networks."""
+        """Return a stack's services, networks or tasks. Tasks of no stack are not found under ""."""
         return self._indexed(cls, OWNER, stack)
 
     def stacks(self) -> Iterable[str]:

@@ -16,6 +16,7 @@ from cluster.engine_json import service_json
 from cluster.errors import InvalidArgument
 from cluster.ids import new_id
 from cluster.objects import Network, Node, Service, Task
+from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.sent_objects import sent_objects
 from cluster.states import TaskState
@@ -53,7 +54,9 @@ async def list_services(request: web.Request) -> web.Response:
     encoded = request.app[ENCODED]
 
     def made() -> bytes:
-        services = [service for service in view.all(Service) if not filters or _listed(service, filters)]
+        stack = filters.label_value(STACK)
+        candidates = view.of_stack(Service, stack) if stack else view.all(Service)
+        services = [service for service in candidates if not filters or _listed(service, filters)]
         return encoded.services(view, services, partial(_status, view) if with_status else None)
 
     what = ("services", request.query.get("filters", ""), with_status)

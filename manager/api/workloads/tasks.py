@@ -10,6 +10,7 @@ from cluster.api.request import parse_filters
 from cluster.engine_json import task_json
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Network, Node, Service, Task
+from cluster.rbac import STACK
 from cluster.states import TaskState
 from manager.admission.lookup import find_node, find_service, find_task
 from manager.api.answer import answer, encoded_answer
@@ -88,7 +89,7 @@ async def inspect_task(request: web.Request) -> web.Response:
 
 
 def _candidates(view: View, filters: Filters) -> Iterable[Task]:
-    """Tasks of the services and nodes asked for, from the indexes; what doesn't exist has none."""
+    """Tasks of the services, nodes or stack asked for, from the indexes; what doesn't exist has none."""
     nodes = _ids(view, find_node, filters["node"]) if filters.get("node") else None
     if filters.get("service"):
         services = _ids(view, find_service, filters["service"])
@@ -96,6 +97,10 @@ def _candidates(view: View, filters: Filters) -> Iterable[Task]:
         return [task for task in tasks if nodes is None or task.node_id in nodes]
     if nodes is not None:
         return [task for id in nodes for task in view.tasks_on_node(id)]
+    if stack := filters.label_value(STACK):
+        # A task that has no label of a stack is found by its service's: see `_labels`.
+        of_services = (t for each in view.of_stack(Service, stack) for t in view.tasks_of_service(each.id))
+        return [*view.of_stack(Task, stack), *(t for t in of_services if STACK not in t.service_labels)]
     return view.all(Task)
 
 

@@ -131,14 +131,15 @@ class RequestErrors(PeriodicController):
     async def reconcile(self) -> int:
         """Count the requests of the versions on trial, and record which have too many errors."""
         view, now = self.store.view(), self.clock.monotonic()
-        running = self.each(self.ready(view.all(Service)), partial(_trial, view))
+        running = self.each(self.ready(view.updating_services()), partial(_trial, view))
         services = {_update(service): service for service, _ in running}
         trials = {service.id: trial for service, trial in running}
+        if self._watches and not services:
+            self._asked((), {})
         self._watches = {key: self._watches.get(key) or _Watch(now) for key in services}
         for id in self.reasons.keys() - trials.keys():
             del self.reasons[id]
         if not services:
-            self._asked((), {})
             return now + PERIOD
         self._asked(_proxies(view), trials)
         await self.clock.sleep(ANSWERED)

@@ -23,6 +23,7 @@ from cluster.objects import (
     StackExpiry,
     StackRemoval,
     StoreObject,
+    UpdateStatus,
     Volume,
 )
 from cluster.spec import (
@@ -36,7 +37,7 @@ from cluster.spec import (
     TaskSpec,
     VolumeSpec,
 )
-from cluster.states import NodeState, Role, TaskState
+from cluster.states import NodeState, Role, TaskState, UpdateState
 from manager.controller.board import WHOLE, ControllerError, Failure
 from manager.dispatcher.queries.observed import Observed
 from manager.explain import explain_service
@@ -51,6 +52,7 @@ from tests.unit.scheduler.cluster_of import node, task
 BAD, GOOD = "bad", "good"
 JOB = ServiceMode(replicated_job=ReplicatedJobMode(max_concurrent=1, total_completions=1))
 SCALED = {"shoal.scale.max": "5", "shoal.scale.connections": "10"}
+REBALANCED = {"shoal.rebalance": "true"}
 ASSIGNED = [TaskState.ASSIGNED] * 2
 
 
@@ -66,6 +68,10 @@ def routed(id: str) -> list[StoreObject]:
     labels = {"shoal.http.host": f"{id}.example", "shoal.http.port": "80", "shoal.http.tls": "acme"}
     edge = node(f"of {id}")
     return [service(id, labels), replace(edge, description=replace(edge.description, http_port=80))]
+
+
+def updating(id: str) -> Service:
+    return service(id, update_status=UpdateStatus(state=UpdateState.UPDATING))
 
 
 def promoted(id: str) -> Node:
@@ -115,10 +121,10 @@ CASES = [
     ),
     Case("autoscaler", "autoscaler.autoscaler:Autoscaler._decide", lambda id: service(id, SCALED)),
     Case("autoscaler", "autoscaler.autoscaler:scale", lambda id: service(id, SCALED, 9)),
-    Case("activator", "autoscaler.autoscaler:scaling"),
-    Case("certificates", "acme.controller:hosts_of"),
+    Case("activator", "autoscaler.autoscaler:scaling", lambda id: service(id, SCALED)),
+    Case("certificates", "acme.controller:hosts_of", routed),
     Case("certificates", "acme.controller:CertificateController._keep", routed),
-    Case("request errors", "orchestrator.updates.request_errors:_watched"),
+    Case("request errors", "orchestrator.updates.request_errors:_watched", updating, seconds=2),
     Case("resources", "orchestrator.resource_enforcer:overcommitted", node),
     Case("failover", "orchestrator.failover:give_up", on_lost_node),
     Case("orphans", "orchestrator.node_down:orphans", node),
@@ -143,7 +149,7 @@ CASES = [
     Case("deployments", "deployments.controller:history", lambda id: Deployment(id=id, stack=id, number=1)),
     Case("removals", "removals.controller:decide", lambda id: StackRemoval(id=id)),
     Case("expiry", "removals.expiry:decide", lambda id: StackExpiry(id=id, at=1 << 62, after=1 << 50)),
-    Case("rebalance", "orchestrator.rebalancer:is_rebalanced"),
+    Case("rebalance", "orchestrator.rebalancer:is_rebalanced", lambda id: service(id, REBALANCED)),
     Case("task metrics", "metrics.measured:TaskLives.note", seconds=0.5),
     Case("dispatcher", "dispatcher.dataplane:service_records"),
     Case("dispatcher", "dispatcher.dataplane:peer_record", node),

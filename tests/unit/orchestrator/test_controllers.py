@@ -229,7 +229,7 @@ async def test_tasks_made_as_asked_need_no_other_decision(monkeypatch: pytest.Mo
         assert sorted(task.slot for task in manager.tasks if not task.desired_state.stops) == [1, 2, 3]
 
 
-async def test_nodes_that_come_look_at_the_services_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_nodes_that_come_look_only_at_the_global_services(monkeypatch: pytest.MonkeyPatch) -> None:
     manager = Manager()
     for number in range(5):
         await manager.create(ServiceMode(global_=GlobalMode()) if number == 0 else REPLICATED, f"s{number}")
@@ -246,7 +246,7 @@ async def test_nodes_that_come_look_at_the_services_once(monkeypatch: pytest.Mon
             await manager.node(f"n{number}")
         await manager.clock.advance(SECOND)
         assert sum(task.service_id == "s0" for task in manager.tasks) == 20
-        assert len(looked) == 5
+        assert set(looked) == {"s0"}
 
 
 async def test_a_controller_reads_what_happens_between_long_decisions(
