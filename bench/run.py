@@ -22,6 +22,7 @@ from pathlib import Path
 from bench import (
     big_state,
     building,
+    cluster_growth,
     cluster_images,
     commit_latency,
     create_hundred,
@@ -113,6 +114,7 @@ BARS: dict[str, Callable[[Options], Bar]] = {
         cluster_images,
         many_sessions,
         many_nodes,
+        cluster_growth,
         placement,
         two_teams,
         crowded,
