@@ -14,27 +14,27 @@ from shoal.daemon.settings.config import DaemonConfig
 _VERSION = "/v{"
 
 
-class _Anything:
+class Anything:
     """Stands for parts of a node that are only held while routes are added, never asked."""
 
-    def __getattr__(self, name: str) -> "_Anything":
+    def __getattr__(self, name: str) -> "Anything":
         return self
 
-    def __call__(self, *_: object, **__: object) -> "_Anything":
+    def __call__(self, *_: object, **__: object) -> "Anything":
         return self
 
-    def __truediv__(self, name: str) -> "_Anything":
+    def __truediv__(self, name: str) -> "Anything":
         return self
 
 
 def manager_app() -> web.Application:
     """A manager's application."""
-    return engine_app(cast(Any, _Anything()))
+    return engine_app(cast(Any, Anything()))
 
 
 def node_app() -> web.Application:
     """shoald's application."""
-    part, swarm = cast(Any, _Anything()), cast(Any, _Anything())
+    part, swarm = cast(Any, Anything()), cast(Any, Anything())
     swarm.proxy = ManagerProxy()
     return daemon_api.node_app(
         swarm,
