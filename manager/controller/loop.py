@@ -165,13 +165,12 @@ def subject_of(obj: StoreObject) -> str:
 
 
 async def next_commits(watch: Watch, clock: Clock, until: int | None) -> Commits:
-    """Return the next commits of a watch, or none when the monotonic clock reaches `until` first.
+    """Return the next commits of a watch, or those held back when the monotonic clock reaches `until` first.
 
     Raises WatchLagged; a closed watch has no next commit, which is an error here.
     """
-    ready = watch.pending()
-    if ready:
-        return ready
+    if watch.waiting:
+        return watch.pending()
     if until is None:
         return [await anext(watch), *watch.pending()]
     first = asyncio.ensure_future(anext(watch))
@@ -179,6 +178,6 @@ async def next_commits(watch: Watch, clock: Clock, until: int | None) -> Commits
     try:
         await asyncio.wait((first, alarm), return_when=asyncio.FIRST_COMPLETED)
         # A commit that arrives while `first` is cancelled stays in the watch.
-        return [first.result(), *watch.pending()] if first.done() else []
+        return [first.result(), *watch.pending()] if first.done() else watch.pending()
     finally:
         await cancel_and_wait(first, alarm)

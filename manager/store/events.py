@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Set
+from collections.abc import Callable, Sequence, Set
 from typing import Literal
 
 from cluster.errors import ShoalError
@@ -47,6 +47,8 @@ class WatchLagged(ShoalError):
 
 Wanted = Callable[[Event], object]
 """This filter says whether a watch's reader wants an event. It runs at commit, so it must be quick."""
+Commit = tuple[tuple[Event, ...], Set[type[StoreObject]]]
+"""These are a commit's events, and the types of their objects."""
 
 
 class Watch:
@@ -61,7 +63,10 @@ class Watch:
         classes: tuple[type[StoreObject], ...],
         bound: int = QUEUE_BOUND,
         wanted: Wanted | None = None,
+        held: Sequence[Commit] = (),
     ) -> None:
+        """Args: held: the store's list of the commits that it holds back (`manager.store.bursts`)."""
+        self._held, self._held_taken = held, len(held)
         self._classes = frozenset(classes)
         self._bound = bound
         self._wanted = wanted
@@ -88,6 +93,16 @@ class Watch:
         self._commits.append(events)
         self._wake()
 
+    def release(self) -> None:
+        """Queue the commits that were held back. The store calls this before it empties their list."""
+        self._take_held()
+        self._held_taken = 0
+
+    def _take_held(self) -> None:
+        held, self._held_taken = self._held[self._held_taken :], len(self._held)
+        for events, kinds in held:
+            self.publish(events, kinds)
+
     def lag(self) -> None:
         """Mark the watch as lagged and drop its events. Only the store calls this."""
         self._lagged = True
@@ -102,7 +117,7 @@ class Watch:
 
     @property
     def waiting(self) -> bool:
-        """Return whether a commit, or the news that the watch lags, can be taken without waiting."""
+        """Return whether a commit, or the news that the watch lags, is there for a reader that waits."""
         return bool(self._commits) or self._lagged
 
     async def ready(self) -> None:
@@ -115,7 +130,8 @@ class Watch:
                 self._waiter = None
 
     def pending(self) -> list[tuple[Event, ...]]:
-        """Take, without waiting, all commits that are there. Raises WatchLagged."""
+        """Take, without waiting, all commits up to the store's present view. Raises WatchLagged."""
+        self._take_held()
         if self._lagged:
             raise WatchLagged("the reader of a watch fell behind")
         taken = list(self._commits)
@@ -143,6 +159,7 @@ class Watch:
         """In the loop's next turn: whoever asked for the commit has its answer before others act on it."""
         if self._waiter is not None:
             self._waiter.get_loop().call_soon(_end, self._waiter)
+            self._waiter = None
 
 
 def _end(waiter: asyncio.Future[None]) -> None:

@@ -15,6 +15,7 @@ from cluster.seams import MILLISECOND, Clock, Random, system_random
 from cluster.system.turns import Turns
 from manager.gc_tuning import no_collections
 from manager.store import snapshot
+from manager.store.bursts import Bursts
 from manager.store.entry import MAX_BYTES, MAX_CHANGES, SCHEMA, Entry, UnknownSchema, decode, encode
 from manager.store.events import QUEUE_BOUND, Event, Wanted, Watch
 from manager.store.snapshot import Outcome
@@ -72,6 +73,7 @@ class Store:
         """Writes that count on a free name, port or quota take this lock."""
         self.turns = Turns()
         """Long computations on this store's loop take turns here."""
+        self.bursts = Bursts(self._release)
 
     def bind(self, proposer: Proposer) -> None:
         """Set the proposer to which writes go."""
@@ -88,7 +90,7 @@ class Store:
     ) -> tuple[View, Watch]:
         """Return the state, and a watch of every later commit that touches these kinds of objects (none
         named: all), filtered by `wanted`."""
-        watch = Watch(classes, bound, wanted)
+        watch = Watch(classes, bound, wanted, self.bursts.held)
         self._watches_made += 1
         self._watches[self._watches_made] = watch
         return self._view, watch
@@ -215,11 +217,24 @@ class Store:
             self._outcomes.popitem(last=False)
         if events:
             self._note_edits(events, by_managers=decoded.by_managers)
-            kinds = {type(event.object) for event in events}
-            for reference in self._watches.valuerefs():
-                if (watch := reference()) is not None:
-                    watch.publish(events, kinds)
+            self._publish(events, by_user=not decoded.by_managers)
         return outcome
+
+    def _publish(self, events: tuple[Event, ...], *, by_user: bool) -> None:
+        kinds = {type(event.object) for event in events}
+        if self.bursts.holds(kinds, by_user=by_user):
+            self.bursts.held.append((events, kinds))
+            return
+        self._release()
+        for reference in self._watches.valuerefs():
+            if (watch := reference()) is not None:
+                watch.publish(events, kinds)
+
+    def _release(self) -> None:
+        if self.bursts.held:
+            for watch in list(self._watches.values()):
+                watch.release()
+            self.bursts.held.clear()
 
     def _note_edits(self, events: Sequence[Event], *, by_managers: bool) -> None:
         for event in events:

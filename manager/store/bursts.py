@@ -1,0 +1,61 @@
+"""While a client writes service after service, as `docker stack deploy` does, the watches hear of many at once.
+
+Waking a dozen controllers costs several times as much as the write that they hear of, and the client's next
+request waits for them. So the commits of a burst are held back from readers that wait. A reader that asks
+(`Watch.pending`) gets them, in their order, and views always have them.
+"""
+
+import asyncio
+from collections.abc import Callable, Set
+
+from cluster.objects import AuditRecord, Service, StoreObject
+from manager.store.events import Commit
+
+PAUSE_SECONDS = 0.008
+"""A burst ends when no user has written for this long."""
+HOLD_SECONDS = 0.1
+"""A commit is held back for at most this long."""
+BEGINS_AFTER = 3
+"""So many writes in a row are no burst yet."""
+_HELD_KINDS = frozenset({Service, AuditRecord})
+"""A commit about anything else, such as a task or a node, never waits, and takes the held ones along."""
+
+
+class Bursts:
+    """This class tells which commits belong to a burst, and calls `release` when they are due."""
+
+    def __init__(self, release: Callable[[], None]) -> None:
+        self.enabled = False
+        """Set this where the loop's time is the store's: a test with a clock of its own can't wait for it."""
+        self.held: list[Commit] = []
+        self._release = release
+        self._in_a_row = 0
+        self._ends_at = self._due_at = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+
+    def holds(self, kinds: Set[type[StoreObject]], *, by_user: bool) -> bool:
+        """Note a commit about these kinds of objects, and return whether it is to be held back."""
+        if not self.enabled or not kinds <= _HELD_KINDS:
+            return False
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        if now >= self._ends_at:
+            self._in_a_row = 0
+        if by_user:
+            self._in_a_row += 1
+            self._ends_at = now + PAUSE_SECONDS
+        if self._in_a_row <= BEGINS_AFTER:
+            return False
+        if not self.held:
+            self._due_at = now + HOLD_SECONDS
+        if self._timer is None:
+            self._timer = loop.call_at(self._ends_at, self._check, loop)
+        return True
+
+    def _check(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._timer = None
+        due = min(self._ends_at, self._due_at)
+        if self.held and loop.time() < due:
+            self._timer = loop.call_at(due, self._check, loop)
+        else:
+            self._release()
