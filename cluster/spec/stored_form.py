@@ -1,6 +1,8 @@
 """Normalises specs for storage, and fills in their defaults for display."""
 
 import functools
+from itertools import compress
+from operator import is_not
 from typing import Any
 
 import msgspec
@@ -105,16 +107,20 @@ def _stored_template(template: TaskSpec) -> TaskSpec:
 
 
 @functools.cache
-def _fields(kind: type[msgspec.Struct]) -> tuple[msgspec.structs.FieldInfo, ...]:
-    """msgspec works them out anew each time, which takes longer than all the rest."""
-    return msgspec.structs.fields(kind)
+def _fields(kind: type[msgspec.Struct]) -> tuple[tuple[msgspec.structs.FieldInfo, ...], tuple[object, ...]]:
+    """Return the fields and their defaults. msgspec works them out anew each time, which is slow."""
+    fields = msgspec.structs.fields(kind)
+    return fields, tuple(
+        None if isinstance(each.default, msgspec.Struct) else each.default for each in fields
+    )
 
 
 def _without_empty(value: Any) -> Any:
     """The struct with None for optional lists, mappings and objects that say nothing."""
     changes = {}
     kind: type[msgspec.Struct] = type(value)
-    for field in _fields(kind):
+    fields, unset = _fields(kind)
+    for field in compress(fields, map(is_not, msgspec.structs.astuple(value), unset)):
         held = getattr(value, field.name)
         if isinstance(held, msgspec.Struct):
             held = _without_empty(held)
@@ -129,7 +135,7 @@ def _without_empty(value: Any) -> Any:
         else:
             continue
         changes[field.name] = held
-    return msgspec.structs.replace(value, **changes)
+    return msgspec.structs.replace(value, **changes) if changes else value
 
 
 def _stored_port(port: PortConfig) -> PortConfig:

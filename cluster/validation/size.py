@@ -23,6 +23,8 @@ MAX_SPEC = 256 << 10
 data."""
 MAX_KEY = MAX_LABEL = MAX_SPEC
 """Other labels have no bound but that of their specification."""
+_SMALL = 8 << 10
+"""Defaults can't take a service of so many bytes beyond `MAX_SPEC`. They add most to ports: 40 bytes to 3."""
 _STEP = 4 << 10
 """Beyond `MAX_SPEC` an update may add so much, as for an image with a longer name."""
 _CEILING = 288 << 10
@@ -37,7 +39,8 @@ _FEWER_PORTS = (
 def check_service_size(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     """Refuse a service's spec that is too large, in place of `stored`. Raises InvalidArgument."""
     _check_labels(spec.labels, stored.labels if stored else None)
-    _check_whole("service", _unscaled(spec), _unscaled(stored) if stored else None)
+    if _size(spec) > _SMALL:
+        _check_whole("service", _unscaled(spec), _unscaled(stored) if stored else None)
 
 
 def check_size(old: StoreObject | None, new: StoreObject | None) -> None:

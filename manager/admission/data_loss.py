@@ -79,6 +79,8 @@ def losses(
         placed: the node that a plan has found for each task, or "".
         left_out: the services that a deployment's files no longer have.
     """
+    if old is None and not (new.spec.task_template.mounts or left_out or is_guarded(new.spec.labels)):
+        return []  # it names no data, and takes no other service's place
     nodes, start = DataNodes(view, old, new), f"service {new.spec.name} would start "
     by_node = (
         (Level.EMPTY, _other_drivers(nodes, old, new)),

@@ -101,6 +101,7 @@ _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     (Origin.USER, lambda tx, old, new: check_room(tx, old, new) if old else None),
 )
 """Each validator stands with the origins that it judges. The first refusal is the answer."""
+_BY_ORIGIN = {origin: [each for origins, each in _VALIDATORS if origin in origins] for origin in Origin}
 
 
 def admit(
@@ -178,13 +179,12 @@ def admit(
 
 
 def _validate(tx: Transaction, old: Service | None, new: Service, origin: Origin) -> None:
-    for origins, validator in _VALIDATORS:
-        if origin in origins:
-            try:
-                validator(tx, old, new)
-            except ShoalError:
-                if origin in _MANUAL or old is None or _passes(validator, tx, old):
-                    raise
+    for validator in _BY_ORIGIN[origin]:
+        try:
+            validator(tx, old, new)
+        except ShoalError:
+            if origin in _MANUAL or old is None or _passes(validator, tx, old):
+                raise
 
 
 def _passes(validator: Validator, tx: Transaction, stored: Service) -> bool:

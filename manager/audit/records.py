@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import accumulate, islice, takewhile
+from itertools import accumulate, takewhile
 from operator import eq
 
 import msgspec
@@ -149,9 +149,9 @@ def record_removal(
 
 
 def _let_old_go(tx: Transaction, limit: int) -> None:
-    surplus = min(tx.count(AuditRecord) - KEPT, limit)
-    for oldest in list(islice(tx.all(AuditRecord), max(0, surplus))):
-        tx.delete(AuditRecord, oldest.id)
+    if (surplus := min(tx.count(AuditRecord) - KEPT, limit)) > 0:
+        for id in tx.oldest_ids(AuditRecord, surplus):
+            tx.delete(AuditRecord, id)
 
 
 def _let_large_go(tx: Transaction, begin: int, limit: int) -> None:

@@ -206,8 +206,10 @@ def _awaited_names(spec: ServiceSpec) -> set[str]:
 
 def check_circle(view: View, spec: ServiceSpec) -> None:
     """Refuse a service that would wait for itself, also by way of others. Raises InvalidArgument."""
+    if not (added := _awaited_names(spec)):
+        return
     stored = view.by_name(Service, spec.name)
-    added = _awaited_names(spec) - (_awaited_names(stored.spec) if stored else set())
+    added = added - _awaited_names(stored.spec) if stored else added
     waiting = (each.spec for each in view.services_with(awaited_key(spec.name)))
     if not added or not any(spec.name in _awaited_names(each) for each in chain([spec], waiting)):
         return  # a new circle needs a new dependency, and somebody who waits for the service

@@ -49,6 +49,14 @@ class _Scoped(Transaction):
         """Return the objects of a kind that the caller sees."""
         return list(filter(self._sees, self.whole.all(cls)))
 
+    def count(self, cls: type[T]) -> int:
+        """Return how many objects of a kind exist in all stacks."""
+        return self.whole.count(cls)
+
+    def oldest_ids(self, cls: type[T], count: int) -> list[str]:
+        """Return the ids of the oldest objects that the caller sees."""
+        return [obj.id for obj in self.all(cls)][:count]
+
     def by_prefix(self, cls: type[T], prefix: str) -> list[T]:
         """Return the visible objects whose id has this prefix."""
         return list(filter(self._sees, self.whole.by_prefix(cls, prefix)))

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable, Set
 
 from cluster.objects import AuditRecord, Service, StoreObject
-from manager.store.events import Commit
+from manager.store.events import Held
 
 PAUSE_SECONDS = 0.008
 """A burst ends when no user has written for this long."""
@@ -27,7 +27,7 @@ class Bursts:
     def __init__(self, release: Callable[[], None]) -> None:
         self.enabled = False
         """Set this where the loop's time is the store's: a test with a clock of its own can't wait for it."""
-        self.held: list[Commit] = []
+        self.held = Held()
         self._release = release
         self._in_a_row = 0
         self._ends_at = self._due_at = 0.0
@@ -46,16 +46,16 @@ class Bursts:
             self._ends_at = now + PAUSE_SECONDS
         if self._in_a_row <= BEGINS_AFTER:
             return False
-        if not self.held:
+        if not self.held.events:
             self._due_at = now + HOLD_SECONDS
         if self._timer is None:
-            self._timer = loop.call_at(self._ends_at, self._check, loop)
+            self._timer = loop.call_at(self._ends_at, self._check, loop, self._ends_at)
         return True
 
-    def _check(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _check(self, loop: asyncio.AbstractEventLoop, at: float) -> None:
         self._timer = None
         due = min(self._ends_at, self._due_at)
-        if self.held and loop.time() < due:
-            self._timer = loop.call_at(due, self._check, loop)
+        if self.held.events and at < due:
+            self._timer = loop.call_at(due, self._check, loop, due)
         else:
             self._release()

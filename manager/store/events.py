@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Set
 from typing import Literal
 
 from cluster.errors import ShoalError
@@ -47,15 +47,21 @@ class WatchLagged(ShoalError):
 
 Wanted = Callable[[Event], object]
 """This filter says whether a watch's reader wants an event. It runs at commit, so it must be quick."""
-Commit = tuple[tuple[Event, ...], Set[type[StoreObject]]]
-"""These are a commit's events, and the types of their objects."""
+
+
+class Held:
+    """The store holds these events back from readers that wait (`manager.store.bursts`)."""
+
+    def __init__(self) -> None:
+        self.events: list[Event] = []
+        self.kinds: set[type[StoreObject]] = set()
 
 
 class Watch:
     """A watch is an asynchronous iterator over the commits after the view that it was taken with.
 
     It has one reader, and ends when closed (it is also a context manager). It raises WatchLagged, for good,
-    when more commits wait than it may hold.
+    when more commits wait than it may hold. The commits of a burst may come as one.
     """
 
     def __init__(
@@ -63,10 +69,10 @@ class Watch:
         classes: tuple[type[StoreObject], ...],
         bound: int = QUEUE_BOUND,
         wanted: Wanted | None = None,
-        held: Sequence[Commit] = (),
+        held: Held | None = None,
     ) -> None:
-        """Args: held: the store's list of the commits that it holds back (`manager.store.bursts`)."""
-        self._held, self._held_taken = held, len(held)
+        self._held = held or Held()
+        self._held_taken = len(self._held.events)
         self._classes = frozenset(classes)
         self._bound = bound
         self._wanted = wanted
@@ -94,14 +100,15 @@ class Watch:
         self._wake()
 
     def release(self) -> None:
-        """Queue the commits that were held back. The store calls this before it empties their list."""
+        """Queue the events that were held back. The store calls this before it forgets them."""
         self._take_held()
         self._held_taken = 0
 
     def _take_held(self) -> None:
-        held, self._held_taken = self._held[self._held_taken :], len(self._held)
-        for events, kinds in held:
-            self.publish(events, kinds)
+        events, begin = self._held.events, self._held_taken
+        if begin < len(events):
+            self._held_taken = len(events)
+            self.publish(tuple(events[begin:]), self._held.kinds)
 
     def lag(self) -> None:
         """Mark the watch as lagged and drop its events. Only the store calls this."""

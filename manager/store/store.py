@@ -223,7 +223,8 @@ class Store:
     def _publish(self, events: tuple[Event, ...], *, by_user: bool) -> None:
         kinds = {type(event.object) for event in events}
         if self.bursts.holds(kinds, by_user=by_user):
-            self.bursts.held.append((events, kinds))
+            self.bursts.held.events += events
+            self.bursts.held.kinds |= kinds
             return
         self._release()
         for reference in self._watches.valuerefs():
@@ -231,10 +232,10 @@ class Store:
                 watch.publish(events, kinds)
 
     def _release(self) -> None:
-        if self.bursts.held:
+        if (held := self.bursts.held).events:
             for watch in list(self._watches.values()):
                 watch.release()
-            self.bursts.held.clear()
+            held.events, held.kinds = [], set()
 
     def _note_edits(self, events: Sequence[Event], *, by_managers: bool) -> None:
         for event in events:

@@ -5,7 +5,7 @@ tell at once, and when the entry is applied, because another manager or controll
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
+from itertools import chain, islice
 from typing import TypeVar, cast
 
 from msgspec.structs import replace
@@ -24,7 +24,7 @@ _CHANGE_OVERHEAD = 32  # an upper bound of a change's msgpack framing, kind and 
 class Transaction(View):
     """A transaction reads as a view does, its own writes included. Others see nothing before the commit."""
 
-    __slots__ = ("_base", "_changed", "_latest", "_size", "_unlisted", "by_user")
+    __slots__ = ("_base", "_changed", "_latest", "_named", "_size", "_unlisted", "by_user")
 
     def __init__(self, base: View) -> None:
         super().__init__(base.index, dict(base._tables))
@@ -35,6 +35,8 @@ class Transaction(View):
         self._size = 0
         # What was written since a table was last asked for; most writers only ask for single objects.
         self._unlisted: dict[str, dict[str, StoreObject | None]] = {}
+        # The ids of the objects that were written with a name, by kind and name key; some may have lost it.
+        self._named: dict[tuple[str, str], list[str]] = {}
         # What was written since the last `mark`, with what had been written there before.
         self._latest: list[tuple[tuple[str, str], tuple[StoreObject | None, Change | None] | None]] = []
 
@@ -71,9 +73,22 @@ class Transaction(View):
         """Return the object with this id, or None."""
         return cast("T | None", self._now(cls.kind, id))
 
+    def count(self, cls: type[T]) -> int:
+        """Return how many objects of a kind exist. No table is built for that."""
+        listed, written = self._tables[cls.kind].objects, self._unlisted.get(cls.kind)
+        if not written:
+            return len(listed)
+        return len(listed) + sum([(new is not None) - (id in listed) for id, new in written.items()])
+
+    def oldest_ids(self, cls: type[T], count: int) -> list[str]:
+        """Return the ids of so many objects of a kind, in creation order. No table is built for that."""
+        stored = self._base.table(cls.kind).objects
+        added = (id for kind, id in self._changed if kind == cls.kind and id not in stored)
+        return list(islice((id for id in chain(stored, added) if self._now(cls.kind, id)), count))
+
     def _now(self, kind: str, id: str) -> StoreObject | None:
         written = self._changed.get((kind, id))
-        return self._base.table(kind).objects.get(id) if written is None else written[0]
+        return self._base._tables[kind].objects.get(id) if written is None else written[0]
 
     def _put_in(self, kind: str, changes: Mapping[str, StoreObject | None]) -> None:
         tables = cast("dict[str, Table]", self._tables)
@@ -87,7 +102,7 @@ class Transaction(View):
     def _check_new(self, obj: StoreObject) -> None:
         if self._now(obj.kind, obj.id) is not None:
             raise Conflict(f"{obj.kind} {obj.id} already exists")
-        if self._base.table(obj.kind).objects.get(obj.id) is not None:
+        if (obj.kind, obj.id) in self._changed and obj.id in self._base.table(obj.kind).objects:
             raise Conflict(f"{obj.kind} {obj.id} was deleted in the same transaction")
         if isinstance(obj, Cluster) and self.cluster() is not None:
             raise Conflict("the cluster's settings already exist")
@@ -170,15 +185,20 @@ class Transaction(View):
         return View(index, tables), tuple(events)
 
     def _check_name(self, obj: StoreObject) -> None:
-        if NAME not in self._base.table(obj.kind).indexes:
+        """Refuse a name that is taken, and note that this object may have it."""
+        table = self._base.table(obj.kind)
+        if NAME not in table.indexes:
             return
-        name = name_of(obj)
-        if any(id != obj.id for id in self.table(obj.kind).ids(NAME, name_key(name))):
-            raise Conflict(f"name conflicts with an existing object: {obj.kind} {name} already exists")
+        key = name_key(name := name_of(obj))
+        written = self._named.setdefault((obj.kind, key), [])
+        for id in (*table.ids(NAME, key), *written):
+            if id != obj.id and (other := self._now(obj.kind, id)) and name_key(name_of(other)) == key:
+                raise Conflict(f"name conflicts with an existing object: {obj.kind} {name} already exists")
+        written.append(obj.id)
 
     def _check_device(self, stored: StoreObject | None, obj: StoreObject) -> None:
         """Have a sync volume choose another device number, if another volume has just taken its own."""
-        if (minor := _minor(obj)) not in (None, _minor(stored)):
+        if isinstance(obj, ReplicatedVolume) and (minor := _minor(obj)) not in (None, _minor(stored)):
             for other in self.all(ReplicatedVolume):
                 if _minor(other) == minor:
                     raise OutOfSequence(f"volume {other.id} has the device number {minor}")
@@ -188,7 +208,7 @@ class Transaction(View):
         key = (kind, id)
         before = self._changed.get(key)
         self._latest.append((key, before))
-        self._size += _size(change) - _size(before[1] if before is not None else None)
+        self._size += _size(change) - (_size(before[1]) if before is not None else 0)
         self._changed[key] = (new, change)
         self._unlisted.setdefault(kind, {})[id] = new
 
@@ -266,6 +286,7 @@ class _Applying(Transaction):
             new = self._checked(replace(decode_object(change.kind, change.data), version=change.base))
         if new is not None:
             new = _stamped(stored, new, self._index, self._at, change.spec_changed)
+        self._changed[change.kind, change.id] = new, change
         self._unlisted.setdefault(change.kind, {})[change.id] = new
         self._events.append(Event(stored, new, self._index, self._at))
 

@@ -164,6 +164,7 @@ def fork(tx: Transaction) -> Transaction:
     other = Transaction(tx._base)
     for (kind, id), (new, _) in tx._changed.items():
         other._put(kind, id, new)
+    other._named = {key: list(ids) for key, ids in tx._named.items()}
     return other
 
 
