@@ -1,4 +1,4 @@
-"""While a client writes service after service, as `docker stack deploy` does, the watches hear of many at once.
+"""While a client writes service after service, as `docker stack deploy` does, watches hear of many at once.
 
 Waking a dozen controllers costs several times as much as the write that they hear of, and the client's next
 request waits for them. So the commits of a burst are held back from readers that wait. A reader that asks
