@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable, Mapping
 from importlib import import_module
+from importlib.machinery import SourceFileLoader
 from importlib.util import find_spec, module_from_spec
 from types import ModuleType
 
@@ -30,7 +31,7 @@ def defer_init(package: str) -> None:
 
     That file runs as soon as anybody asks the package for a name that is no submodule.
     """
-    if package in sys.modules or (spec := find_spec(package)) is None or (loader := spec.loader) is None:
+    if package in sys.modules or (spec := find_spec(package)) is None:
         return
     module = sys.modules[package] = module_from_spec(spec)
 
@@ -38,7 +39,11 @@ def defer_init(package: str) -> None:
         if (name.startswith("__") and name != "__version__") or find_spec(f"{package}.{name}") is not None:
             raise AttributeError(f"module {package!r} has no attribute {name!r}", name=name)
         del vars(module)["__getattr__"]
-        loader.exec_module(module)
+        try:  # by `__path__`, which a confined manager has changed to one that it can reach
+            SourceFileLoader(package, f"{module.__path__[0]}/__init__.py").exec_module(module)
+        except BaseException:
+            vars(module)["__getattr__"] = find
+            raise
         return getattr(module, name)
 
     vars(module)["__getattr__"] = find

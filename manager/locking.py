@@ -18,7 +18,8 @@ from cluster.errors import ShoalError, Unavailable
 from cluster.objects import Cluster
 from cluster.seams import SECOND, Clock
 from manager.keys.locks import UNLOCKED, Lock, format_unlock_key, lock_of, parse_unlock_key
-from manager.store import Store, WatchLagged
+from manager.store.events import WatchLagged
+from manager.store.store import Store
 
 if TYPE_CHECKING:
     from manager.raft import Raft

@@ -42,10 +42,12 @@ def shoald() -> None:
     """Run the node daemon."""
     power.hold()
     collisions.refuse("shoald")
-    from cluster import lazy, released
+    from cluster import released
 
     released.skip_adapters()
-    lazy.defer_init("pyroute2")
-    from shoal.daemon.main import main
+    from cluster.system.late_imports import postponed
+
+    with postponed("shoal.daemon"):
+        from shoal.daemon.main import main
 
     main()

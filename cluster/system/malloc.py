@@ -5,10 +5,15 @@ what is freed (mallopt(3)). The fixed ones are above the buffers of streams: whe
 and fetched anew, `docker cp` takes twice as long.
 """
 
+import asyncio
 import ctypes
+import time
 
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 _BYTES = 1 << 20
+_LOOK_SECONDS = 3.0
+_WORK_SECONDS = 0.1
+"""A process that took less processor time between two looks is quiet."""
 
 
 def return_freed_memory() -> None:
@@ -17,6 +22,7 @@ def return_freed_memory() -> None:
     if mallopt is not None:
         mallopt(_M_TRIM_THRESHOLD, _BYTES)
         mallopt(_M_MMAP_THRESHOLD, _BYTES)
+        mallopt(_M_ARENA_MAX, 1)  # or each thread keeps a heap; Python's lock makes them take turns anyway
 
 
 def trim() -> None:
@@ -24,3 +30,15 @@ def trim() -> None:
     malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if malloc_trim is not None:
         malloc_trim(0)
+
+
+async def trim_after_work() -> None:
+    """Trim whenever this process has worked and become quiet again, until cancelled."""
+    trimmed = 0.0
+    while True:
+        before = time.process_time()
+        await asyncio.sleep(_LOOK_SECONDS)
+        now = time.process_time()
+        if now - before < _WORK_SECONDS < now - trimmed:
+            await asyncio.to_thread(trim)
+            trimmed = now

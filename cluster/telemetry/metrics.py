@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
-from prometheus_client import disable_created_metrics, generate_latest
+from prometheus_client.exposition import generate_latest
+from prometheus_client.metrics import disable_created_metrics
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"

@@ -2,13 +2,13 @@
 
 import logging
 from collections.abc import Awaitable, Callable
-from pkgutil import resolve_name
 
 from aiohttp import web
 
 from cluster.api.request import check_api_version, flag, refusal, refusal_code
 from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
 from cluster.seams import MILLISECOND
+from cluster.system.late_imports import named
 from manager.api import reads
 from manager.api.access import ACCESS, Access, SelfLeads
 from manager.api.answer import answer
@@ -49,7 +49,7 @@ def engine_app(access: Access, *extra: web.RouteDef, monitor: Monitor | None = N
     app.cleanup_ctx.append(events.event_log)
     app.on_response_prepare.append(reads.label)
     for route in ROUTES:
-        handler = _ANSWERED[route.where](resolve_name(f"manager.api.{route.handler}"))
+        handler = _ANSWERED[route.where](named(f"manager.api.{route.handler}"))
         for prefix in ("", _VERSION):
             app.add_routes([web.route(route.method, prefix + route.path, handler)])  # a GET brings its HEAD
     app.router.add_get("/internal/info", swarm.swarm_info)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple, TypeVar
 
 from cluster.objects import Service
@@ -10,7 +10,7 @@ from cluster.system.turns import Pace
 from cluster.values.problem import Problem
 from manager.controller.board import Board, Failure
 from manager.explain.ports import TakenPorts, taken_ports
-from manager.problems.detectors import DETECTORS
+from manager.problems import detectors
 from manager.problems.explainer import Explainer
 from manager.problems.failures import of_failure
 from manager.problems.last_lines import Logs
@@ -48,12 +48,16 @@ class Monitor:
 
     def __init__(self, pace: Callable[[], Pace] = Pace) -> None:
         self.pace = pace
-        self.explainer = Explainer()
         self.looked_at = 0
         """The latest look was at this Unix time, in ns."""
         self._of: tuple[int, tuple[str, ...]] = (-1, ())
         self._standings: list[Standing] = []
         self._reported: set[str] = set()
+
+    @cached_property
+    def explainer(self) -> Explainer:
+        """Return the explainer, which is made at the first look."""
+        return Explainer()
 
     async def look(self, snapshot: Snapshot, logs: Logs) -> Look:
         """Return all problems that the snapshot's caller may see."""
@@ -74,7 +78,7 @@ class Monitor:
         except Exception as error:  # noqa: BLE001 - it becomes a problem
             self._failed(error, "", board, failures)
         problems: list[Problem] = []
-        async for detector in pace.each(DETECTORS):
+        async for detector in pace.each(detectors.DETECTORS):
             try:
                 detected = [each async for each in pace.each(detector.detect(snapshot))]
             except Exception as error:  # noqa: BLE001 - no detector may silence the others

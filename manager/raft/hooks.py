@@ -8,11 +8,11 @@ pysyncobj would act by itself.
 
 import threading
 from collections.abc import Callable, Iterable
-from importlib.metadata import version
 from typing import Protocol, cast
 
 import pysyncobj.syncobj as engine_module
 from pysyncobj import SyncObj, SyncObjConf
+from pysyncobj.version import VERSION
 
 from cluster.seams import SECOND, Clock, SystemClock
 from manager.raft.peers.peer import Peer
@@ -65,7 +65,7 @@ engine_module.monotonicTime = _monotonic
 
 def check_hooks() -> None:
     """Raise RuntimeError unless pysyncobj is the version that the overrides were written for."""
-    installed = version("pysyncobj")
+    installed = VERSION
     missing = [name for name in _REPLACED + _CALLED if not hasattr(SyncObj, f"_SyncObj__{name}")]
     if installed != PINNED_VERSION or missing or not hasattr(SyncObj, "_checkCommandsToApply"):
         raise RuntimeError(

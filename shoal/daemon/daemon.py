@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack
 
 from cluster.cancellation import race
 from cluster.seams import SystemClock, system_random
+from cluster.system import malloc
 from cluster.telemetry.tracing import Tracer
 from manager.serving.guard import Bounds, Guard, log_accept_errors_once
 from manager.tracing.collector import Collector
@@ -235,6 +236,7 @@ class Daemon:
             HealthSupervisor(engine.runtime, self._clock, self._rng, engine.events.container).run(),
             engine.csi.run(self._clock, engine.network.description_changed.set),
             watchdog.run(),
+            malloc.trim_after_work(),
             watch_backups(swarm, self._clock),
             self._systemd.run(watchdog.well, lambda: _status(engine, swarm.node)),
             self._reloading.run(engine, swarm.reconfigure),

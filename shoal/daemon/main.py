@@ -13,6 +13,7 @@ import click
 
 from cluster.errors import ShoalError
 from cluster.system import malloc
+from cluster.system.late_imports import postponed
 from cluster.telemetry import logs
 from cluster.telemetry.stalls import report_stalls
 from manager import gc_tuning
@@ -98,7 +99,7 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
             os.environ[name.upper()] = value
     malloc.return_freed_memory()
     open_files = _raise_open_files()
-    with gc_tuning.no_collections():
+    with gc_tuning.no_collections(), postponed("shoal.daemon"):
         from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once
 
     gc_tuning.keep_collections_short()  # while one runs, nobody answers names

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -20,7 +21,7 @@ from cluster.spec import GlobalJobMode, GlobalMode, ServiceMode, ServiceSpec
 from cluster.states import NodeState, Role
 from cluster.values.ports import host_and_port
 from manager.dispatcher.queries.usages import Usages
-from manager.overview import Overview
+from manager.overview.rows import Overview
 from manager.store import Transaction, View
 from shoal.daemon.agent.runner import AgentRunner
 from shoal.daemon.agent.task_logs import TaskLogs
@@ -42,10 +43,13 @@ class OwnOverview:
         self._engine = engine
         self._agents = agents
         self._clock = clock
-        self._usages = Usages(clock)
         self._silent_since = 0
         self._board: Board | None = None
         """It keeps when each problem was first seen."""
+
+    @cached_property
+    def _usages(self) -> Usages:
+        return Usages(self._clock)
 
     async def make(self, membership: Membership, service: str) -> bytes:
         """Return the overview as JSON, with the tasks of `service` (a name or id). Raises NotFound."""

@@ -1,48 +1,167 @@
 """An idle node loads a feature's code only when the feature is used."""
 
+import ast
+import functools
+import inspect
+import json
+import os
+import pkgutil
 import re
 import subprocess
 import sys
+import time
+from pathlib import Path
 
 import pytest
 
-START = "import cluster.lazy; cluster.lazy.defer_init('pyroute2')"
+from cluster.pki.self_signed import self_signed
+from cluster.system import late_imports
+from cluster.system.late_imports import StandIn
+from manager.api.routes import ROUTES
+from tests.support.stand_ins import unserved_uses
+
+START = """
+import json, sys
+from cluster.system.late_imports import StandIn, postponed
+with postponed({package!r}):
+    import {modules}
+"""
+REPORT = """
+print(json.dumps({
+    name: [vars(module).get("__file__"), {k: repr(v) for k, v in vars(module).items() if type(v) is StandIn}]
+    for name, module in list(sys.modules.items()) if hasattr(module, "__dict__")
+}))
+"""
+DAEMONS = {"shoal.daemon": "shoal.daemon.main, shoal.daemon.daemon", "manager": "manager.main"}
 LIBRARIES = ("acme", "apprise", "dns", "google", "grpclib", "h2", "requests", "rich", "sqlite3", "yaml")
 UNUSED = {
-    "shoal.daemon.main, shoal.daemon.daemon": (
+    "shoal.daemon": (
         *("manager.explain", "manager.orchestrator", "manager.raft.engine", "manager.scheduler"),
-        *("pyroute2.ipdb", "pyroute2.ndb", "worker.buildkit", "worker.csi.driver"),
+        *("pyroute2.ipdb", "pyroute2.ndb", "worker.buildkit", "worker.csi.driver", "pysyncobj"),
         *("shoal.backup.node", "shoal.backup.restic", "shoal.backup.restoring", "worker.disk.cleanup"),
     ),
-    "manager.main": ("click", "netplane", "pyroute2.netlink", "worker"),
+    "manager": ("click", "netplane", "pyroute2.netlink", "worker"),
 }
 SYNC_HOOKS = {
-    "shoal.daemon.main, shoal.daemon.daemon": {"worker.sync_volumes.needs"},
-    "manager.main": {"manager.replicated_volumes.sync_admission", "manager.replicated_volumes.sync_records"},
+    "shoal.daemon": {"worker.sync_volumes.needs"},
+    "manager": {"manager.replicated_volumes.sync_admission", "manager.replicated_volumes.sync_records"},
 }
 
 
-def printed(code):
-    return subprocess.check_output([sys.executable, "-c", f"{START}\n{code}"], text=True).split()
+def printed(package, code, **environment):
+    program = START.format(package=package, modules=DAEMONS[package]) + code
+    return subprocess.check_output([sys.executable, "-c", program], text=True, env=os.environ | environment)
 
 
-@pytest.mark.parametrize("modules", UNUSED)
-def test_a_daemon_starts_without_the_code_of_unused_features(modules):
-    loaded = printed(f"import sys, {modules}; print(*sys.modules)")
-    assert not {*LIBRARIES, *UNUSED[modules]} & set(loaded)
+@functools.cache
+def loaded(package):
+    """Each module of a daemon that has started, with its file and its stand-ins."""
+    return json.loads(printed(package, REPORT))
 
 
-@pytest.mark.parametrize("modules", UNUSED)
-def test_of_sync_volumes_a_daemon_starts_only_with_what_notices_the_first_one(modules):
-    loaded = printed(f"import sys, {modules}; print(*sys.modules)")
-    theirs = {
-        name for name in loaded if re.search(r"\.sync_\w+\.|\.drbd\.|volumes\.sync_|\.volume_tunnels", name)
-    }
-    assert theirs == SYNC_HOOKS[modules]
+def kind_of(value):
+    if inspect.ismodule(value):
+        return "module"
+    return "class" if inspect.isclass(value) else "function" if inspect.isfunction(value) else "value"
+
+
+@pytest.mark.parametrize("package", DAEMONS)
+def test_a_daemon_starts_without_the_code_of_unused_features(package):
+    assert not {*LIBRARIES, *UNUSED[package]} & set(loaded(package))
+
+
+@pytest.mark.parametrize("package", DAEMONS)
+def test_of_sync_volumes_a_daemon_starts_only_with_what_notices_the_first_one(package):
+    pattern = r"\.sync_\w+\.|\.drbd\.|volumes\.sync_|\.volume_tunnels"
+    assert {name for name in loaded(package) if re.search(pattern, name)} <= SYNC_HOOKS[package]
+
+
+@pytest.mark.parametrize("package", DAEMONS)
+def test_no_module_needs_more_of_a_name_than_its_stand_in_does(package):
+    """If this fails, take the module that it names off the daemon's `late_modules.txt`."""
+    unserved = []
+    for file, stand_ins in loaded(package).values():
+        if stand_ins:
+            kinds = {name: kind_of(pkgutil.resolve_name(path)) for name, path in stand_ins.items()}
+            uses = unserved_uses(ast.parse(Path(file).read_bytes()), kinds)
+            unserved += [f"{file}:{line} needs the real {stand_ins[name]}" for name, line in uses]
+    assert not unserved
+
+
+@pytest.mark.parametrize("package", DAEMONS)
+def test_every_late_module_exists(package):
+    for name in late_imports.listed(package):
+        assert pkgutil.resolve_name(name.removesuffix(".__init__") + ":")
+
+
+def test_every_route_of_the_manager_has_its_handler():
+    for route in ROUTES:
+        assert callable(pkgutil.resolve_name(f"manager.api.{route.handler}"))
+
+
+@pytest.mark.parametrize(
+    ("code", "served"),
+    [
+        ("def f(a: Late | None) -> list[Late]:\n b: Late = Late.of(Late())", True),
+        ("isinstance(a, Late)", True),
+        ("try: pass\nexcept Late: pass", False),
+        ("match a:\n case Late(): pass", False),
+        ("decode(a, type=Late)", False),
+        ("class Record(Struct):\n field: Late", False),
+        ("def f():\n class Record(Struct):\n  field: Late", False),
+        ("class Child(Late): pass", False),
+        ("Late.__name__", False),
+        ("Late.setting = 1", False),
+    ],
+)
+def test_the_check_knows_what_a_stand_in_serves(code, served):
+    assert any(unserved_uses(ast.parse(code), {"Late": "class"})) != served
+
+
+@pytest.fixture
+def feature(tmp_path, monkeypatch):
+    """A module that is not loaded, and a namespace with a stand-in for its class."""
+    (tmp_path / "late_feature.py").write_text("class Thing: pass")
+    monkeypatch.syspath_prepend(tmp_path)
+    home = {}
+    home["Alias"] = StandIn("late_feature", "Thing", home)
+    yield home
+    sys.modules.pop("late_feature", None)
+
+
+def test_a_stand_in_loads_at_its_first_use_and_then_makes_way(feature):
+    stand_in = feature["Alias"]
+    assert list[stand_in | None]
+    assert "late_feature" not in sys.modules
+    assert isinstance(stand_in(), stand_in)
+    assert feature["Alias"] is sys.modules["late_feature"].Thing
+
+
+def test_nothing_is_loaded_from_another_root_and_a_later_use_tries_again(feature, tmp_path, monkeypatch):
+    with monkeypatch.context() as inside:
+        inside.setattr(late_imports, "_ROOT", tmp_path.stat())
+        with pytest.raises(ImportError, match="in a container"):
+            feature["Alias"]()
+    assert type(feature["Alias"]()).__name__ == "Thing"
+
+
+def test_aiohttp_reads_the_systems_authorities_at_its_first_connection(tmp_path):
+    authority = tmp_path / "ca.pem"
+    authority.write_text(self_signed(["shoal.test"], time.time_ns())[0])
+    code = """
+import ssl
+from aiohttp.connector import _SSL_CONTEXT_VERIFIED as context
+before = context.cert_store_stats()["x509"]
+context.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="shoal.test")
+print(before, *(each.cert_store_stats()["x509"] for each in (context, ssl.create_default_context())))
+"""
+    assert printed("manager", code, SSL_CERT_FILE=str(authority)).split() == ["0", "1", "1"]
 
 
 def test_a_library_whose_init_is_deferred_still_has_all_its_names():
-    code = "from pyroute2.iproute import IPRoute as first; from pyroute2 import NDB, IPRoute, config"
-    assert printed(f"{code}; print(first is IPRoute, NDB.__name__, config.__name__)") == [
-        *("True", "NDB", "pyroute2.config")
-    ]
+    code = """
+from pyroute2.iproute import IPRoute as first
+from pyroute2 import NDB, IPRoute, config
+print(first is IPRoute, NDB.__name__, config.__name__)
+"""
+    assert printed("shoal.daemon", code).split() == ["True", "NDB", "pyroute2.config"]
