@@ -1,4 +1,4 @@
-"""Bar 2: how long `service create --replicas 100` takes, against dockerd and against conmon + crun alone."""
+"""Bar 2: how long `service create --replicas 100` takes, against dockerd, a release and crun alone."""
 
 import re
 import statistics
@@ -11,6 +11,7 @@ from bench.cluster import SHOAL, Options, create, playground, remove, sleepers, 
 from bench.peer import Daemon
 from bench.report import Bar, seconds
 from shoal.client.engine.requests import Engine
+from tests.support.releases import THIRD, code_of
 
 COUNT = 100
 ROUNDS = 3
@@ -20,14 +21,23 @@ RECORDED = {"default": (7.8, 9.7), "overlay": (11.4, 17.6)}
 """dockerd 28.2.2 on a machine of this kind, seconds to create and to remove: newer than most packages, and
 for where no dockerd can be had."""
 SETTLE = 2.0
+OF_RAW, OF_RELEASE = 1.4, 0.8
+"""The most that the default network may take of the raw limit, and of the last release's time."""
+_SHOALD = 'import sys; sys.argv[0] = "shoald"; from shoal.daemon.main import main; sys.exit(main())'
+
+
+def released(release: str) -> Daemon:
+    """An earlier release of Shoal, from git's history."""
+    command = ("/usr/bin/env", f"PYTHONPATH={code_of(release)}", sys.executable, "-P", "-c", _SHOALD)
+    return Daemon(f"Shoal {release}", command, SHOAL.process)
 
 
 def raw_limit() -> float:
     """Seconds in which conmon and crun alone start COUNT containers with our config.json, at their best."""
     command = [sys.executable, "-m", "bench.runtime_limit", str(COUNT)]
     table = subprocess.check_output(command, text=True)
-    found = re.findall(r"^raw, \d+ threads, our config\.json +([\d.]+)", table, re.MULTILINE)
-    return min(float(value) for value in found)
+    times = re.findall(r"^raw, \d+ threads, our config\.json +([\d.]+)", table, re.MULTILINE)
+    return min(float(value) for value in times)
 
 
 class Contender:
@@ -67,13 +77,14 @@ def run(options: Options) -> Bar:
     bar = Bar(
         f"2. Service create with {COUNT} replicas on one node",
         "wall time from the request to all running: at most 1/3 of dockerd's on the default network, "
-        "1/4 on an overlay; image present",
+        f"1/4 on an overlay; on the default network at most {OF_RAW} times the raw limit and {OF_RELEASE} of "
+        f"{THIRD}'s; image present",
         ("s: median (least-greatest)", "default: create", "default: remove", "overlay: create", "remove"),
     )
     raw = raw_limit()
     with ExitStack() as stack:
         contenders = []
-        for daemon in [SHOAL, *([options.peer] if options.peer else [])]:
+        for daemon in [SHOAL, released(THIRD), *([options.peer] if options.peer else [])]:
             place = stack.enter_context(playground(daemon, 1, 1, options.image))
             contenders.append(Contender(daemon, place.engine("host1")))
         for network in GOALS:
@@ -86,7 +97,10 @@ def run(options: Options) -> Bar:
     for contender in contenders:
         cells = [seconds(times[network]) for network in GOALS for times in (contender.up, contender.down)]
         bar.rows.append((contender.name, *cells))
-    ours, *peers = contenders
+    ours, earlier, *peers = contenders
+    mine, before = (statistics.median(each.up["default"]) for each in (ours, earlier))
+    bar.check(mine <= OF_RAW * raw, f"{mine:.2f} s: {mine / raw:.2f} times the raw limit of {raw:.2f} s")
+    bar.check(mine <= OF_RELEASE * before, f"{mine / before:.2f} of the {before:.2f} s of {earlier.name}")
     for network, goal in GOALS.items():
         mine = statistics.median(ours.up[network])
         recorded = RECORDED[network][0]
@@ -95,7 +109,7 @@ def run(options: Options) -> Bar:
         bar.check(
             mine * goal <= theirs,
             f"{network} network: {mine:.2f} s against {against}{recorded:.1f} s recorded earlier of dockerd "
-            f"28.2.2: 1/{recorded / mine:.1f}; {mine / raw:.1f} times the raw limit of {raw:.2f} s",
+            f"28.2.2: 1/{recorded / mine:.1f}",
         )
     figures = [f"{figure:.1f}" for network in GOALS for figure in RECORDED[network]]
     bar.rows.append(("dockerd 28.2.2, recorded earlier", *figures))

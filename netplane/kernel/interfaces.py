@@ -46,9 +46,11 @@ def make(
     interfaces: Sequence[Interface], segments: Mapping[str, Segment], namespace: int, host: NetlinkSocket
 ) -> None:
     """Make the interfaces in a namespace (a descriptor), still down. Raises NetworkError."""
-    veths = [_veth(each, namespace) for each in interfaces if not each.kind]
-    if veths:
-        host.execute(veths, "making a veth pair")
+    if veths := [each for each in interfaces if not each.kind]:
+        # A bridge's port has no use for an address, which would bring three routes, probes and timers.
+        quiet = [route.without_link_local(port_index(each.port)) for each in veths]
+        messages = [*(_veth(each, namespace) for each in veths), *quiet]
+        host.execute(messages, "making a veth pair", ignore=(errno.EAFNOSUPPORT,))
     for each in interfaces:
         if each.kind:
             segment = segments[each.network_id]

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from cluster.files import text_or_empty
+from cluster.files import closing_fd, text_or_empty
 from netplane.errors import NetworkError
 
 log = logging.getLogger("shoal.netplane")
@@ -22,8 +22,11 @@ def read(name: str) -> str:
 def write(name: str, value: str, *, optional: bool = False) -> None:
     """Set `net.<name>` unless it is set already."""
     try:
-        if (_ROOT / name).read_text().strip() != value:
-            (_ROOT / name).write_text(value)
+        with closing_fd(os.open(path := f"{_ROOT}/{name}", os.O_RDONLY)) as file:
+            if os.read(file, 4096).strip() == value.encode():
+                return
+        with closing_fd(os.open(path, os.O_WRONLY | os.O_TRUNC)) as file:
+            os.write(file, value.encode())
     except OSError as error:
         if not optional:
             raise NetworkError(f"setting net/{name} to {value}: {error.strerror}") from error

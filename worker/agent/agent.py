@@ -144,7 +144,7 @@ class Agent:
         self._held: dict[str, Assigned] = {}  # after a restart: not started, they wait for the managers
         self._running: dict[str, asyncio.Task[None]] = {}
         self._ended: asyncio.Queue[str] = asyncio.Queue()
-        self._reporter = Reporter()
+        self._reporter = Reporter(self.clock)
         self._records = DataplaneRecords()
         self._peers_sure = True
         self._logs = LogServer(self.logs)
@@ -426,7 +426,7 @@ class Agent:
 
     def _report(self, task: Task, status: TaskStatus) -> None:
         self.state.save(task, status)
-        self._reporter.put(task.id, status)
+        self._reporter.put(task.id, status, on_its_way=status.state < task.desired_state <= TaskState.RUNNING)
 
     async def _report_until_closed(self, channel: Channel) -> None:
         with suppress(SessionClosed):  # the session's own loop reports it

@@ -279,10 +279,11 @@ class TaskDriver:
     async def _take_over(self) -> None:
         for other in self._predecessors():
             await other._over.wait()
-        while leaving := next(filter(self._must_outwait, self._others), None):
+        guarded = self._others if is_guarded(self.task.service_labels) else ()
+        while leaving := next(filter(self._must_outwait, guarded), None):
             self._set(self.status.state, "waiting for a task that has yet to stop writing its data")
             await leaving._over.wait()
-        if twin := next((each for each in self._others if each._runs and self._has_volumes_of(each)), None):
+        if twin := next((each for each in guarded if each._runs and self._has_volumes_of(each)), None):
             raise TaskFailed(f"task {twin.task.name} still writes the volumes of its image: stop that first")
         while self.task.one_off is None and (one_off := next(self._sharing(one_offs=True), None)):
             self._set(self.status.state, f"waiting for {one_off.task.name}, which writes to its volume")
@@ -446,13 +447,10 @@ class TaskDriver:
     async def _unless_stopped(self, work: Coroutine[Any, Any, T]) -> "T | object":
         """The work's result, or `_STOPPED` when the task should stop before it is done."""
         working = asyncio.ensure_future(work)
+        working.add_done_callback(lambda _: self._changed.set())
         try:
             while True:
-                changed = asyncio.ensure_future(self._change_or_deadline())
-                try:
-                    await asyncio.wait((working, changed), return_when=asyncio.FIRST_COMPLETED)
-                finally:
-                    await _cancel(changed)
+                await self._change_or_deadline()
                 if working.done():
                     return working.result()
                 self._changed.clear()

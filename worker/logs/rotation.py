@@ -12,6 +12,7 @@ import logging
 import os
 import shutil
 from collections.abc import Callable, Iterable
+from functools import lru_cache
 from pathlib import Path
 
 import msgspec
@@ -47,9 +48,15 @@ def rotation_policy(config: LogConfig) -> RotationPolicy | None:
 
     Logs that go elsewhere are kept here, too, as those of the driver `local`: to be read by `docker logs`.
     """
-    check_log_options(config.driver, config.options)
-    driver = log_drivers.named(config.driver)
-    usual, options = driver.files, file_options(driver, config.options)
+    return _policy(config.driver, tuple(config.options.items()))
+
+
+@lru_cache(16)
+def _policy(name: str, given: tuple[tuple[str, str], ...]) -> RotationPolicy | None:
+    """Most containers of a node have the same options."""
+    check_log_options(name, dict(given))
+    driver = log_drivers.named(name)
+    usual, options = driver.files, file_options(driver, dict(given))
     if usual is None:
         return None
     size, files = options.get("max-size", ""), options.get("max-file", "")

@@ -22,6 +22,7 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cached_property, lru_cache
 from pathlib import Path
 
 from cluster.files import closing_fd
@@ -66,22 +67,27 @@ class ContainerPaths:
     files: Path
     unsaved: Path
 
-    @property
+    @cached_property
     def rootfs(self) -> Path:
         """Return the mount point of the root file system."""
         return self.bundle / "rootfs"
 
-    @property
+    @cached_property
     def mounts(self) -> Path:
         """Return where images and volume subpaths are mounted, to be bound into the container."""
         return self.bundle / "mounts"
+
+    @cached_property
+    def cgroup_file(self) -> Path:
+        """Return the file that names the cgroup of a container with a parent of its own."""
+        return self.bundle / "cgroup"
 
     @property
     def private_files(self) -> Path:
         """Return the directory for writable copies of configs. It is on disk, as a task may fill them."""
         return self.home / "private"
 
-    @property
+    @cached_property
     def secret_state(self) -> Path:
         """Return the directory in memory for the config.json of a container with secret variables, and for
         its OCI runtime's state: crun keeps a copy of config.json there."""
@@ -102,7 +108,7 @@ class ContainerPaths:
         """Return where the layers are idmapped while the root file system is being mounted."""
         return self.mounts / "shown"
 
-    @property
+    @cached_property
     def control(self) -> Path:
         """Return conmon's control FIFO: `1 HEIGHT WIDTH` resizes the terminal, `2 0 0` reopens the log."""
         return self.bundle / "ctl"
@@ -112,7 +118,7 @@ class ContainerPaths:
         """Return the container's default checkpoint directory, which may not exist."""
         return self.home / "checkpoints"
 
-    @property
+    @cached_property
     def log(self) -> Path:
         """Return the path of the log that conmon writes."""
         return self.home / "container.log"
@@ -130,20 +136,14 @@ class Layout:
         """Return the directory in which user namespaces are pinned."""
         return self.run / "users"
 
-    @property
+    @cached_property
     def exits(self) -> Path:
         """Return where conmon writes exit codes."""
         return self.run / "exits"
 
     def of(self, id: str) -> ContainerPaths:
         """Return the paths of a container."""
-        return ContainerPaths(
-            self.root / id,
-            self.run / "bundles" / id,
-            self.exits / id,
-            self.run / "files" / id,
-            self.run / "unsaved" / id,
-        )
+        return _paths(self, id)
 
     def make(self) -> None:
         """Create the directories that all containers share."""
@@ -206,6 +206,19 @@ class Layout:
                     "container without a readable state", extra={"path": str(home), "why": str(error)}
                 )
             yield entry.name, config, state
+
+
+@lru_cache(256)
+def _paths(layout: Layout, id: str) -> ContainerPaths:
+    """A start asks some twenty times, and joining paths takes longer than the system calls that use them."""
+    run = layout.run
+    return ContainerPaths(
+        layout.root / id,
+        run.joinpath("bundles", id),
+        layout.exits / id,
+        run.joinpath("files", id),
+        run.joinpath("unsaved", id),
+    )
 
 
 def create(paths: ContainerPaths, config: ContainerConfig) -> None:

@@ -113,12 +113,9 @@ class Launcher:
     def cgroup(self, id: str) -> str:
         """Return a container's cgroup path. With a custom parent, that is known only until `clear`."""
         try:
-            return self._cgroup_file(id).read_text()
+            return self.layout.of(id).cgroup_file.read_text()
         except FileNotFoundError:
             return f"{self.cgroup_parent}/{id}"
-
-    def _cgroup_file(self, id: str) -> Path:
-        return self.layout.of(id).bundle / "cgroup"
 
     def programs_of(self, id: str) -> Programs:
         """Return the programs that started a container: another OCI runtime could not control it."""
@@ -155,7 +152,7 @@ class Launcher:
             directory.create_bundle(paths, config)
             self._mark(config.id).write_bytes(msgspec.json.encode(runtime))
             if config.cgroup_parent:
-                self._cgroup_file(config.id).write_text(f"{parent_path(config.cgroup_parent)}/{config.id}")
+                paths.cgroup_file.write_text(f"{parent_path(config.cgroup_parent)}/{config.id}")
             paths.exit_file.unlink(missing_ok=True)
             namespace = self.layout.user_namespace(config.ids)
             user = self._mount(config, paths, namespace)
@@ -257,28 +254,35 @@ class Launcher:
         if config.secret_env:
             secrets = msgspec.json.decode(Path(config.secret_env).read_bytes(), type=list[str])
             config = replace(config, env=(*config.env, *secrets))
-        spec = bundle.build(config, user, self._host_now(), sources, self.cgroup(config.id))
+        spec = bundle.build(config, user, self._host_now(config), sources, self.cgroup(config.id))
         write_spec(paths, spec)
 
     def _limited(self, config: ContainerConfig) -> ContainerConfig:
         """The config with the limits that its cgroup will have: the controllers are handed on first."""
+        if config.resources == ResourceLimits() and not self.cgroups.unified:  # version 1 hands nothing on
+            return config
         controllers = self.cgroups.prepare(os.path.dirname(self.cgroup(config.id)))
         for warning in limits.warnings(config.resources, controllers):
             log.warning("%s", warning, extra={"container": config.id})
         return replace(config, resources=limits.possible(config.resources, controllers))
 
-    def _host_now(self) -> bundle.Host:
-        """Packages come and go while the daemon runs; an init that the operator has chosen stays."""
-        init = self.host.init
-        if init is None or (str(init) in INIT_CANDIDATES and not init.exists()):
-            init = find_init()
-        return dataclasses.replace(self.host, swap_accounting=self.cgroups.swap_accounting(), init=init)
+    def _host_now(self, config: ContainerConfig) -> bundle.Host:
+        """Look again at what this container needs of the host. Packages come and go while the daemon runs; an
+        init that the operator has chosen stays."""
+        host = self.host
+        if config.init and (
+            host.init is None or (str(host.init) in INIT_CANDIDATES and not host.init.exists())
+        ):
+            host = dataclasses.replace(host, init=find_init())
+        if config.resources.memory:
+            host = dataclasses.replace(host, swap_accounting=self.cgroups.swap_accounting())
+        return host
 
     def _conmon_options(self, config: ContainerConfig, paths: ContainerPaths) -> list[str]:
         options = [
             "-c", config.id, "-u", config.id, "-n", config.name or config.id,
             *_log_options(config, paths), "--no-sync-log",
-            "-p", str(paths.bundle / "pid"), "--conmon-pidfile", str(paths.bundle / "conmon.pid"),
+            "-p", f"{paths.bundle}/pid", "--conmon-pidfile", f"{paths.bundle}/conmon.pid",
             "--exit-dir", str(self.layout.exits), "--full-attach",
         ]  # fmt: skip
         if config.tty:
@@ -294,7 +298,7 @@ class Launcher:
         path = self.layout.of(config.id).bundle / "resources.json"
         had = limits.possible(before, self.cgroups.prepare(os.path.dirname(self.cgroup(config.id))))
         limited = self._limited(config)
-        path.write_bytes(bundle.changed_resources(limited, had, self._host_now()))
+        path.write_bytes(bundle.changed_resources(limited, had, self._host_now(config)))
         block_io.apply(
             self.cgroups, self.cgroup(config.id), had.block_devices, limited.resources.block_devices
         )
@@ -364,6 +368,8 @@ def _await_monitor(paths: ContainerPaths, id: str) -> None:
 
 def _check_read_only(config: ContainerConfig, runtime: OCIProgram) -> None:
     """Refuse a read-only bind in which this runtime would leave a mount writable."""
+    if not config.mounts:
+        return
     try:
         runtime.require(Ability.READ_ONLY_BELOW)
     except Unavailable as error:

@@ -35,7 +35,7 @@ class RuntimeLogs:
         self._layout = layout
         self._table = table
         self._clock = clock
-        self._policies: dict[str, RotationPolicy] = {}
+        self._policies: dict[str, tuple[Path, Path, RotationPolicy]] = {}
         self._senders = LogForwarders(clock)
         self._copies = LogCopies(clock, json_logs)
         self._inotify: Inotify | None = None
@@ -66,7 +66,8 @@ class RuntimeLogs:
     def add(self, config: ContainerConfig) -> None:
         """Register a container's log for rotation."""
         if (policy := rotation_policy(config.log)) is not None:
-            self._policies[config.id] = policy
+            paths = self._layout.of(config.id)
+            self._policies[config.id] = paths.log, paths.control, policy
 
     async def finish(self, id: str) -> None:
         """Wait briefly for a container's last lines to be forwarded, before it is removed."""
@@ -119,10 +120,7 @@ class RuntimeLogs:
         return self._layout.of(id).log, partial(self._table.ended, entry)
 
     def _limited(self) -> Iterator[tuple[Path, Path, RotationPolicy]]:
-        for id, policy in self._policies.items():
-            if self._table.find(id).state.running:
-                paths = self._layout.of(id)
-                yield paths.log, paths.control, policy
+        return (limited for id, limited in self._policies.items() if self._table.find(id).state.running)
 
 
 def _report(task: asyncio.Task[None]) -> None:

@@ -174,6 +174,7 @@ class OCIRuntime(Execs):
             self._inotify = None
         await self._ends.close()
         await self._executor.close()
+        self._ahead.close()
         self._pool.shutdown()
         self._mounting.shutdown(wait=False)
         self._removing.shutdown()
@@ -194,6 +195,8 @@ class OCIRuntime(Execs):
             parse_signal(config.stop_signal)
         config = self.defaults.applied(config)
         self._logs.check(config)
+        if config.record:  # most are started at once; tasks come in crowds, which keep the kernel ready
+            self._ahead.begin()
         await self._recording.create(config)
         self._logs.add(config)
 
@@ -224,6 +227,8 @@ class OCIRuntime(Execs):
             self._must_exist(entry)
             if entry.state.running:
                 return
+            if entry.config.record:
+                self._ahead.begin()
             await self._ends.cleared(id)
             try:
                 await self._logs.check_server(entry.config)
@@ -236,14 +241,17 @@ class OCIRuntime(Execs):
     async def _launch(
         self, entry: Entry, restarts: int, created: Callable[[], None], checkpointed: Path | None
     ) -> None:
-        runtime = await self._threaded(self.defaults.program, entry.config.runtime)
+        program = partial(self.defaults.program, entry.config.runtime)
         if checkpointed is not None:
             checkpoint.check(entry.config)
-            runtime = restore.program(self.defaults)
+            await self._threaded(program)
+            restore.program(self.defaults)  # it refuses before anything is unpacked
+            program = partial(restore.program, self.defaults)
             if not entry.state.started_at:
                 await asyncio.to_thread(checkpoint.unpack_files, checkpointed, self.upper(entry.config.id))
+        config = entry.config
         launched: Launched = await self._threaded(
-            self._launcher.launch, entry.config, runtime, created, checkpointed
+            lambda: self._launcher.launch(config, program(), created, checkpointed)
         )
         self._ends.hold(entry.config.id, launched.pidfd)
         self._recording.set_state(

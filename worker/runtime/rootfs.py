@@ -135,9 +135,10 @@ class Root:
                 return ""
             raise
         with closing_fd(descriptor):
-            if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+            status = os.fstat(descriptor)
+            if not stat.S_ISREG(status.st_mode):
                 return ""
-            return os.read(descriptor, limit).decode(errors="replace")
+            return os.read(descriptor, min(limit, status.st_size or limit)).decode(errors="replace")
 
     def is_directory(self, path: str) -> bool:
         """Return whether a path is a directory."""
@@ -289,7 +290,8 @@ def remove_files(path: Path) -> None:
 
 def remove_tree(path: Path) -> None:
     """Remove a directory; it may be gone already."""
-    shutil.rmtree(path, onerror=_raise_unless_gone)
+    if os.path.lexists(path):
+        shutil.rmtree(path, onerror=_raise_unless_gone)
 
 
 def _raise_unless_gone(_function: object, _path: object, info: tuple[type, BaseException, object]) -> None:

@@ -5,23 +5,28 @@ named `oom` in the directory it was started in, and posix_spawn can't set one.
 """
 
 import contextlib
+import ctypes
 import fcntl
 import os
 import shutil
+import sys
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from cluster.errors import ShoalError, Unavailable
+from cluster.libc import libc
 from cluster.protocol.codec import UNREADABLE
 from cluster.system.programs import RUNTIMES, Ability, require
 from worker.runtime.sealed import runnable
 from worker.syscalls import CLONE_FS, unshare
 
 _SYNC_FD, _START_FD = 3, 4
+_ACTIONS_SIZE = 256  # more than any C library's posix_spawn_file_actions_t
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 ENVIRONMENT = {"PATH": PATH}
 
@@ -104,6 +109,46 @@ def _high(descriptor: int) -> int:
     return moved
 
 
+def _spawn(
+    path: str,
+    arguments: Sequence[str],
+    environment: Mapping[str, str],
+    file_actions: Sequence[tuple[Any, ...]],
+) -> int:
+    """Do as os.posix_spawn, which holds the interpreter's lock until the child has its program. On a busy
+    machine the child first waits for a processor, and all of the daemon would wait with it."""
+    sys.audit("os.posix_spawn", path, arguments, environment)
+    variables = [f"{name}={value}" for name, value in environment.items()]
+    pid, actions = ctypes.c_int(), ctypes.create_string_buffer(_ACTIONS_SIZE)
+    _check(libc.posix_spawn_file_actions_init(actions), path)
+    try:
+        for kind, *given in file_actions:
+            if kind == os.POSIX_SPAWN_OPEN:
+                number, name, flags, mode = given
+                failure = libc.posix_spawn_file_actions_addopen(actions, number, name.encode(), flags, mode)
+            else:
+                failure = libc.posix_spawn_file_actions_adddup2(actions, *given)
+            _check(failure, path)
+        strings = _strings(arguments), _strings(variables)
+        _check(libc.posix_spawn(ctypes.byref(pid), os.fsencode(path), actions, None, *strings), path)
+    finally:
+        libc.posix_spawn_file_actions_destroy(actions)
+    return pid.value
+
+
+def _strings(texts: Sequence[str]) -> "ctypes.Array[ctypes.c_char_p]":
+    joined = os.fsencode("\0".join(texts))
+    parts = joined.split(b"\0") if texts else []
+    if len(parts) != len(texts):
+        raise ValueError("embedded null byte")
+    return (ctypes.c_char_p * (len(parts) + 1))(*parts)
+
+
+def _check(failure: int, path: str) -> None:
+    if failure:
+        raise OSError(failure, os.strerror(failure), path)
+
+
 def read_all(descriptor: int) -> bytes:
     """Read to the end of a pipe, and close it."""
     with os.fdopen(descriptor, "rb", buffering=0) as pipe:
@@ -115,7 +160,7 @@ def run(arguments: list[str], environment: Mapping[str, str] = ENVIRONMENT) -> t
     read_end, write_end = os.pipe()
     try:
         write_end = _high(write_end)
-        pid = os.posix_spawn(
+        pid = _spawn(
             runnable(arguments[0]),
             arguments,
             environment,
@@ -209,7 +254,7 @@ def start_conmon(
     opened = [sync_read, start_write]
     inherited = [_high(sync_write), _high(start_read)]
     try:
-        pid = os.posix_spawn(
+        pid = _spawn(
             programs.conmon,
             [
                 *("conmon", "--api-version", "1", "-r", runtime[0], "-b", str(bundle)),

@@ -17,6 +17,7 @@ _NEWLINK, _DELLINK, _GETLINK, _NEWADDR, _NEWROUTE, _NEWNEIGH, _DELNEIGH, _NEWRUL
 )
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_MASTER, _IFLA_LINKINFO = 1, 3, 4, 10, 18
 _IFLA_GROUP, _IFLA_NET_NS_FD = 27, 28
+_IFLA_AF_SPEC, _IFLA_INET6_ADDR_GEN_MODE, _IN6_ADDR_GEN_MODE_NONE = 26, 8, b"\1"
 _NUD_PERMANENT, _NUD_NOARP, _NUD_REACHABLE = 0x80, 0x40, 0x02
 _NTF_SELF, _NTF_MASTER, _NTF_STICKY = 0x02, 0x04, 0x40
 _DELADDR = 21
@@ -50,6 +51,12 @@ def veth(
     body = _link(index, _UP, _UP) + text(_IFLA_IFNAME, name) + u32(_IFLA_MTU, mtu)
     body += attribute(_IFLA_ADDRESS, mac_bytes(mac))
     return message(_NEWLINK, CREATE | EXCL, body + info)
+
+
+def without_link_local(index: int) -> bytes:
+    """Keep a link from making itself an IPv6 address when it gets a carrier. EAFNOSUPPORT without IPv6."""
+    mode = nested(socket.AF_INET6, attribute(_IFLA_INET6_ADDR_GEN_MODE, _IN6_ADDR_GEN_MODE_NONE))
+    return message(_NEWLINK, 0, _link(index) + nested(_IFLA_AF_SPEC, mode))
 
 
 def get_link(index: int) -> bytes:

@@ -36,6 +36,7 @@ def test_egress_is_masqueraded(lab: Lab) -> None:
     assert list(sandbox["addresses"].values()) == ["172.17.0.2/16"]
     assert "nameserver" in sandbox["resolv_conf"]
     assert "172.17.0.2\tc1" in sandbox["hosts"]
+    assert "inet6" not in host.run(f"ip address show dev {port_name('c1', 0)}")
 
 
 def test_sandboxes_reach_each_other_at_once(lab: Lab) -> None:

@@ -38,6 +38,12 @@ def granted(labels: Mapping[str, str], *, remapped: bool, cdi_folders: Sequence[
     return Access(options, _described(options, cdi_folders))
 
 
+def wants_devices(labels: Mapping[str, str]) -> bool:
+    """Return whether `granted` reads the node's files for these labels, and so may block."""
+    options = container_options(labels)
+    return bool(options.paths or options.described or options.gpus)
+
+
 def _is_there(path: str) -> bool:
     """Whether it is a device, or a folder, which stands for those in it."""
     try:

@@ -42,7 +42,7 @@ from worker.agent.execution.container import (
 from worker.agent.execution.container_health import ContainerHealth
 from worker.agent.execution.files import TaskFiles
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
-from worker.agent.execution.node_access import Access, granted
+from worker.agent.execution.node_access import Access, granted, wants_devices
 from worker.agent.execution.ports import TaskPorts
 from worker.agent.execution.readiness import readiness_of
 from worker.agent.execution.task_images import TaskImages, credential
@@ -124,13 +124,14 @@ class TaskExecutor:
         await self._check_data(task)
         assigned, trace = task.status.timestamp, of_task(task.trace, task.id)
         self.tracer.past("assign", trace, assigned, self.clock.now(), {"shoal.node": task.node_id})
-        access = await asyncio.to_thread(
+        grant = partial(
             granted,
             task.service_labels,
             remapped=self.runtime.defaults.ids is not None,
             cdi_folders=self.cdi_folders(),
         )
-        template = Template(task, self.describe())
+        access = await asyncio.to_thread(grant) if wants_devices(task.service_labels) else grant()
+        template = Template(task, self.describe)
         image = await self._task_images.get(task, spec.image)
         try:
             await self.following.prepare(task)
@@ -417,7 +418,7 @@ class TaskExecutor:
             netns=str(sandbox.netns or ""),
             resolv_conf=sandbox.resolv_conf,
             hosts=sandbox.hosts,
-            hostname=self.describe().hostname,
+            hostname="" if sandbox.netns else self.describe().hostname,
         )
 
     async def _resolve_mounts(

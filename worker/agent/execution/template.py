@@ -1,6 +1,7 @@
 """Expands templates (see `cluster.template`) for one task on one node."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import cache
 
 from cluster import template
 from cluster.objects import NodeDescription, Task
@@ -11,13 +12,14 @@ from worker.agent.executor import TaskRejected
 class Template:
     """A Template expands templates for one task on one node."""
 
-    def __init__(self, task: Task, node: NodeDescription) -> None:
-        self._fields = task_fields(task, node)
+    def __init__(self, task: Task, node: NodeDescription | Callable[[], NodeDescription]) -> None:
+        """A function for `node` is called when the first template needs it: few tasks have any."""
+        self._fields = cache(lambda: task_fields(task, node() if callable(node) else node))
 
     def expand(self, text: str, functions: Mapping[str, template.Function] | None = None) -> str:
         """Return the text with its templates expanded. Raises TaskRejected if that fails."""
         try:
-            return template.expand(text, self._fields, functions)
+            return template.expand(text, self._fields(), functions) if "{{" in text else text
         except template.TemplateError as error:
             raise TaskRejected(str(error)) from error
 

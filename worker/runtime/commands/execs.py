@@ -13,6 +13,7 @@ from worker.runtime.directory import Layout
 from worker.runtime.exec_process import exec_user
 from worker.runtime.launch import Launcher
 from worker.runtime.lookup import ContainerLookup
+from worker.runtime.resources.moving import MoveAhead
 
 _LAUNCH_TIMEOUT, _POLL = 5 * SECOND, 5 * MILLISECOND
 
@@ -25,6 +26,7 @@ class Execs(ContainerLookup):
         self._clock = clock
         self._executor = Executor(launcher.programs_of, layout)
         self._holds: list[tuple[Collection[str], asyncio.Event]] = []
+        self._ahead = MoveAhead(unified=launcher.cgroups.unified)
 
     @asynccontextmanager
     async def holding_execs(self, ids: Collection[str]) -> AsyncIterator[None]:
@@ -94,6 +96,7 @@ class Execs(ContainerLookup):
         entry = self._table.find(id)
         if entry.state.status is not ContainerStatus.RUNNING:
             raise Conflict(f"container {id} is not running")
+        self._ahead.begin()
         return self._executor.open(
             entry.config, argv, env=env, user=user, cwd=cwd, tty=tty, stdin=stdin, privileged=privileged
         )

@@ -69,19 +69,20 @@ class Cgroups:
         """Return whether the OOM killer killed a process in the cgroup."""
         name = "memory.events" if self.unified else "memory.oom_control"
         base = ROOT if self.unified else ROOT / "memory"
-        text = text_or_empty(base / path.lstrip("/") / name)
+        text = text_or_empty(base.joinpath(path.lstrip("/"), name))
         return any(line.startswith("oom_kill ") and line.split()[1] != "0" for line in text.splitlines())
 
     def remove(self, path: str) -> None:
         """Remove a cgroup with everything below it, and kill what still runs in it. A cgroup that is still
         busy after two seconds is left, with a warning."""
+        busy = [f"{mount}/{path.lstrip('/')}" for mount in self.mounts]
         for pause in _PAUSES:
-            busy = [directory for directory in self.directories(path) if not _remove(directory)]
+            busy = [directory for directory in busy if not _remove(directory)]
             if not busy:
                 return
             self.kill(path)
             time.sleep(pause)
-        log.warning("control group is still in use", extra={"path": str(busy[0])})
+        log.warning("control group is still in use", extra={"path": busy[0]})
 
     def remove_if_empty(self, path: str) -> None:
         """Remove a cgroup and its parents that hold nothing (any more)."""
@@ -161,20 +162,22 @@ def parent_path(asked: str) -> str:
     return os.path.normpath("/" + asked.lstrip("/")).rstrip("/")
 
 
-def _remove(directory: Path) -> bool:
-    """False if it holds processes."""
-    try:
-        entries = [entry.path for entry in os.scandir(directory) if entry.is_dir(follow_symlinks=False)]
-    except FileNotFoundError:
+def _remove(directory: str) -> bool:
+    """False if it holds processes. Few groups have others below them, so these are looked for last."""
+    if _remove_empty(directory):
         return True
-    for entry in entries:
-        _remove(Path(entry))
+    for below, _, _ in os.walk(directory, topdown=False):
+        _remove_empty(below)
+    return not os.path.exists(directory)
+
+
+def _remove_empty(directory: str) -> bool:
     try:
-        directory.rmdir()
+        os.rmdir(directory)
     except FileNotFoundError:
         return True
     except OSError as error:
-        if error.errno != errno.EBUSY:
+        if error.errno not in (errno.EBUSY, errno.ENOTEMPTY):
             raise
         return False
     return True
