@@ -225,6 +225,7 @@ async def test_the_compiled_filter_is_what_the_runtime_makes_but_for_enosys(
     runtime = await node.runtime()
     filters = []
     monkeypatch.setattr(bpf, "with_enosys", lambda program, *_: program)
+    monkeypatch.setattr(bpf, "shortened", lambda program: program)
     for compiled in (bpf.compiled.__wrapped__, lambda profile: ""):
         monkeypatch.setattr(bpf, "compiled", compiled)
         made = config("sleep", "1000")

@@ -2,8 +2,8 @@
 
 libseccomp takes about 12 ms for the default profile and its three x86 architectures: as much as all else that
 crun does. crun takes a ready filter in the annotation `run.oci.seccomp_bpf_data`; what comes out here is what
-crun would make (a test compares them), with ENOSYS for unknown calls. runc ignores the annotation, compiles,
-and adds ENOSYS by itself.
+crun would make (a test compares them), shortened and with ENOSYS for unknown calls. runc ignores the
+annotation, compiles, and adds ENOSYS by itself.
 """
 
 import base64
@@ -19,6 +19,7 @@ import msgspec
 from cluster.files import closing_fd
 from cluster.libc import libc
 from worker.runtime.security.enosys import with_enosys
+from worker.runtime.security.ranges import shortened
 
 log = logging.getLogger("shoal.runtime")
 
@@ -103,7 +104,7 @@ def _compile(library: ctypes.CDLL, section: dict[str, Any]) -> bytes:
             tokens.add(token)
         for rule in section["syscalls"]:
             _add(library, context, rule, default)
-        program = _export(library, context)
+        program = shortened(_export(library, context))
     finally:
         library.seccomp_release(context)
     if section["defaultAction"] in _LETTING_PASS:
