@@ -1,8 +1,9 @@
-"""Bar 6: memory in PSS, idle and with 100 tasks, by kind of process."""
+"""Bar 6: memory in PSS, by kind of process: idle, with 100 tasks, and as a worker alone."""
 
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from bench.cluster import (
@@ -17,10 +18,14 @@ from bench.cluster import (
 )
 from bench.peer import Daemon
 from bench.report import Bar
+from shoal.tools.playground import processes
+from shoal.tools.playground.playground import Playground
 
 COUNT = 100
 MANAGER_GOAL, SHOALD_GOAL, ALL_GOAL = 100.0, 70.0, 250.0
 """MB."""
+NODE_GOAL, WORKER_GOAL = 0.9, 0.6
+"""Of dockerd and containerd, when idle."""
 SETTLE = 10.0
 KINDS = (
     ("manager", "-m manager "),
@@ -31,12 +36,16 @@ KINDS = (
     ("shims", "containerd-shim"),
     ("containerd", "containerd "),
 )
-"""What a command line of each kind holds. Containers' own processes and the playground's are of no kind."""
+"""What a command line of each kind holds."""
+NOT_THE_ENGINES = (processes.MODULE, "sleep 100000")
+"""The playground's process and the containers' own."""
 
 
 def kind_of(command: str) -> str:
     """The kind of a process; empty for what isn't the engine's."""
-    return next((kind for kind, mark in KINDS if mark in f"{command} "), "")
+    if any(mark in command for mark in NOT_THE_ENGINES):
+        return ""
+    return next((kind for kind, mark in KINDS if mark in f"{command} "), "others")
 
 
 def rollup(pid: int) -> dict[str, float]:
@@ -57,11 +66,11 @@ def pair_share(memory: dict[str, float]) -> float:
 class Usage:
     """The engine's processes on one host."""
 
-    def __init__(self, found: Iterator[tuple[str, dict[str, float]]]) -> None:
+    def __init__(self, memories: Iterator[tuple[str, dict[str, float]]]) -> None:
         self.pss: defaultdict[str, float] = defaultdict(float)
         self.pair_share: defaultdict[str, float] = defaultdict(float)
         self.count: Counter[str] = Counter()
-        for kind, memory in found:
+        for kind, memory in memories:
             self.pss[kind] += memory["Pss"]
             self.pair_share[kind] += pair_share(memory)
             self.count[kind] += 1
@@ -79,14 +88,23 @@ class Usage:
         return iter(self.pss.items())
 
 
+def usage_of(place: Playground, host: str) -> Usage:
+    """All processes of a host's engine, now."""
+    memories = []
+    for pid, line in host_processes(place, host).items():
+        with suppress(FileNotFoundError, ProcessLookupError):  # it has ended
+            if line and (kind := kind_of(line)):
+                memories.append((kind, rollup(pid)))
+    return Usage(iter(memories))
+
+
 def measure(daemon: Daemon, options: Options) -> tuple[Usage, Usage, Usage]:
     """Idle in a cluster of its own; with COUNT tasks; idle again."""
     with playground(daemon, 1, 1, options.image) as place:
 
         def usage() -> Usage:
             time.sleep(SETTLE)
-            commands = host_processes(place, "host1")
-            return Usage((kind, rollup(pid)) for pid, line in commands.items() if (kind := kind_of(line)))
+            return usage_of(place, "host1")
 
         engine = place.engine("host1")
         idle = usage()
@@ -97,32 +115,44 @@ def measure(daemon: Daemon, options: Options) -> tuple[Usage, Usage, Usage]:
         return idle, busy, usage()
 
 
+def measure_worker(daemon: Daemon, options: Options) -> Usage:
+    """An idle worker, just as its manager has lost power: that would share the pages of the same programs."""
+    with playground(daemon, 2, 1, options.image) as place:
+        time.sleep(SETTLE)
+        place.kill("host1")
+        return usage_of(place, "host2")
+
+
 def run(options: Options) -> Bar:
     """Measure."""
     bar = Bar(
         "6. Memory (MB, PSS)",
-        f"idle: manager under {MANAGER_GOAL:.0f}, shoald under {SHOALD_GOAL:.0f}; with {COUNT} tasks all of "
-        f"Shoal's processes on the node, conmons included, under {ALL_GOAL:.0f}",
-        ("", "idle", f"with {COUNT} tasks", "the tasks removed"),
+        f"idle: manager under {MANAGER_GOAL:.0f}, shoald under {SHOALD_GOAL:.0f}, both at most {NODE_GOAL} of "
+        f"dockerd and containerd, and a worker {WORKER_GOAL}; with {COUNT} tasks all of Shoal's processes on "
+        f"the node, conmons included, under {ALL_GOAL:.0f}",
+        ("", "idle", f"with {COUNT} tasks", "the tasks removed", "an idle worker"),
     )
     totals = []
     for daemon in [SHOAL, *([options.peer] if options.peer else [])]:
-        usages = measure(daemon, options)
+        usages = (*measure(daemon, options), measure_worker(daemon, options))
         totals.append([usage.total for usage in usages])
         bar.rows.append((daemon.name, *(f"{usage} = **{usage.total:.1f}**" for usage in usages)))
         if daemon is SHOAL:
-            idle, busy, _ = usages
+            idle, busy, _, worker = usages
             bar.check(idle.pss["manager"] < MANAGER_GOAL, f"idle manager {idle.pss['manager']:.1f}")
             bar.check(idle.pss["shoald"] < SHOALD_GOAL, f"idle shoald {idle.pss['shoald']:.1f}")
             bar.check(busy.total < ALL_GOAL, f"all with {COUNT} tasks {busy.total:.1f}")
             alone = " and ".join(f"{kind} {idle.pair_share[kind]:.1f}" for kind in ("manager", "shoald"))
             assert busy.count["conmon"] == COUNT, f"{COUNT} conmons, not {busy.count['conmon']}"
     if options.peer:
-        ratios = [f"{ours / theirs:.2f}" for ours, theirs in zip(*totals, strict=True)]
-        bar.rows.append(("ratio", *ratios))
+        ratios = [ours / theirs for ours, theirs in zip(*totals, strict=True)]
+        bar.rows.append(("ratio", *(f"{ratio:.2f}" for ratio in ratios)))
+        bar.check(ratios[0] <= NODE_GOAL, f"idle node {ratios[0]:.2f} of dockerd's")
+        bar.check(ratios[-1] <= WORKER_GOAL, f"idle worker {ratios[-1]:.2f} of dockerd's")
     bar.notes.append(
         f"One node that is manager and worker, default network, {SETTLE:.0f} s after each change; the "
         "containers' own processes do not count. The playground's own Python processes share pages of Python "
-        f"with Shoal's; counting every shared page as shared by two only, {alone} when idle."
+        f"with Shoal's; counting every shared page as shared by two only, {alone} when idle, and the worker "
+        f"{worker.pair_share['shoald']:.1f}."
     )
     return bar
