@@ -13,7 +13,7 @@ from cluster.errors import ShoalError
 from cluster.seams import Clock
 from cluster.values.reference import Reference
 from worker import node
-from worker.build import evaluation, history, reading
+from worker.build import evaluation, history
 from worker.build.bases import Bases, unambiguous
 from worker.build.cache import Cache
 from worker.build.commands import Commands
@@ -25,7 +25,6 @@ from worker.build.process.running import Process, Processes
 from worker.build.pruning import EntryFilter
 from worker.build.seam import Job, Outcome, Outline, Workbench
 from worker.build.serving import ServingNode
-from worker.build.sources import remote
 from worker.build.sources.context_cache import ContextCache
 from worker.build.sources.fetching import Fetcher
 from worker.build.sources.file_dates import BuildQueue
@@ -34,13 +33,17 @@ from worker.build.state import now
 from worker.build.workspace import Workspaces
 from worker.containers.containers import Containers
 from worker.engine import Engine
-from worker.images.archiving import staging
 from worker.images.changes import variables
 from worker.images.errors import NoSuchImage
 from worker.images.model import Image, ImageUser
 from worker.images.oci.manifest import Platform
 
-PRELOADED = [module.__name__ for module in (evaluation, reading, remote, staging)]
+PRELOADED = [
+    "worker.build.evaluation",
+    "worker.build.reading",
+    "worker.build.sources.remote",
+    "worker.images.archiving.staging",
+]
 """A build's process has these modules from its start."""
 CACHE_DISK_SHARE = 0.1
 """The build cache may take this share of its disk; the excess is pruned after each build."""

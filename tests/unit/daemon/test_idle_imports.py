@@ -19,6 +19,7 @@ from cluster.system import late_imports
 from cluster.system.late_imports import StandIn
 from manager.api.routes import ROUTES
 from tests.support.stand_ins import unserved_uses
+from worker.build.builder import PRELOADED
 
 START = """
 import json, sys
@@ -92,6 +93,13 @@ def test_no_module_needs_more_of_a_name_than_its_stand_in_does(package):
 def test_every_late_module_exists(package):
     for name in late_imports.listed(package):
         assert pkgutil.resolve_name(name.removesuffix(".__init__") + ":")
+
+
+def test_the_calls_between_shoald_and_a_build_have_their_real_types():
+    """The channel decodes them by their annotations."""
+    modules = loaded("shoal.daemon")
+    declaring = {*PRELOADED, "worker.build.seam", "worker.build.process.child"} & set(modules)
+    assert not {name: modules[name][1] for name in declaring if modules[name][1]}
 
 
 def test_every_route_of_the_manager_has_its_handler():
