@@ -127,9 +127,9 @@ def run(options: Options) -> Bar:
     """Measure."""
     bar = Bar(
         "6. Memory (MB, PSS)",
-        f"idle: manager under {MANAGER_GOAL:.0f}, shoald under {SHOALD_GOAL:.0f}, both at most {NODE_GOAL} of "
-        f"dockerd and containerd, and a worker {WORKER_GOAL}; with {COUNT} tasks all of Shoal's processes on "
-        f"the node, conmons included, under {ALL_GOAL:.0f}",
+        f"idle: manager under {MANAGER_GOAL:.0f}, shoald under {SHOALD_GOAL:.0f}, both at most {NODE_GOAL} "
+        f"of dockerd and containerd, and a worker {WORKER_GOAL}; with {COUNT} tasks all of Shoal's processes "
+        f"on the node, conmons included, under {ALL_GOAL:.0f}",
         ("", "idle", f"with {COUNT} tasks", "the tasks removed", "an idle worker"),
     )
     totals = []
