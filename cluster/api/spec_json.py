@@ -2,9 +2,12 @@
 
 from enum import StrEnum
 from functools import cache
+from itertools import compress, count
+from operator import ne
 from typing import Any
 
 import msgspec
+from msgspec.structs import astuple
 
 from cluster import defaults
 from cluster import spec as s
@@ -61,26 +64,33 @@ _ALWAYS: dict[type, dict[str, Any]] = {
 }
 
 
+_SCALARS = frozenset((str, int, bool))
+_SHOWN = object()
+"""This stands for the default of a field that is shown even if it has that value."""
+
+
 @cache
-def _fields(cls: type[msgspec.Struct]) -> list[tuple[str, str, Any]]:
-    fields = [field for field in msgspec.structs.fields(cls) if field.encode_name != UNKNOWN_FIELDS]
-    return [
-        (f.name, f.encode_name, f.default if f.default_factory is msgspec.NODEFAULT else f.default_factory())
-        for f in fields
-    ]
+def _fields(cls: type[msgspec.Struct]) -> tuple[list[str], list[Any]]:
+    """Return the fields' keys, and the values with which they are left out."""
+    keys, omitted = [], []
+    for field in msgspec.structs.fields(cls):
+        default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+        shown = field.encode_name in _ALWAYS.get(cls, ()) and default not in (None, "", {}, [])
+        keys.append(field.encode_name)
+        omitted.append(_SHOWN if shown else default)
+    return keys, omitted
 
 
 def spec_json(value: Any) -> Any:
     """Return a spec as Engine JSON, without empty values except the keys that dockerd always writes."""
     if isinstance(value, msgspec.Struct):
         result: Json = dict(_ALWAYS.get(type(value), ()))
-        for name, key, default in _fields(type(value)):
-            field = getattr(value, name)
-            given = field is not None and field != default
-            if given or (key in result and field not in (None, "", {}, [])):
-                result[key] = spec_json(field)
+        (keys, omitted), fields = _fields(type(value)), astuple(value)
+        for place in compress(count(), map(ne, fields, omitted)):  # few of many; they are found in C
+            if (field := fields[place]) is not None and (key := keys[place]) != UNKNOWN_FIELDS:
+                result[key] = field if type(field) in _SCALARS else spec_json(field)
         return result
-    if isinstance(value, list | tuple):
+    if isinstance(value, (list, tuple)):
         return [spec_json(item) for item in value]
     if isinstance(value, dict):
         return dict(value)

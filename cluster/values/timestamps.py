@@ -17,6 +17,7 @@ _FRACTION = re.compile(r"\.([0-9]+)")
 _DAY = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2})(Z|[+-][0-9]{2}:[0-9]{2})", re.IGNORECASE)
 _DAYS_AGO = re.compile(r"([0-9]{1,5})d((?:[0-9].*)?)")
 _NEAR_DAY = re.compile(r"(today|yesterday)(?: +([0-9]{1,2})((?::[0-9]{2}){1,2}))?", re.IGNORECASE)
+_ZERO = "0001-01-01T00:00:00"
 
 
 def parse_spoken(text: str, now: int) -> int:
@@ -64,18 +65,17 @@ def _nanoseconds(decimals: str) -> int:
 def rfc3339(nanoseconds: int) -> str:
     """Format a time as Go's RFC3339Nano in UTC, without trailing zeros; 0 is Go's zero time."""
     if nanoseconds == 0:
-        return "0001-01-01T00:00:00Z"
+        return f"{_ZERO}Z"
     seconds, fraction = divmod(nanoseconds, SECOND)
-    text = datetime.fromtimestamp(seconds, UTC).isoformat()[:19]
-    return text + (f".{fraction:09d}".rstrip("0") if fraction else "") + "Z"
+    return _second(seconds) + (f".{fraction:09d}".rstrip("0") if fraction else "") + "Z"
 
 
 def log_time(nanoseconds: int) -> str:
     """Format a log line's time with all nine digits of the fraction, so that columns line up."""
     seconds, fraction = divmod(nanoseconds, SECOND)
-    return f"{_second(seconds)}.{fraction:09d}Z"
+    return f"{_second(seconds) if seconds else _ZERO}.{fraction:09d}Z"
 
 
 @lru_cache(maxsize=16)
 def _second(seconds: int) -> str:
-    return rfc3339(seconds * SECOND)[:-1]
+    return datetime.fromtimestamp(seconds, UTC).isoformat()[:19]
