@@ -128,12 +128,21 @@ def local_when_following(handler: Handler) -> Handler:
     return handle
 
 
+def _always_local(handler: Handler) -> Handler:
+    """aiohttp wants a coroutine function, which a handler that is not loaded yet is not."""
+
+    async def handle(request: web.Request) -> web.StreamResponse:
+        return await handler(request)
+
+    return handle
+
+
 _ANSWERED: dict[Where, Callable[[Handler], Handler]] = {
     Where.LEADER: on_the_leader,
     Where.PREFER_LEADER: prefer_leader,
     Where.LOGS: local_when_following,
     Where.LOCAL: local_unless_lagging,
-    Where.ALWAYS_LOCAL: lambda handler: handler,
+    Where.ALWAYS_LOCAL: _always_local,
 }
 
 
