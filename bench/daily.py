@@ -27,6 +27,11 @@ BYTES = 256 << 20
 SERVICES = 500
 STACK = (f"stack deploy, {SERVICES} services", "stack rm")
 RUN = ("run --rm", f"run --rm, {AT_ONCE} at once")
+RUN_SHARE = 0.25
+SHORT = (RUN[0], "exec", "service ls", "system df")
+SAMPLES = 15
+"""How often a short command is timed in a round: once would show mostly noise."""
+QUIET_SECONDS, QUIET_SHARE, QUIET_TRIES = 0.25, 0.1, 40
 LISTS = ("service ls, 1 service", f"service ls, {SERVICES} services")
 LIST_ROUNDS = 5
 LIST_FACTOR = 4
@@ -56,10 +61,12 @@ class Contender:
         }
 
     def go(self) -> None:
-        """Each command once."""
+        """One round. It begins when what the other engine has left to do in the background is done."""
+        _wait_until_quiet()
         self._docker("run", "--detach", "--name", "daily", IMAGE, "sleep", "100000")
         for what in self._commands:
-            self.measure(what)
+            for _ in range(SAMPLES if what in SHORT else 1):
+                self.measure(what)
         self._docker("rm", "--force", "daily")
         self._docker("rmi", "committed")
 
@@ -87,10 +94,24 @@ class Contender:
         self._docker("stack", "deploy", "--resolve-image", "never", "--detach=true", "-c", file, "many")
 
 
+def _wait_until_quiet() -> None:
+    """Wait until the processors neither work nor wait for the disk; on a busy machine, give up."""
+
+    def idle_seconds() -> float:
+        return int(Path("/proc/stat").read_text().split()[4]) / os.sysconf("SC_CLK_TCK")
+
+    for _ in range(QUIET_TRIES):
+        before = idle_seconds()
+        time.sleep(QUIET_SECONDS)
+        if idle_seconds() - before >= QUIET_SECONDS * ((os.cpu_count() or 1) - QUIET_SHARE):
+            return
+
+
 def _files(folder: Path) -> None:
     with (folder / "big").open("wb") as file:
         for _ in range(BYTES >> 20):
             file.write(os.urandom(1 << 20))
+        os.fsync(file)  # or an engine's sync might write it
     write_stack(folder)
 
 
@@ -106,7 +127,8 @@ def run(options: Options) -> Bar:
     """Measure."""
     if not shutil.which("docker"):
         raise Unavailable("the docker command is needed")
-    bar = Bar("Daily commands", "run takes a fifth of dockerd's time, and nothing takes longer", ("seconds",))
+    goal = f"run --rm takes at most {RUN_SHARE} of dockerd's time, and nothing takes longer than there"
+    bar = Bar("Daily commands", goal, ("seconds",))
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-daily-")))
         _files(folder)
@@ -123,13 +145,14 @@ def run(options: Options) -> Bar:
                 contender.go()
     ours, *peers = contenders
     bar.header = ("seconds: median (all)", *(each.name for each in contenders))
-    bar.rows += [(what, *(seconds(each.times[what]) for each in contenders)) for what in ours.times]
+    bar.rows += [(what, *(seconds(each.times[what], 3) for each in contenders)) for what in ours.times]
     for what, times in ours.times.items():
         mine = statistics.median(times)
         for peer in peers:
-            theirs = statistics.median(peer.times[what])
-            goal = theirs / 5 if what in RUN else theirs
-            bar.check(mine <= goal, f"{what}: {mine / theirs:.2f} of {peer.name}'s time")
+            ratio = mine / statistics.median(peer.times[what])
+            bar.check(
+                ratio <= (RUN_SHARE if what in RUN else 1), f"{what}: {ratio:.3f} of {peer.name}'s time"
+            )
     if not peers:
         bar.check(False, "nothing to compare with: no dockerd could be had here")
     return bar

@@ -59,9 +59,9 @@ def percentile(values: Sequence[float], share: float) -> float:
     return ordered[max(0, -(-int(share * 1000) * len(ordered) // 1000) - 1)]
 
 
-def seconds(values: Sequence[float]) -> str:
+def seconds(values: Sequence[float], digits: int = 2) -> str:
     """`median (least-greatest)`."""
-    return f"{statistics.median(values):.2f} ({min(values):.2f}-{max(values):.2f})"
+    return f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f}-{max(values):.{digits}f})"
 
 
 def listed(values: Sequence[float]) -> str:
