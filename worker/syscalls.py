@@ -38,6 +38,7 @@ _AT_EMPTY_PATH = 0x1000
 _AT_RECURSIVE = 0x8000
 _OPEN_TREE_CLONE = 1
 _RENAME_EXCHANGE = 2
+_SYNC_FILE_RANGE_WRITE = 2
 _MOVE_MOUNT_F_EMPTY_PATH = 4
 _MOUNT_ATTR_IDMAP = 0x100000
 _CAPABILITY_VERSION_3 = 0x20080522
@@ -48,6 +49,7 @@ libc.unshare.argtypes = (ctypes.c_int,)
 libc.setns.argtypes = (ctypes.c_int, ctypes.c_int)
 libc.inotify_init1.argtypes = (ctypes.c_int,)
 libc.inotify_add_watch.argtypes = (ctypes.c_int, ctypes.c_char_p, ctypes.c_uint32)
+libc.sync_file_range.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
 libc.syscall.restype = ctypes.c_long
 
 
@@ -187,6 +189,12 @@ def exchange(one: str, other: str) -> None:
     """Swap the names of two files or directories atomically (renameat2(2))."""
     result = libc.renameat2(_AT_FDCWD, one.encode(), _AT_FDCWD, other.encode(), _RENAME_EXCHANGE)
     check(result, f"exchange {one} and {other}")
+
+
+def start_writeback(file: int, offset: int, length: int) -> None:
+    """Start writing a part of a file to its disk, so that a later fsync waits less. That fsync reports any
+    error (sync_file_range(2))."""
+    libc.sync_file_range(file, offset, length, _SYNC_FILE_RANGE_WRITE)
 
 
 def sync_file_system(path: str) -> None:

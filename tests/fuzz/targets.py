@@ -63,6 +63,7 @@ from tests.fakes.docker_manager import STORE, changes, journal
 from tests.fuzz import building
 from tests.support.layers import compress, directory, hardlink, make_tar, member, symlink
 from worker.containers.devices import cdi
+from worker.http.upload import Chunks
 from worker.images.archiving.archive import Archive
 from worker.images.distribution.auth import RegistryAuth, parse_challenges
 from worker.images.errors import InvalidImage
@@ -529,5 +530,6 @@ TARGETS: dict[str, Target] = {
             b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;a\r\nOK\r\n0\r\nA: b\r\n\r\n",
         ),
     ),
+    "upload": Target(lambda data: Chunks().split(memoryview(data)), (), (b"\r\n2\r\nOK\r\n0\r\n\r\n",)),
     "container-log": Target(_container_log, (), (_LOG,)),
 }

@@ -207,8 +207,15 @@ class Extraction:
     whole_files: bool = False  # a file gets its name only when it is complete, and the tar must be
 
 
-def extract(root: Root, path: str, read: Callable[[int], bytes], how: Extraction) -> None:
-    """Extract a tar into an existing directory. Raises NotFound, InvalidArgument."""
+def extract(
+    root: Root,
+    path: str,
+    read: Callable[[int], bytes],
+    how: Extraction,
+    pour: Callable[[int, int], int] | None = None,
+) -> None:
+    """Extract a tar into an existing directory; for `pour`, see TarReader. Raises NotFound,
+    InvalidArgument."""
     try:
         top = root.open(path, os.O_RDONLY | os.O_DIRECTORY)
     except FileNotFoundError as error:
@@ -220,7 +227,9 @@ def extract(root: Root, path: str, read: Callable[[int], bytes], how: Extraction
     directories: dict[str, Entry] = {}
     with root.making_files(), closing(LastDirectory(root)) as last:
         try:
-            _extract(root, last, path, read, how, directories)
+            _extract(root, last, path, TarReader(read, pour=pour), how, directories)
+            while read(_CHUNK):
+                pass  # what follows the end mark
         except Exception:
             with suppress(OSError):
                 _finish(root, directories)
@@ -232,12 +241,11 @@ def _extract(
     root: Root,
     last: LastDirectory,
     path: str,
-    read: Callable[[int], bytes],
+    reader: TarReader,
     how: Extraction,
     directories: dict[str, Entry],
 ) -> None:
     """Write the entries. Directories stay open to their owner, and are added to `directories`."""
-    reader = TarReader(read)
     for entry in reader:
         parts = split(entry.name)
         if not parts:
@@ -260,8 +268,6 @@ def _extract(
             directories.pop(f"{where}/{parts[-1]}", None)
     if how.whole_files and not reader.complete:
         raise InvalidArgument("the tar is empty or cut short: it has no end mark, so files may be missing")
-    while read(_CHUNK):
-        pass  # what follows the end mark
 
 
 def _finish(root: Root, directories: dict[str, Entry]) -> None:

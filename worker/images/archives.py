@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cluster.system.turns import Pace
 from cluster.values.reference import Reference
-from worker.images.archiving.load import Loader
+from worker.images.archiving.load import Arriving, Loader
 from worker.images.archiving.save import tar_header, tar_padding, write_images
 from worker.images.background import Threads
 from worker.images.errors import NoSuchImage
@@ -33,7 +33,7 @@ class Archives:
 
     async def load(
         self,
-        stream: AsyncIterator[bytes],
+        stream: Arriving,
         progress: Progress | None = None,
         platforms: Sequence[Platform] = (),
         event: str = "load",
@@ -88,7 +88,7 @@ class Archives:
             while (piece := await self._index.threads.run(lambda: next(pieces, None))) is not None:
                 yield piece
 
-    async def import_files(self, stream: AsyncIterator[bytes], config: ImageConfig, name: str = "") -> Image:
+    async def import_files(self, stream: Arriving, config: ImageConfig, name: str = "") -> Image:
         """Make an image of the files in a tar, as one layer.
 
         Raises InvalidArgument, InvalidImage, OSError.
@@ -105,7 +105,7 @@ class Archives:
 
 
 async def archive_of_files(
-    stream: AsyncIterator[bytes],
+    stream: Arriving,
     staging: Path,
     loader: Loader,
     threads: Threads,

@@ -10,6 +10,7 @@ One asyncio loop owns a store; its methods are not thread-safe. What is on disk 
 
 import asyncio
 import logging
+import os
 from collections import Counter
 from collections.abc import (
     AsyncIterator,
@@ -46,6 +47,8 @@ Notice = Callable[[str, str, Mapping[str, str]], None]
 
 _log = logging.getLogger("shoal.images")
 _THREADS = 4
+_ROOM_BYTES, _ROOM_INODES = 2 << 30, 100_000
+"""With this much free beyond a layer's size, no write fails because its deletion is still under way."""
 
 
 def nothing() -> None:
@@ -66,6 +69,7 @@ class ImageIndex:
         self._made: dict[str, tuple[ImageRecord, Image]] = {}
         self._leases: Counter[str] = Counter()
         self.in_use: Counter[str] = Counter()
+        self._deletions: set[asyncio.Task[None]] = set()
         self.changing = asyncio.Lock()
         self.notice: Notice = lambda *_: None
 
@@ -302,14 +306,40 @@ class ImageIndex:
             self._leases += Counter()
             await self.sweep()
 
-    async def sweep(self) -> Sequence[str]:
-        """Delete the layers that nothing needs, and return their diff ids."""
+    async def sweep(self, *, wait: bool = True) -> Sequence[str]:
+        """Delete the layers that nothing needs, and return their diff ids. Without `wait`, their files go in
+        the background, unless the disk is short of room."""
         needed = self.catalog.layers() | set(self._leases)
-        unneeded = [layer.diff_id for layer in self.layers.all() if layer.diff_id not in needed]
+        unneeded = {layer.diff_id: layer.size for layer in self.layers.all() if layer.diff_id not in needed}
         doomed = [self.layers.detach(diff_id) for diff_id in unneeded]
-        for path in doomed:
-            await self.threads.run(partial(self.layers.discard, path))
-        return unneeded
+        if doomed and not wait and self._has_room(sum(unneeded.values())):
+            task = asyncio.create_task(self._delete(doomed, [*self._deletions]), name="images: delete layers")
+            self._deletions.add(task)
+            task.add_done_callback(self._deletions.discard)
+        else:
+            for path in doomed:
+                await self.threads.run(partial(self.layers.discard, path))
+        return list(unneeded)
+
+    async def deleted(self) -> None:
+        """Wait for the deletions that run in the background."""
+        if self._deletions:
+            await asyncio.wait(self._deletions)
+
+    def _has_room(self, size: int) -> bool:
+        disk = os.statvfs(self.root)
+        inodes = not disk.f_files or disk.f_favail >= _ROOM_INODES
+        return inodes and disk.f_bavail * disk.f_frsize >= _ROOM_BYTES + size
+
+    async def _delete(self, paths: Sequence[Path], earlier: Sequence[asyncio.Task[None]]) -> None:
+        """Deletions take turns, so that they leave threads for requests. The next start removes a rest."""
+        if earlier:
+            await asyncio.wait(earlier)
+        for path in paths:
+            try:
+                await self.threads.run(partial(self.layers.discard, path))
+            except OSError as error:
+                _log.error("can't delete a removed layer", extra={"path": str(path), "error": str(error)})
 
     def sweep_configs(self) -> None:
         """Delete configurations whose image was never recorded, or is forgotten; blocks."""

@@ -24,11 +24,13 @@ class ImageRemover:
         self._index = index
         self._copies = copies
 
-    async def remove(self, ref_or_id: str, *, users: Users = nobody, force: bool = False) -> Removal:
+    async def remove(
+        self, ref_or_id: str, *, users: Users = nobody, force: bool = False, wait: bool = True
+    ) -> Removal:
         """Untag, and delete when no name is left. Raises NoSuchImage, and Conflict when containers (`users`)
-        or other names stand against it."""
+        or other names stand against it. For `wait`, see `ImageIndex.sweep`."""
         plan = plan_removal(self._index.catalog, ref_or_id, list(users()), force)
-        return await self._remove(plan, users)
+        return await self._remove(plan, users, wait=wait)
 
     async def evict(self, image: Image, *, users: Users) -> Removal:
         """Delete an image with all its names. Raises NoSuchImage, and Conflict if it is in use, or has got
@@ -86,7 +88,7 @@ class ImageRemover:
         await self._index.sweep()
         return before - self._index.disk_usage()
 
-    async def _remove(self, plan: RemovalPlan, users: Users) -> Removal:
+    async def _remove(self, plan: RemovalPlan, users: Users, *, wait: bool = True) -> Removal:
         def change() -> None:
             if (record := self._index.catalog.get(plan.image_id)) is None:
                 raise NoSuchImage(plan.image_id)
@@ -139,7 +141,7 @@ class ImageRemover:
             self._index.notice("delete", plan.image_id, told)
         if not plan.delete:
             return Removal(tuple(steps))
-        gone = await self._index.sweep()
+        gone = await self._index.sweep(wait=wait or not saved)
         if not saved:
             with suppress(OSError):  # the next change saves it, too
                 await self._index.change(nothing)

@@ -139,4 +139,5 @@ class ImageStore:
         """Cancel the downloads in progress, and close the connections and the threads."""
         await self._puller.close()
         await self._transport.close()
+        await self._index.deleted()
         self._index.threads.close()

@@ -3,6 +3,7 @@
 import errno
 import json
 import os
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from tests.host.images.archives import docker_archive, stream
 from tests.support.instant_clock import InstantClock
 from tests.support.layers import make_image, make_tar, member
 from worker.images.errors import NoSuchImage
+from worker.images.layers import LayerStore
 from worker.images.model import Image, ImageUser
 from worker.images.oci.config import ImageConfig
 from worker.images.store import ImageStore
@@ -126,6 +128,33 @@ async def test_shared_layers_outlive_one_image(store: ImageStore) -> None:
     removal = await store.remove("one")
     assert [what for verb, what in removal.steps if verb == "Deleted"] == [first.id, first.diff_ids[1]]
     assert (second.layers[0] / "base").read_bytes() == b"12345"
+
+
+@pytest.mark.parametrize(
+    ("blocks", "inodes", "answered_first"), [(10**9, 10**9, True), (1000, 10**9, False), (10**9, 1000, False)]
+)
+async def test_a_removal_waits_for_the_files_only_on_a_disk_that_is_short_of_room(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, blocks: int, inodes: int, answered_first: bool
+) -> None:
+    store = await opened(tmp_path / "store")
+    image = await add(store, "gone")
+    disk = os.statvfs_result((4096, 4096, 10**9, blocks, blocks, 10**9, inodes, inodes, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
+    answered, discard = threading.Event(), LayerStore.discard
+
+    def slow(layers: LayerStore, path: Path) -> None:
+        assert not answered_first or answered.wait(60)
+        discard(layers, path)
+
+    monkeypatch.setattr(LayerStore, "discard", slow)
+    assert ("Deleted", image.id) in (await store.remove("gone", wait=False)).steps
+    assert os.listdir(store.root / "l") == []
+    assert bool(os.listdir(store.root / "tmp")) == answered_first
+    answered.set()
+    again = await add(store, "again")
+    await store.close()
+    assert os.listdir(store.root / "tmp") == []
+    assert (again.layers[0] / "base").read_bytes() == b"12345"
 
 
 async def test_an_image_can_be_removed_when_the_disk_is_full(

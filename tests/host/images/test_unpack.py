@@ -1,4 +1,5 @@
 import contextlib
+import hashlib
 import io
 import os
 import stat
@@ -11,9 +12,12 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from tests.support.layers import compress, directory, hardlink, make_tar, member, symlink
+from worker.images.archiving.staging import make_layer
 from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.oci.digest import digest_of
+from worker.images.tar.tar_split import whole
 from worker.images.tar.unpack import Limits, unpack_layer
+from worker.images.tar.upper import Upper
 
 pytestmark = pytest.mark.host
 
@@ -283,3 +287,21 @@ def test_no_sequence_of_entries_touches_the_outside(tmp_path: Path, entries: lis
         before.st_nlink,
     )
     assert sorted(os.listdir(with_root)) == ["outside", "root"]
+
+
+def test_a_copied_layer_gives_the_tar_that_was_hashed(tmp_path: Path) -> None:
+    upper, staging = tmp_path / "upper", tmp_path / "staging"
+    for folder in (upper / "opaque", upper / "mounted", staging / "d"):
+        folder.mkdir(parents=True)
+    os.setxattr(upper / "opaque", "trusted.overlay.opaque", b"y")
+    os.mknod(upper / "removed", stat.S_IFCHR, 0)
+    (upper / "large").write_bytes(content := os.urandom((9 << 20) + 1))
+    (upper / "opaque/small").write_text("x")
+    os.link(upper / "large", upper / "other")
+    layer = make_layer(Upper(upper, frozenset({"/mounted"})), staging, Limits(), take=False)
+    tar = b"".join(whole(staging / "d", staging / "parts"))
+    assert (layer.diff_id, layer.tar_bytes) == (f"sha256:{hashlib.sha256(tar).hexdigest()}", len(tar))
+    assert layer.size == len(content) + 1
+    assert sorted(os.listdir(staging / "d")) == ["large", "opaque", "other", "removed"]
+    assert (staging / "d/other").read_bytes() == content
+    assert os.getxattr(staging / "d/opaque", "trusted.overlay.opaque") == b"y"

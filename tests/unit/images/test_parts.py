@@ -3,14 +3,16 @@
 import hashlib
 import io
 import os
+import tarfile
 from pathlib import Path
 
 import pytest
 
+from cluster.errors import Conflict
 from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.tar.tar_split import describe, whole
 from worker.images.tar.unpack import Limits
-from worker.images.tar.upper import Upper, write_upper
+from worker.images.tar.upper import Upper, tar_of, write_upper
 
 
 @pytest.fixture
@@ -38,6 +40,22 @@ def test_the_tar_is_the_same_again(files: Path, tmp_path: Path) -> None:
     assert made.size == (3 << 20) + 1
     assert b"".join(whole(files, tmp_path / "parts")) == tar.getvalue()
     assert not (files / "mounted").exists()
+
+
+def test_the_tar_is_what_tarfile_writes(files: Path) -> None:
+    ours, theirs = b"".join(tar_of(Upper(files))), io.BytesIO()
+    with tarfile.open(fileobj=io.BytesIO(ours)) as read, tarfile.open(fileobj=theirs, mode="w") as written:
+        for member in read:
+            written.addfile(member, read.extractfile(member) if member.isreg() else None)
+    assert ours == theirs.getvalue()
+
+
+def test_a_file_that_shrinks_while_it_is_read_is_named(tmp_path: Path) -> None:
+    (tmp_path / "log").write_text("long")
+    next(pieces := tar_of(Upper(tmp_path)))
+    (tmp_path / "log").write_text("")
+    with pytest.raises(Conflict, match="/log became shorter"):
+        list(pieces)
 
 
 def test_a_file_that_was_cut_short_is_noticed(files: Path, tmp_path: Path) -> None:

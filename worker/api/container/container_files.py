@@ -10,6 +10,7 @@ import zlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import PurePosixPath
 from urllib.parse import parse_qsl
 
@@ -18,7 +19,6 @@ from aiohttp import web
 from cluster.api.request import flag
 from cluster.api.rules import ADMIN, NODE_VIEWER
 from cluster.errors import InvalidArgument
-from cluster.files import closing_fd
 from cluster.spec import Mount
 from cluster.system.turns import Pace
 from cluster.values.timestamps import rfc3339
@@ -30,6 +30,7 @@ from worker.containers.containers import Containers
 from worker.containers.inspection.changes import changes
 from worker.containers.lifecycle import Files
 from worker.engine import Engine
+from worker.http.upload import Upload, read_in_thread
 from worker.model.container import ContainerConfig
 from worker.runtime.rootfs import Root
 from worker.runtime.users import resolve_user
@@ -127,33 +128,21 @@ class _Handlers:
         keep = flag(request, "noOverwriteDirNonDir")
         own = flag(request, "copyUIDGID")
 
-        def work(files: Files, read_end: int) -> None:
-            with open(read_end, "rb", buffering=0) as file, files() as root:
+        def work(files: Files, upload: Upload) -> None:
+            with files() as root:
                 owner = self._owner(root, config) if own and config.user else None
-                archive.extract(root, path, _reader(file.read), archive.Extraction(keep, owner))
+                how = archive.Extraction(keep, owner)
+                if upload.peek(len(_GZIP)) == _GZIP:
+                    archive.extract(root, path, _reader(upload.read), how)
+                else:
+                    archive.extract(root, path, upload.read, how, upload.pour)
 
         stopped = not self._runtime.get(config.id)[1].running  # its replicated volumes may have moved on
         names = [point.volume_name for point in config.mounts if stopped]
         async with self._containers.files(config.id) as files, self._engine.volume_gate.starting(names):
-            thread = ThreadPoolExecutor(1, "archive")
-            read_end, write_end = pipe.open_pipe()
-            os.set_blocking(write_end, False)
-            working = asyncio.get_running_loop().run_in_executor(thread, work, files, read_end)
-            try:
-                await self._receive(request, write_end)
-                await working
-            finally:
-                await asyncio.gather(working, return_exceptions=True)
-                thread.shutdown()
+            await read_in_thread(request, partial(work, files))
         self._engine.events.container("extract-to-dir", config)
         return web.Response(status=200)
-
-    @staticmethod
-    async def _receive(request: web.Request, write_end: int) -> None:
-        """Pass the body on. A broken pipe says that the other side has failed: it has the reason."""
-        with closing_fd(write_end), suppress(BrokenPipeError):
-            async for chunk in request.content.iter_chunked(_CHUNK):
-                await pipe.write(write_end, chunk)
 
     @staticmethod
     def _owner(root: Root, config: ContainerConfig) -> tuple[int, int]:

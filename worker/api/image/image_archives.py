@@ -2,6 +2,7 @@
 
 import contextlib
 from datetime import UTC, datetime
+from functools import partial
 
 from aiohttp import web
 
@@ -16,13 +17,12 @@ from worker.api.image.platforms import PLATFORMS, asked_platforms, check_provide
 from worker.api.image.progress import tell
 from worker.api.shielded import while_client_waits
 from worker.engine import Engine
+from worker.http.upload import write_body
 from worker.images.changes import apply_changes
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.errors import NoSuchImage
 from worker.images.oci.config import HistoryEntry, ImageConfig
 from worker.images.progress import Progress
-
-_PIECE = 1 << 18
 
 
 def routes(app: web.Application, engine: Engine) -> None:
@@ -126,7 +126,7 @@ async def import_image(engine: Engine, request: web.Request) -> web.StreamRespon
         history=(HistoryEntry(created=now, comment=message or "Imported from -"),),
     )
     config = apply_changes(base, request.query.getall("changes", []))
-    image = await engine.images.import_files(request.content.iter_chunked(_PIECE), config, name)
+    image = await engine.images.import_files(partial(write_body, request), config, name)
     stream = JSONStream(request)
     await stream.send({"status": image.id})
     return await stream.finish()

@@ -3,6 +3,7 @@
 import asyncio
 from collections import defaultdict
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from aiohttp import web
@@ -22,6 +23,7 @@ from worker.api.image.platforms import PLATFORMS, asked_platforms, check_provide
 from worker.api.image.progress import tell
 from worker.api.shielded import while_client_waits
 from worker.engine import Engine
+from worker.http.upload import write_body
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.engine_json import (
     distribution_inspect,
@@ -133,7 +135,7 @@ class _Handlers:
     async def load(self, request: web.Request) -> web.StreamResponse:
         platforms = asked_platforms(request) if api_version(request) >= PLATFORMS else ()
         quiet = flag(request, "quiet")  # nothing is said before the end: such clients may not read it
-        body = request.content.iter_chunked(1 << 18)
+        body = partial(write_body, request)
 
         async def work(progress: Progress) -> None:
             told: list[dict[str, Any]] = []
@@ -198,7 +200,8 @@ class _Handlers:
         name = request.match_info["name"]
         if api_version(request) >= _PLATFORMS_REMOVED:
             check_provided(self._images, [name], asked_platforms(request, "platforms"))
-        removal = await self._images.remove(name, users=self._users, force=flag(request, "force"))
+        force = flag(request, "force")
+        removal = await self._images.remove(name, users=self._users, force=force, wait=False)
         return answer(removal_items(removal))
 
     @while_client_waits

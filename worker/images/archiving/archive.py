@@ -120,7 +120,7 @@ class Archive:
 
     def open(self, name: str) -> io.BufferedReader:
         """Open a member as a seekable file."""
-        return io.BufferedReader(_Window(self._file, *self._place(name)), _COPY)
+        return io.BufferedReader(_Window(self._file, *self._place(name)))
 
     def forget(self, name: str) -> None:
         """Punch a hole over a member that is no longer needed, so that it need not be written to disk."""

@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -28,6 +28,10 @@ from worker.images.tar.upper import Upper
 _SPOOL = 1 << 20
 _LEVEL = 1
 
+Arriving = AsyncIterator[bytes] | Callable[[IO[bytes], int], Awaitable[int]]
+"""An archive comes in pieces, or from a function that writes it to a file, up to a limit, and returns how
+many bytes that were."""
+
 
 class Loader:
     """The loader spools archives below the layer store, and unpacks their layers."""
@@ -38,24 +42,29 @@ class Loader:
         self._clock = clock
         self.limits = limits
 
-    async def spool(self, stream: AsyncIterator[bytes], staging: Path) -> Path:
+    async def spool(self, stream: Arriving, staging: Path) -> Path:
         """Write an archive to a file, uncompressed; memory stays bounded."""
         compressed, plain = staging / "archive", staging / "archive.tar"
-        pending: list[bytes] = []
-        size = held = 0
+        write = stream if callable(stream) else partial(self._write, stream)
         with compressed.open("wb") as file:
-            async for chunk in stream:
-                pending.append(chunk)
-                size += len(chunk)
-                held += len(chunk)
-                if size > self.limits.tar_bytes:
-                    raise InvalidImage("image archive is too large")
-                if held >= _SPOOL:
-                    full, pending, held = pending, [], 0
-                    await self._threads.run(lambda chunks=full: file.writelines(chunks))  # type: ignore[misc]
-            await self._threads.run(lambda: file.writelines(pending))
+            if await write(file, self.limits.tar_bytes + 1) > self.limits.tar_bytes:
+                raise InvalidImage("image archive is too large")
         await self._threads.run(lambda: inflate(compressed, plain, self.limits.tar_bytes))
         return plain
+
+    async def _write(self, stream: AsyncIterator[bytes], file: IO[bytes], limit: int) -> int:
+        pending: list[bytes] = []
+        size = written = 0
+        async for chunk in stream:
+            pending.append(chunk)
+            size += len(chunk)
+            if size >= limit:
+                return size
+            if size - written >= _SPOOL:
+                await self._threads.run(partial(file.writelines, pending))
+                pending, written = [], size
+        await self._threads.run(partial(file.writelines, pending))
+        return size
 
     async def open(
         self, file: IO[bytes], platforms: Sequence[Platform] = ()

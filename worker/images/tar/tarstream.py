@@ -22,6 +22,7 @@ _MAX_ID = (1 << 32) - 1  # itself means "as it is" to chown(2)
 _MAX_TIME = 1 << 63
 """Nanoseconds since the epoch, some 292 years; a time beyond it is this."""
 _COPY = 1 << 20
+_FLUSH = 4 << 20
 _ZERO_BLOCK = bytes(BLOCK)
 _KEYWORDS = frozenset({"path", "linkpath", "size", "uid", "gid", "mtime"})
 XATTR = "SCHILY.xattr."
@@ -61,11 +62,18 @@ class Entry:
 class TarReader:
     """The reader yields a tar's entries in order; each one's content is read or skipped before the next.
     `read` returns up to n bytes, none only at EOF. `leap` skips n bytes; the caller must check that they
-    existed. Raises InvalidImage for anything malformed."""
+    existed. `pour` writes what `read` would return to a file descriptor, and returns how much that was.
+    Raises InvalidImage for anything malformed."""
 
-    def __init__(self, read: Callable[[int], bytes], leap: Callable[[int], object] | None = None) -> None:
+    def __init__(
+        self,
+        read: Callable[[int], bytes],
+        leap: Callable[[int], object] | None = None,
+        pour: Callable[[int, int], int] | None = None,
+    ) -> None:
         self._read = read
         self._leap = leap
+        self._pour = pour or (lambda file, size: _write(file, read(min(size, _COPY))))
         self._left = 0
         self._padding = 0
         self.complete = False
@@ -108,17 +116,23 @@ class TarReader:
             self._left = entry.size
             yield entry
 
-    def write_to(self, file: int, entry: Entry) -> None:
-        """Put the current entry's content into an empty file."""
-        pieces = ((-1, chunk) for chunk in self.content())
-        for offset, piece in sparse.placed(entry.sparse, self.content()) if entry.sparse else pieces:
-            if offset >= 0:
-                os.lseek(file, offset, os.SEEK_SET)
-            view = memoryview(piece)
-            while view:
-                view = view[os.write(file, view) :]
+    def write_to(self, file: int, entry: Entry, flush: Callable[[int, int, int], None] | None = None) -> None:
+        """Put the current entry's content into an empty file. `flush` gets the file, and the offset and
+        length of every few megabytes that are written."""
         if entry.sparse is not None:
+            for offset, piece in sparse.placed(entry.sparse, self.content()):
+                os.lseek(file, offset, os.SEEK_SET)
+                _write(file, piece)
             os.ftruncate(file, entry.sparse.size)
+            return
+        flushed = 0
+        while self._left:
+            if not (written := self._pour(file, self._left)):
+                raise InvalidImage("tar ends in the middle of a file")
+            self._left -= written
+            if flush is not None and entry.size - self._left >= flushed + _FLUSH:
+                flush(file, flushed, _FLUSH)
+                flushed += _FLUSH
 
     def content(self) -> Iterator[bytes]:
         """Yield the current entry's content in chunks."""
@@ -171,6 +185,13 @@ class TarReader:
             if not chunk:
                 raise InvalidImage("tar is cut short")
             size -= len(chunk)
+
+
+def _write(file: int, data: bytes) -> int:
+    view = memoryview(data)
+    while view:
+        view = view[os.write(file, view) :]
+    return len(data)
 
 
 def _entry(header: bytes, extra: dict[str, bytes]) -> Entry:

@@ -12,12 +12,15 @@ import hashlib
 import logging
 import os
 import stat
+from collections import deque
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Protocol
 
 from cluster.files import closing_fd
+from worker import syscalls
 from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.tar import attributes
 from worker.images.tar.decompress import decompressed
@@ -32,6 +35,9 @@ _OPAQUE = ".wh..wh..opq"
 _OPAQUE_ATTRIBUTE = "trusted.overlay.opaque"
 _DRAIN = 1 << 20
 _READ_AHEAD = 256 << 10
+_LARGE = 128 << 10
+"""A smaller piece is hashed sooner than it is handed to another thread."""
+_UNHASHED_PIECES = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +104,8 @@ def unpack_tar(
     Raises InvalidImage for what must not be in a layer, OSError when the disk fails or is full. The caller
     throws `root` away after any error.
     """
-    tar = _HashedTar(read, limits or Limits(), listener)
-    with RootDir(root) as directory:
+    with ThreadPoolExecutor(1, "layer-hash") as thread, RootDir(root) as directory:
+        tar = _HashedTar(read, limits or Limits(), listener, _Hash(thread))
         writer = _Writer(directory, listener)
         for entry in (reader := TarReader(tar.read)):
             tar.count_entry()
@@ -111,14 +117,41 @@ def unpack_tar(
     return Unpacked(tar.digest, tar.total, writer.size)
 
 
+class _Hash:
+    """SHA-256, which takes as long as writing does: large pieces are hashed in a thread meanwhile."""
+
+    def __init__(self, thread: ThreadPoolExecutor) -> None:
+        self._thread = thread
+        self._state = hashlib.sha256()
+        self._pending: deque[Future[None]] = deque()
+
+    def update(self, piece: bytes) -> None:
+        if len(piece) < _LARGE:
+            self._catch_up(0)
+            self._state.update(piece)
+        else:
+            self._pending.append(self._thread.submit(self._state.update, piece))
+            self._catch_up(_UNHASHED_PIECES)
+
+    def hexdigest(self) -> str:
+        self._catch_up(0)
+        return self._state.hexdigest()
+
+    def _catch_up(self, behind: int) -> None:
+        while len(self._pending) > behind:
+            self._pending.popleft().result()
+
+
 class _HashedTar:
     """The uncompressed tar: counted, bounded, hashed."""
 
-    def __init__(self, read: Callable[[int], bytes], limits: Limits, listener: Listener | None) -> None:
+    def __init__(
+        self, read: Callable[[int], bytes], limits: Limits, listener: Listener | None, state: _Hash
+    ) -> None:
         self._source = read
         self._listener = listener
         self._limits = limits
-        self._hash = hashlib.sha256()
+        self._hash = state
         self._entries = 0
         self._buffer = b""
         self._position = 0
@@ -243,7 +276,7 @@ class _Writer:
     def _file(self, entry: Entry, reader: TarReader, parent: int, name: str) -> None:
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
         with closing_fd(os.open(name, flags, 0o600, dir_fd=parent)) as fd:
-            reader.write_to(fd, entry)
+            reader.write_to(fd, entry, syscalls.start_writeback)  # the layer is synced at its end
             os.fchown(fd, entry.uid, entry.gid)
             os.fchmod(fd, entry.mode)
             attributes.restore(fd, entry.xattrs)

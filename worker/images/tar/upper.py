@@ -3,15 +3,18 @@
 import os
 import stat
 import tarfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
+from cluster.errors import Conflict
+from cluster.files import closing_fd
 from worker.images.tar import attributes
+from worker.images.tar.header import header
 
 _OPAQUE_ATTRIBUTE = "trusted.overlay.opaque"
-_COPY = 1 << 20
+_COPY = 256 << 10
 TAR_TYPES = {
     stat.S_IFREG: tarfile.REGTYPE,
     stat.S_IFDIR: tarfile.DIRTYPE,
@@ -37,13 +40,28 @@ def is_whiteout(info: os.stat_result) -> bool:
 
 def write_upper(upper: Upper, out: IO[bytes]) -> None:
     """Write the changes as a layer's tar."""
-    with tarfile.TarFile(fileobj=out, mode="w", format=tarfile.PAX_FORMAT, copybufsize=_COPY) as layer:
-        for member, path in members(upper.folder, upper.places):
-            if member is not None and member.type == tarfile.REGTYPE and path:
-                with (upper.folder / path).open("rb") as content:
-                    layer.addfile(member, content)
-            elif member is not None:
-                layer.addfile(member)
+    out.writelines(tar_of(upper))
+
+
+def tar_of(upper: Upper) -> Generator[bytes, None, None]:
+    """Yield the changes as a layer's tar, in pieces that are not empty. Raises Conflict, OSError."""
+    length = 0
+    for member, path in members(upper.folder, upper.places):
+        if member is None:
+            continue
+        head = bytes(-length % tarfile.BLOCKSIZE) + header(member)
+        length += len(head) + member.size
+        yield head
+        if left := member.size:
+            flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+            with closing_fd(os.open(f"{upper.folder}/{path}", flags)) as file:
+                while left and (data := os.read(file, min(left, _COPY))):
+                    left -= len(data)
+                    yield data
+            if left:
+                raise Conflict(f"/{path} became shorter while it was read: pause the container")
+    end = -length % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE
+    yield bytes(end + -(length + end) % tarfile.RECORDSIZE)
 
 
 def members(upper: Path, places: Iterable[str]) -> Iterator[tuple[tarfile.TarInfo | None, str]]:
