@@ -31,6 +31,7 @@ STACK = 10
 """So many services share a stack, a network and a secret."""
 ROUNDS = 2
 """The least of so many counts holds: a timer may have fallen into the others."""
+SPARES = 2
 MAIN, SPARE = "engine.labels.pool==main", "engine.labels.pool==spare"
 
 OWN_WORK = {
@@ -85,7 +86,7 @@ class _Cluster:
 
     async def fill(self, services: int, nodes: int) -> None:
         for number in range(1, nodes):
-            await self._leader.join({"pool": "spare" if number <= 2 else "main"})
+            await self._leader.join({"pool": "spare" if number <= SPARES else "main"})
         for number in range(services):
             stack = f"stack{number // STACK}"
             if number % STACK == 0:
@@ -140,6 +141,7 @@ class _Cluster:
             await self._node()
         await self._idle()
         await self._reads()
+        await self._outage()
         return self._counts
 
     async def _service(self) -> None:
@@ -178,6 +180,14 @@ class _Cluster:
         await self._ask("DELETE", "/services/counted_spread")
         await self._ask("DELETE", f"/nodes/{agent.node_id}")
         await leader.wait()
+
+    async def _outage(self) -> None:
+        """A node of the stacks is down, and its tasks with volumes are waited for."""
+        self._leader.agents[SPARES + 1].lost = True
+        await self._leader.wait(10)
+        for number in range(ROUNDS):
+            spec = self._spec("counted", f"meanwhile{number}", 1)
+            await self._count("create a service while a node is down", self._create(spec), 1)
 
     async def _reads(self) -> None:
         """Each read follows a write, so that no whole answer is at hand."""

@@ -38,7 +38,7 @@ class TaskFailover(Controller):
         return {_ALL}
 
     def touched(self, view: View, event: Event) -> set[str]:
-        """Note nodes that go down and tasks that seek their data; ask for a decision if a wait may change."""
+        """Note nodes that go down and tasks that seek their data; return those whose wait may change."""
         match event.object:
             case Node() as node:
                 if _is_down(node):
@@ -49,6 +49,9 @@ class TaskFailover(Controller):
                     self._unplaced.add(task.service_id)
                 matters = task.node_id in self._down or task.data_node in self._down
                 matters = matters or (bool(self._down) and bool(task.moves or task.data_node))
+                return {task.service_id} if matters and task.service_id else set()
+            case Service() as service:
+                return {service.id} if self._down else set()
             case _:
                 matters = bool(self._down)
         return {_ALL} if matters else set()
