@@ -106,6 +106,8 @@ def proxies(options: Options) -> str:
         "Traefik": f"Traefik {peer.version(Path(sys.executable).with_name('traefik'), 'version')}",
         "Caddy": f"Caddy {peer.version(CADDY, 'version')}",
     }
+    names[ingress.OWN_POST] = f"{names[ingress.OWN]}, POST"
+    names[ingress.BY_HAND_POST] = f"{names[ingress.BY_HAND]}, POST"
     with ingress.contested(options.rounds(INGRESS_ROUNDS)) as (_, _, contest):
         rows = [
             (names[name], str(len(each)), spread([one.rate for one in each]), str(contest.failed(name)))

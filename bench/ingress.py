@@ -37,6 +37,8 @@ from tests.support.haproxy import path_with_haproxy
 ROUNDS, REPLICAS, NAMES, NAMES_A_SERVICE, CLIENTS = 9, 4, 1000, 100, 8
 IMAGE, HOST = "web:1", "web.example"
 OWN, BY_HAND = "Shoal", "HAProxy by hand"
+OWN_POST, BY_HAND_POST = f"{OWN}, POST", f"{BY_HAND}, POST"
+SHARE = 0.95
 _HAPROXY = """\
 defaults
   mode http
@@ -92,6 +94,7 @@ def _contest(tools: Tools, client: Spot, address: str, ports: dict[str, int], ro
         name: partial(tools.requests, client, address, port, close=False, host=HOST)
         for name, port in ports.items()
     }
+    ways |= {OWN_POST: partial(ways[OWN], post=True), BY_HAND_POST: partial(ways[BY_HAND], post=True)}
     for name, way in ways.items():
         until(f"{name} answers", lambda way=way: not way().failed, 20)
     contest = Contest(dict(ways))
@@ -105,9 +108,13 @@ def _speed(bar: Bar, contest: Contest) -> None:
         bar.rows.append(
             (f"requests a second, {name}", f"{contest.rate(name):,.0f}", str(contest.failed(name)))
         )
-        if name != OWN:
-            ratio = contest.rates(OWN, name)
-            bar.check(ratio >= 0.9 if name == BY_HAND else ratio > 1, f"{ratio:.2f} of {name}")
+        if name in (OWN, OWN_POST):
+            bar.check(not contest.failed(name), f"{contest.failed(name)} failed with {name}")
+        else:
+            ratio = contest.rates(OWN_POST if name == BY_HAND_POST else OWN, name)
+            bar.check(
+                ratio >= SHARE if name in (BY_HAND, BY_HAND_POST) else ratio > 1, f"{ratio:.2f} of {name}"
+            )
 
 
 @contextmanager
@@ -307,8 +314,9 @@ def run(options: Options) -> Bar:
     """Measure."""
     bar = Bar(
         "HTTP ingress",
-        f"0.9 of {BY_HAND}, and more than Traefik and Caddy; no failed request during changes; with "
-        f"{NAMES:,} names and certificates a new one within 2 s, no connection cut, memory linear",
+        f"{SHARE} of {BY_HAND} for GET and POST, and more than Traefik and Caddy; no failed request during "
+        f"changes; with {NAMES:,} names and certificates a new one within 2 s, no connection cut, "
+        "memory linear",
         ("what", "figure", "failed"),
     )
     with contested(options.rounds(ROUNDS)) as (place, service, contest):

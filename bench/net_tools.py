@@ -220,14 +220,19 @@ class Tools:
         close: bool,
         seconds: int = 1,
         host: str = "",
+        post: bool = False,
     ) -> Sample:
         """Requests over HTTP: on 32 connections kept alive, or each on one of its own.
 
         Args: servers: the processes that answer. host: the header Host, if it is not the address.
+        post: send POST with a small body, not GET.
         """
         words = [f"{self._folder}/usr/bin/wrk", "-t1", f"-c{CONNECTIONS}", f"-d{seconds}s"]
         words += ["-H", "Connection: close"] if close else []
         words += ["-H", f"Host: {host}"] if host else []
+        if post:
+            (self._folder / "post.lua").write_text('wrk.method = "POST"\nwrk.body = "name=value"\n')
+            words += ["-s", f"{self._folder}/post.lua"]
         output, cpu = self._client(spot, [*words, f"http://{address}:{port}/"], servers)
         count = re.search(r"(\d+) requests in ([0-9.]+)s", output)
         if count is None or int(count[1]) == 0:

@@ -1,8 +1,8 @@
 """Describes each HTTP route as a backend of HAProxy, with a server for each task. It does no I/O.
 
-A backend has two sections with the same options. GET and HEAD go to the first, on connections that are kept:
-if a task closes one just then, the request is sent again. Other requests must not be sent twice, so each gets
-a new connection in the section `NAME.once`. HTTP/2 announces a close, so its connections are kept in both.
+A backend has two sections with the same options. GET and HEAD go to the first, which keeps a copy of each
+and sends it again if the task breaks off. Other requests must not be sent twice, and go to `NAME.once`. Both
+keep their connections, but close an idle one before its task would, so that no request meets that close.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -13,6 +13,7 @@ from typing import NamedTuple
 from cluster.extensions.http import ACME, H2C, HttpRoute
 from netplane.model import Routed
 from netplane.relays import http_site
+from netplane.relays.http_edge import HOST, SCHEME
 from netplane.relays.http_site import Passwords
 
 ONCE = ".once"
@@ -24,9 +25,9 @@ CHALLENGES = "/.well-known/acme-challenge/"
 
 # Behind a trusted proxy, the client does not come to this node's port.
 _SECURE = """\
-  acl secure var(txn.scheme) -m str https
-  http-request redirect prefix https://%[var(txn.host)] code 308 if !secure {{ var(txn.proxied) -m found }}
-  http-request redirect prefix https://%[var(txn.host)]{port} code 308 if !secure
+  acl secure {scheme} -m str https
+  http-request redirect prefix https://%[{host}] code 308 if !secure {{ var(txn.proxied) -m found }}
+  http-request redirect prefix https://%[{host}]{port} code 308 if !secure
 """
 # A request waits a minute for the first task to start and to listen. HAProxy pauses for a second only before
 # a retry at the same server, and with round-robin it always takes another. A hash without its header balances
@@ -40,6 +41,11 @@ _PATIENT = """\
   http-request del-header Shoal-Balance
 """
 _STICKY = "dynamic-cookie-key"
+# At each delay HAProxy halves its estimate of the connections needed, and closes half of those above it
+# (server.c, srv_cleanup_idle_conns). So one idle connection goes within 0.3 s, and thousands within the 2 s
+# after which gunicorn closes them. All servers need the same delay: they share a timer, and a shorter delay
+# does not bring it forward (srv_add_to_idle_list).
+_POOL = "pool-max-conn -1 pool-purge-delay 100ms"
 
 
 class Options(NamedTuple):
@@ -103,7 +109,8 @@ def usual_options(https_port: int = 443) -> list[Options]:
 
 
 def _options(route: HttpRoute, https_port: int, *, sleeps: bool) -> Options:
-    secure = _SECURE.format(port="" if https_port in (0, 443) else f":{https_port}") if route.tls else ""
+    port = "" if https_port in (0, 443) else f":{https_port}"
+    secure = _SECURE.format(scheme=SCHEME, host=HOST, port=port) if route.tls else ""
     return Options(secure + (_PATIENT if sleeps else ""))
 
 
@@ -132,8 +139,9 @@ def digest(options: Options) -> str:
 def server_arguments(server: str, section: str) -> str:
     """Return what follows a server's name in the configuration, and in the command `add server`."""
     kind, address, port, protocol = server.split("_")
-    kept = kind != "wake" and (protocol == H2C or not section.endswith(ONCE))
-    pool = "pool-max-conn -1 pool-purge-delay 5s" if kept else "pool-max-conn 0"
+    # HAProxy 3.0 does not count a request that a task breaks off on a kept connection, unless it repeats it.
+    uncounted = kind == TRIAL_SERVER and section.endswith(ONCE) and protocol != H2C
+    pool = "pool-max-conn 0" if kind == "wake" or uncounted else _POOL
     return f"{address}:{port} weight 1 {pool}{' proto h2' if protocol == H2C else ''}"
 
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from cluster.objects.ingress import Edge
 from netplane.relays.http_backends import Backend, Options, sections
-from netplane.relays.http_edge import connection_lines, request_lines
+from netplane.relays.http_edge import HOST, connection_lines, request_lines
 from netplane.relays.http_layout import AUTHORITY, UNAVAILABLE, Layout, map_text, place, with_spares
 
 KNOWN, STEERED, RETIRING, ACCOUNT = "known", "steered", "retiring", "account"
@@ -73,18 +73,15 @@ _INVALID_TOKEN = f"""\
   http-request return status 404 content-type text/plain string "This is no ACME challenge.\\n" \
 if !{_CHALLENGE}
 """
-# A slash ends the host name, too: what follows it would count as the path, and choose another route.
+# A request without a route names no backend, and so gets the default one.
 # The last rule never runs: HAProxy loads only the maps that a rule names.
 _ROUTING = f"""\
-  acl routed var(txn.service) -m found
-  http-request set-var(txn.host) req.hdr(host),field(1,:/),lower,rtrim(.)
   http-request set-var(txn.path) path
-  http-request set-var(txn.service) var(txn.host),concat(,txn.path,/),map_beg("${{ROUTES}}")
-  http-request set-var(txn.service) var(txn.host),regsub(^[^.]+,*),concat(,txn.path,/),\
-map_beg("${{ROUTES}}") \
-if !routed
-  use_backend %[var(txn.service)] if METH_GET routed
-  use_backend %[var(txn.service)].once if routed
+  http-request set-var(txn.service) {HOST},concat(,txn.path,/),map_beg("${{ROUTES}}")
+  http-request set-var(txn.service) {HOST},regsub(^[^.]+,*),concat(,txn.path,/),map_beg("${{ROUTES}}") \
+unless {{ var(txn.service) -m found }}
+  use_backend %[var(txn.service)] if METH_GET
+  use_backend %[var(txn.service)].once
   default_backend nowhere
 
 backend nowhere

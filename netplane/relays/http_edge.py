@@ -1,8 +1,8 @@
 """Turns the cluster's settings for all requests into lines of HAProxy's frontend. It does no I/O.
 
-After these lines `src` is the client's address, and `txn.scheme` says whether it used `http` or `https`,
-also behind trusted proxies. `txn.proxied` is set if the request came through one of those, and `txn.trusted`
-if that one wrote its headers, too.
+After these lines `src` is the client's address, and SCHEME says whether it used `http` or `https`, also
+behind trusted proxies. `txn.proxied` is set if the request came through one of those, and `txn.trusted` if
+that one wrote its headers, too. Each variable costs a request an allocation, so the usual way sets few.
 """
 
 from ipaddress import ip_network
@@ -15,22 +15,28 @@ MAX_HOPS = 4
 """So many trusted proxies may stand behind each other."""
 UNKNOWN = "0.0.0.0"
 """A client has this address if a trusted proxy names it in a way that can't be read."""
+HOST = "req.hdr(host),field(1,:/),lower,rtrim(.)"
+"""This sample is a request's host name. A slash ends it, too: what follows would choose another route."""
+SCHEME = "req.hdr(x-forwarded-proto)"
+"""This sample is the client's scheme, in the header that these lines write."""
 _SUBNETS_A_LINE = 50  # HAProxy takes 64 words a line
 
-_SCHEME = "  http-request set-var(txn.scheme) ssl_fc,iif(https,http)\n"
+_OWN_SCHEME = "ssl_fc,iif(https,http)"
+_PEER_AS_TEXT = "  tcp-request session set-var(sess.client) src,lower\n"  # once for all its requests
 # HAProxy 2.4 keeps what `set-src` gives for the whole connection, so each request begins with the peer again.
 # A balancer that took a connection at port 443 and passes plain HTTP on has ended TLS.
 _PEER = "  tcp-request session set-var(sess.peer) src\n"
-_PROXIED = """\
+_PROXIED = f"""\
+  http-request set-var(txn.scheme) {_OWN_SCHEME}
   http-request set-src var(sess.peer)
   http-request set-var(txn.trusted) bool(true) if trusted_proxy
-  http-request set-var(txn.proxied) bool(true) if trusted_proxy || { fc_rcvd_proxy }
-  http-request set-var(txn.scheme) str(https) if { fc_rcvd_proxy } { dst_port 443 }
+  http-request set-var(txn.proxied) bool(true) if trusted_proxy || {{ fc_rcvd_proxy }}
+  http-request set-var(txn.scheme) str(https) if {{ fc_rcvd_proxy }} {{ dst_port 443 }}
 """
 # Traefik writes `ws` and `wss` for WebSockets.
-_SCHEME_SAID = """\
-  http-request set-var(txn.scheme) str(http) if { var(txn.said) -i -m str http ws }
-  http-request set-var(txn.scheme) str(https) if { var(txn.said) -i -m str https wss }
+_FORWARDED_SCHEME = """\
+  http-request set-var(txn.scheme) str(http) if { var(txn.proto) -i -m str http ws }
+  http-request set-var(txn.scheme) str(https) if { var(txn.proto) -i -m str https wss }
 """
 # An entry may be `[IPv6]`, `[IPv6]:port` or `IPv4:port`. HAProxy would take any text that begins with an
 # IPv4 address for that address.
@@ -45,15 +51,16 @@ _FROM_PROXIES = """\
   http-request del-header '^(x[-_]real[-_]ip|forwarded)$' -m reg
 """
 _FORWARDED = """\
-  http-request add-header X-Forwarded-Proto %[var(txn.scheme)]
-  http-request add-header X-Forwarded-For %[src]
-  http-request add-header X-Real-IP %[src]
+  http-request add-header X-Forwarded-Proto %[{scheme}]
+  http-request add-header X-Forwarded-For %[{client}]
+  http-request add-header X-Real-IP %[{client}]
   http-request add-header X-Forwarded-Host %[req.hdr(host)]{unless_given}
 """
 _UNLESS_GIVEN = " if !{ req.hdr(x-forwarded-host) -m found }"
 # JSON takes six bytes for one at worst. With these bounds a line fits a pipe's atomic write of 4096 bytes, so
 # it is never cut, or mixed with another process's. The query is left out: it often has secrets.
 _FIELDS = {
+    "scheme": (SCHEME, 5),
     "method": ("method", 16),
     "host": ("req.fhdr(host)", 128),
     "path": ("path", 320),
@@ -61,7 +68,6 @@ _FIELDS = {
 }
 _FORMAT = (
     '{"time":"%[date,utime(%Y-%m-%dT%H:%M:%SZ)]","client":"CLIENT",'
-    '"scheme":"%[var(txn.scheme)]",'
     + "".join(f'"{name}":"%[var(txn.log_{name}),json]",' for name in _FIELDS)
     + '"status":%ST,"bytes":%B,"ms":%Ta}'
 )
@@ -71,7 +77,7 @@ def connection_lines(edge: Edge) -> str:
     """Return the lines that stand before all other rules of the frontend."""
     subnets = [str(ip_network(each, strict=False)) for each in edge.trusted_proxies]
     if not subnets:
-        return ""
+        return _PEER_AS_TEXT
     lines = [
         f"  acl trusted_proxy src {' '.join(subnets[at : at + _SUBNETS_A_LINE])}\n"
         for at in range(0, len(subnets), _SUBNETS_A_LINE)
@@ -84,10 +90,13 @@ def connection_lines(edge: Edge) -> str:
 def request_lines(edge: Edge) -> str:
     """Return the lines that stand before the frontend's other rules for requests."""
     if edge.trusted_proxies:
-        client = _trusting() + _FROM_PROXIES + _FORWARDED.format(unless_given=_UNLESS_GIVEN)
+        added = _FORWARDED.format(scheme="var(txn.scheme)", client="src", unless_given=_UNLESS_GIVEN)
+        client = _trusting() + _FROM_PROXIES + added
     else:
-        client = _FROM_ANYBODY + _FORWARDED.format(unless_given="")
-    return _SCHEME + client + (_logging(edge) if edge.access_log else "")
+        client = _FROM_ANYBODY + _FORWARDED.format(
+            scheme=_OWN_SCHEME, client="var(sess.client)", unless_given=""
+        )
+    return client + (_logging(edge) if edge.access_log else "")
 
 
 def _trusting() -> str:
@@ -102,12 +111,12 @@ def _trusting() -> str:
         reached = f"{{ {entry} -m found }}" if hop > 1 else "trusted_proxy"
         lines += [
             f"  http-request set-{entry} req.hdr(x-forwarded-for,-{hop}),{_BARE} if trusted_proxy{known}\n",
-            f"  http-request set-var(txn.said) req.hdr(x-forwarded-proto,-{hop}) if {reached}\n",
+            f"  http-request set-var(txn.proto) req.hdr(x-forwarded-proto,-{hop}) if {reached}\n",
             f"  http-request set-src ipv4({UNKNOWN}) if {{ {entry} -m found }}\n",
         ]
         if hop <= MAX_HOPS:
             lines.append(f"  http-request set-src {entry} if {{ {entry} -m reg '{_ADDRESS}' }}\n")
-    return "".join((*lines, _SCHEME_SAID))
+    return "".join((*lines, _FORWARDED_SCHEME))
 
 
 def _logging(edge: Edge) -> str:

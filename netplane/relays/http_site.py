@@ -14,6 +14,7 @@ from hashlib import sha256
 from urllib.parse import unquote_to_bytes
 
 from cluster.extensions.http import HttpRoute, Redirect
+from netplane.relays.http_edge import HOST, SCHEME
 
 Passwords = Mapping[str, Mapping[str, str]]
 """These are the users of each password secret with their hashes, by the secret's name in lower case."""
@@ -96,9 +97,9 @@ def _spellings(route: HttpRoute, guarded: Sequence[HttpRoute]) -> Iterator[str]:
         path = _meant(other.path)
         if other.path != route.path and path.startswith(own):
             name = f"guarded{number}"
-            yield from _acl(name, "var(txn.host) -m str", other.hosts)
+            yield from _acl(name, f"{HOST} -m str", other.hosts)
             if wildcards := [host for host in other.hosts if host.startswith("*")]:
-                yield from _acl(name, "var(txn.host),regsub(^[^.]+,*) -m str", wildcards)
+                yield from _acl(name, f"{HOST},regsub(^[^.]+,*) -m str", wildcards)
             yield _refuse(400, message, f"{name} {{ var(txn.meant) -m beg {path.hex().upper()} }}")
 
 
@@ -150,7 +151,7 @@ def _redirect(route: HttpRoute, to: Redirect) -> str:
     origin = ""
     if to.host:
         port = f":{to.port}" if to.port else "" if to.scheme else "%[req.hdr(host),regsub(^[^:]*,)]"
-        origin = f"{to.scheme or '%[req.hdr(x-forwarded-proto)]'}://{to.host}{port}"
+        origin = f"{to.scheme or f'%[{SCHEME}]'}://{to.host}{port}"
     if not to.path:
         return f"  http-request redirect code 308 location {_quoted(origin + '%[pathq]')}"
     rest = f"pathq,regsub(^.{{{len(route.path) - 1}}},)"

@@ -1,6 +1,7 @@
 """Routes and tasks change under a real HAProxy, in namespaces of their own, and no request is lost."""
 
 import asyncio
+import contextlib
 import os
 import signal
 import ssl
@@ -130,18 +131,39 @@ async def certificates_change_in_one_process(run_dir: Path) -> None:
     assert node.pid == pid
 
 
-async def connections_are_kept_and_no_post_is_lost(run_dir: Path) -> None:
+async def connections_are_kept(run_dir: Path) -> None:
     tasks = [await Task(each).start() for each in (A, B)]
     node, client = Node(run_dir), Client()
     await node.join(site("web", A))
     await node.route(site("web", A, B))
-    assert Counter([(await client.ask("web"))[1] for _ in range(40)]) == {A: 20, B: 20}
-    assert all(each.connections["GET"] <= 2 for each in tasks), [each.connections for each in tasks]
+    for method in ("GET", "POST"):
+        begun = time.monotonic()
+        assert Counter([(await client.ask("web", method=method))[1] for _ in range(40)]) == {A: 20, B: 20}
+        purges = (time.monotonic() - begun) / 0.1
+        assert all(each.connections[method] <= 2 + purges for each in tasks), [t.connections for t in tasks]
+
     for each in tasks:
-        each.hangs_up = True
-    for method in ("POST", "GET", "PUT", "POST") * 5:
-        assert (await client.ask("web", method=method))[0] == 200
-    assert sum(head.startswith("POST") for each in tasks for head in each.heads) == 10
+        each.keep_alive = 0
+    for _ in range(4):
+        assert (await client.ask("web"))[0] == 200
+
+
+async def a_post_meets_no_idle_close_and_is_never_repeated(run_dir: Path) -> None:
+    task, node = await Task(A).start(), Node(run_dir)
+    task.keep_alive = 2  # as gunicorn
+    await node.join(site("web", A))
+    assert await ask("web") == (200, A)  # its connection is the first to set HAProxy's timer
+
+    async def burst() -> set[tuple[int, str]]:
+        return set(await asyncio.gather(*(ask("web", method="POST") for _ in range(50))))
+
+    assert await burst() == {(200, A)}
+    await asyncio.sleep(task.keep_alive)
+    assert await burst() == {(200, A)}
+    task.status = 0
+    with contextlib.suppress(asyncio.IncompleteReadError):  # HAProxy 3.0 hangs up as the task did
+        assert (await ask("web", method="POST"))[0] == 502
+    assert sum(head.startswith("POST") for head in task.heads) == 101
 
 
 async def an_older_process_follows_withdrawals(run_dir: Path) -> None:
@@ -206,7 +228,8 @@ async def requests_count_for_the_version_that_got_them(run_dir: Path) -> None:
 
     seen, counted = await asked("GET")
     assert (counted, 7 <= seen[200] <= 9) == ({"requests": 3}, True), (seen, counted)
-    for new.status, method, failures in ((500, "GET", {500: 3}), (0, "POST", {502: 3}), (0, "GET", {})):
+    faults = ((500, "GET", {500: 3}), (500, "POST", {500: 3}), (0, "POST", {502: 3}), (0, "GET", {}))
+    for new.status, method, failures in faults:
         seen, counted = await asked(method)
         del seen[200]
         assert (seen, counted) == (failures, {"requests": 3, "failed": 3}), (method, seen, counted)
@@ -282,7 +305,8 @@ async def a_frozen_proxy_is_reported_until_it_answers(run_dir: Path) -> None:
         routes_change_in_one_process,
         heads_are_bounded,
         certificates_change_in_one_process,
-        connections_are_kept_and_no_post_is_lost,
+        connections_are_kept,
+        a_post_meets_no_idle_close_and_is_never_repeated,
         an_older_process_follows_withdrawals,
         a_cookie_picks_the_task_and_bad_options_harm_no_other,
         requests_count_for_the_version_that_got_them,

@@ -11,6 +11,7 @@ from cluster.spec import ServiceSpec
 from cluster.validation.combinations import check_extensions
 from netplane.model import Routed
 from netplane.relays.http_config import Configuration, blamed, certificate_list
+from netplane.relays.http_edge import HOST
 from netplane.rules import routes
 from shoal.released.networks import http_configuration as configuration
 
@@ -29,9 +30,9 @@ def test_each_service_has_a_backend_and_its_names_and_path_lead_to_it() -> None:
     found = configuration(services)
     owners = {name: found.layout.owners[at] for name, at in map(str.split, found.routes.splitlines())}
     assert owners == {"*.b.example/": "s1", "a.example/": "s1", "a.example/api/": "s2"}
-    kept, once = sections_of(found, "a.example/")
-    assert " 10.0.0.3:80 weight 1 pool-max-conn -1" in kept
-    assert " 10.0.0.3:80 weight 1 pool-max-conn 0" in once
+    repeated, once = sections_of(found, "a.example/")
+    assert " 10.0.0.3:80 weight 1 pool-max-conn -1" in repeated
+    assert once == "  retry-on conn-failure\n" + repeated
     assert "server" not in "".join(sections_of(found, "a.example/api/"))
 
 
@@ -43,7 +44,7 @@ def test_by_tls_a_request_in_clear_is_sent_on_but_for_the_authority_s() -> None:
     found = configuration(services, ("one", "two"), "account", 8443)
     assert "a.example/.well-known/acme-challenge/ acme\n" in found.routes
     backends = ["".join(sections_of(found, name)) for name in ("a.example/api/", "b.example/", "c.example/")]
-    sent_on = "redirect prefix https://%[var(txn.host)]:8443 code 308 if !secure"
+    sent_on = f"redirect prefix https://%[{HOST}]:8443 code 308 if !secure"
     assert [each.count(sent_on) for each in backends] == [2, 2, 0]
     assert [" 10.0.0.9:80 " in each for each in backends] == [False, False, True]
     assert 'strict-sni alpn h2,http/1.1 crt-list "${CERTIFICATES}"' in found.text
