@@ -45,6 +45,7 @@ OWN_WORK = {
     "list the nodes": {"nodes"},
     "list the problems": {"nodes", "services"},
     "the overview": {"nodes", "services"},
+    "the overview while a node is down": {"nodes", "services"},
     "the metrics": {"nodes", "services"},
 }
 """These tell or show all nodes, or all services, and may grow as fast as those."""
@@ -188,6 +189,7 @@ class _Cluster:
         for number in range(ROUNDS):
             spec = self._spec("counted", f"meanwhile{number}", 1)
             await self._count("create a service while a node is down", self._create(spec), 1)
+        await self._count("the overview while a node is down", self._ask("GET", "/shoal/overview"), periods=0)
 
     async def _reads(self) -> None:
         """Each read follows a write, so that no whole answer is at hand."""

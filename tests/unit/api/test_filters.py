@@ -21,6 +21,7 @@ from cluster.objects import (
     Task,
     TaskStatus,
 )
+from cluster.rbac import STACK
 from cluster.spec import (
     ConfigSpec,
     ContainerSpec,
@@ -36,6 +37,7 @@ from cluster.spec import (
     TaskSpec,
 )
 from cluster.states import NodeState, Role, TaskState
+from manager.orchestrator.task_labels import SPARE
 from tests.unit.api.manager import Api, start
 
 MODES = {
@@ -191,6 +193,27 @@ async def test_filters(filled: Api, path: str, filters: dict[str, list[str]], fo
     for encoded in (filters, go):
         listed = await filled.ok("GET", f"/{path}?filters={quote(json.dumps(encoded))}")
         assert {each.get("ID") or each["Id"] for each in listed} == found
+
+
+async def test_a_stack_has_the_tasks_with_its_label_and_those_that_had_no_room_for_it() -> None:
+    def task(id: str, service_id: str, stack: str = "") -> Task:
+        return Task(id=id, service_id=service_id, service_labels={STACK: stack} if stack else {})
+
+    spec = ServiceSpec(name="large", labels={STACK: "shop", "text": "x" * SPARE}, task_template=TEMPLATE)
+    api = await start()
+    try:
+        await api.put(
+            Service(id="large", spec=spec),
+            task("labelled", "large", "shop"),
+            task("unlabelled", "large"),
+            task("of-its-former-stack", "large", "blog"),
+            task("of-a-removed-service", "gone", "shop"),
+            task("of-no-stack", "gone"),
+        )
+        listed = await api.ok("GET", f"/tasks?filters={quote(json.dumps({'label': [f'{STACK}=shop']}))}")
+    finally:
+        await api.client.close()
+    assert sorted(each["ID"] for each in listed) == ["labelled", "of-a-removed-service", "unlabelled"]
 
 
 @pytest.mark.parametrize("path", ["services", "nodes", "tasks", "secrets", "configs", "networks"])
