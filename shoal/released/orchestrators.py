@@ -26,8 +26,8 @@ class ServiceOrchestrator(orchestrator.Orchestrator):
         raise NotImplementedError
 
     def on_node_change(self, view: View) -> set[str]:
-        everywhere = self._on_node_change(view)
-        return {each.id for each in view.all(Service) if each.id in everywhere and self.wants(each)}
+        everywhere = filter(orchestrator.runs_everywhere, view.all(Service))
+        return {each.id for each in everywhere if self.wants(each)}
 
     def decide(self, view: View, subject: str) -> Plan:
         service = view.get(Service, subject)
