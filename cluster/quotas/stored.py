@@ -5,6 +5,7 @@ import msgspec
 
 from cluster.extensions.autoscaling import replicas, scaling
 from cluster.objects import (
+    AuditRecord,
     ClusterImage,
     Config,
     DataClaim,
@@ -59,6 +60,8 @@ OLD_VERSIONS = Measure("", "", "old versions", size_text)
 """This part of the stored size goes when nothing uses it any more."""
 VERSION_OF = "shoal.version.of"
 """An old version of a secret or config has this label."""
+WEIGHTLESS = frozenset({AuditRecord.kind})
+"""Objects of these kinds need not be weighed."""
 _COUNTED = {Secret: SECRETS, Config: CONFIGS, Network: NETWORKS}
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -84,6 +87,13 @@ def weight(obj: StoreObject | None) -> dict[Measure, int]:
     if isinstance(obj, Volume | Variables | ClusterImage | DataClaim | StackExpiry | StackRemoval):
         return {STORED_SIZE: _size(obj)}
     return {RELEASE_SIZE: _size(obj)} if isinstance(obj, DeploymentStep) else {}
+
+
+def same_weight(old: StoreObject, new: StoreObject) -> bool:
+    """Return True if an update certainly changes neither what an object counts as, nor for which stack."""
+    if isinstance(old, Service) and isinstance(new, Service):
+        return old.served_specs == new.served_specs and old.previous_spec == new.previous_spec
+    return isinstance(old, Task) and isinstance(new, Task) and old.one_off is None and new.one_off is None
 
 
 def _size(value: object) -> int:

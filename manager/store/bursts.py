@@ -12,7 +12,7 @@ from cluster.objects import AuditRecord, Service, StoreObject
 from manager.store.events import Held
 
 PAUSE_SECONDS = 0.008
-"""A burst ends when no user has written for this long."""
+"""A burst ends when no user has begun a write for this long after the last commit."""
 HOLD_SECONDS = 0.1
 """A commit is held back for at most this long."""
 BEGINS_AFTER = 3
@@ -33,9 +33,14 @@ class Bursts:
         self._ends_at = self._due_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
+    def note_write(self) -> None:
+        """Note that a user's write is proposed: the time until its commit is no pause."""
+        if self.enabled and (now := asyncio.get_running_loop().time()) < self._ends_at:
+            self._ends_at = now + HOLD_SECONDS
+
     def holds(self, kinds: Set[type[StoreObject]], *, by_user: bool) -> bool:
         """Note a commit about these kinds of objects, and return whether it is to be held back."""
-        if not self.enabled or not kinds <= _HELD_KINDS:
+        if not self.enabled:
             return False
         loop = asyncio.get_running_loop()
         now = loop.time()
@@ -44,18 +49,18 @@ class Bursts:
         if by_user:
             self._in_a_row += 1
             self._ends_at = now + PAUSE_SECONDS
-        if self._in_a_row <= BEGINS_AFTER:
+        if self._in_a_row <= BEGINS_AFTER or not kinds <= _HELD_KINDS:
             return False
         if not self.held.events:
             self._due_at = now + HOLD_SECONDS
         if self._timer is None:
-            self._timer = loop.call_at(self._ends_at, self._check, loop, self._ends_at)
+            self._timer = loop.call_at(now + PAUSE_SECONDS, self._check, loop, now + PAUSE_SECONDS)
         return True
 
     def _check(self, loop: asyncio.AbstractEventLoop, at: float) -> None:
         self._timer = None
-        due = min(self._ends_at, self._due_at)
-        if self.held.events and at < due:
+        due = min(self._ends_at, self._due_at, at + PAUSE_SECONDS)
+        if at < due:
             self._timer = loop.call_at(due, self._check, loop, due)
         else:
             self._release()

@@ -85,7 +85,7 @@ class PersistentMap(Generic[K, V]):
 
     def with_changes(self, changes: Mapping[K, V | _Absent]) -> "PersistentMap[K, V]":
         """Return a version in which each key of `changes` has its value, or is removed if that is ABSENT."""
-        base, delta, length = self._base, dict(self._delta), self._length
+        base, delta, length = self._base, self._delta.copy(), self._length
         for key, value in changes.items():
             current = delta.get(key)
             present = current is not ABSENT if current is not None else key in base
@@ -110,7 +110,7 @@ class PersistentMap(Generic[K, V]):
 
 
 def _fold(base: dict[K, V], delta: dict[K, Any]) -> dict[K, V]:
-    folded = dict(base)
+    folded = base.copy()  # `dict(base)` inserts key by key once one was removed
     for key, value in delta.items():
         if value is ABSENT:
             folded.pop(key, None)

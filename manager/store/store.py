@@ -116,6 +116,8 @@ class Store:
         result = change(transaction)
         if transaction.touched:
             self._single_until = self._clock.monotonic() + SINGLE_WRITES
+            if transaction.by_user:
+                self.bursts.note_write()
             with self.turns.held():
                 await self._propose(transaction)
         return result

@@ -1,6 +1,5 @@
 """The store has one table for each kind of object, with the indexes that readers need."""
 
-from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Mapping
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -29,7 +28,7 @@ from cluster.objects import (
 )
 from cluster.objects.data_claim import slot_name
 from cluster.quotas.measures import Measure
-from cluster.quotas.stored import VERSION_OF, weight
+from cluster.quotas.stored import VERSION_OF, WEIGHTLESS, same_weight, weight
 from cluster.rbac import STACK
 from cluster.spec import NetworkAttachmentConfig, TaskSpec
 from cluster.volumes.task_data import mount_key
@@ -65,6 +64,7 @@ Index = PersistentMap[str, PersistentMap[str, bool]]
 Sums = PersistentMap[tuple[str, Measure], int]
 """These are the weights of each stack's objects; those of steps are summed by their deployment's id."""
 _BUILD_STEP = 1000
+_LABELLED = (Service, Network, Secret, Config, Volume)
 _NO_IDS: PersistentMap[str, bool] = PersistentMap()
 
 
@@ -99,15 +99,25 @@ def _removed_payload(record: AuditRecord) -> Iterable[str]:
 
 
 def _service_references(service: Service) -> Iterable[str]:
-    specs = (service.spec, service.last_good.spec) if service.last_good else (service.spec,)
-    mounted = {mount_key(mount) for spec in specs for mount in spec.task_template.mounts if mount.source}
-    return mounted.union(*(references(spec.task_template, spec.networks or ()) for spec in specs))
+    keys: set[str] = set()
+    for spec in (service.spec, service.last_good.spec) if service.last_good else (service.spec,):
+        keys |= references(spec.task_template, spec.networks or ())
+        for mount in spec.task_template.mounts:
+            if mount.source:
+                keys.add(mount_key(mount))
+    return keys
 
 
 def _service_claims(service: Service) -> Iterable[str]:
     before = service.previous_spec
     named = references(before.task_template, before.networks or ()) if before else ()
     return claim_keys(service).union(map(previous_key, named))
+
+
+def _claiming(service: Service) -> object:
+    """Return what `_service_claims` follow from; addresses are no part of that."""
+    ports = service.endpoint.ports if service.endpoint else ()
+    return service.spec, service.last_good, service.previous_spec, ports
 
 
 def _updating(service: Service) -> Iterable[str]:
@@ -148,7 +158,7 @@ _KEYS: dict[str, dict[str, _Keys]] = {
         **_BY_NAME,
         **_BY_STACK,
         REFERENCE: _Keys(_service_references, attrgetter("spec", "last_good")),
-        CLAIM: _Keys(_service_claims, attrgetter("spec", "last_good", "previous_spec", "endpoint")),
+        CLAIM: _Keys(_service_claims, _claiming),
         ACTIVE: _Keys(_updating, attrgetter("update_status")),
     },
     Network.kind: {**_BY_NAME, **_BY_STACK},
@@ -192,7 +202,7 @@ _KEYS: dict[str, dict[str, _Keys]] = {
 class Table:
     """An immutable table holds the objects of one kind by id, in creation order, and their indexes."""
 
-    __slots__ = ("indexes", "kind", "memo", "objects", "sums")
+    __slots__ = ("cluster", "indexes", "kind", "memo", "objects", "sums")
 
     def __init__(
         self,
@@ -204,8 +214,10 @@ class Table:
     ) -> None:
         self.kind = kind
         self.objects = objects
+        self.cluster = next(objects.values(), None) if kind == Cluster.kind else None
+        """In the table of the cluster's settings, this is its one object, which nearly all readers ask for."""
         self.indexes = indexes
-        self.sums: Sums = sums or PersistentMap()
+        self.sums: Sums = PersistentMap() if sums is None else sums
         self.memo = memo
         """A reader has left this here, or at an earlier version, so as to count only what has changed."""
 
@@ -216,43 +228,46 @@ class Table:
 
     def ids(self, index: str, key: str) -> PersistentMap[str, bool]:
         """Return the ids of the objects with this key, in the order in which they got it."""
-        return self.indexes[index].get(key) or _NO_IDS
+        ids = self.indexes[index].get(key)
+        return _NO_IDS if ids is None else ids
 
     def with_changes(self, changes: Mapping[str, StoreObject | None]) -> "Table":
         """Return a table in which each id has its new object, or is removed if that is None."""
-        indexes = dict(self.indexes)
-        pairs = [(id, self.objects.get(id), new) for id, new in changes.items()]
-        for name, keys in _KEYS.get(self.kind, {}).items():
-            moved: dict[str, dict[str, Any]] = {}
-            for id, old, new in pairs:
-                if old is not None and new is not None and keys.part(old) == keys.part(new):
+        moved: dict[str, dict[str, dict[str, Any]]] = {}  # by index, key and id
+        written: dict[str, Any] = {}
+        more: dict[tuple[str, Measure], int] = {}
+        indexed, weighed = _KEYS.get(self.kind, {}).items(), self.kind not in WEIGHTLESS
+        for id, new in changes.items():
+            old, written[id] = self.objects.get(id), ABSENT if new is None else new
+            for name, (keys, part) in indexed:
+                if old is None or new is None:
+                    gone, come = () if old is None else keys(old), () if new is None else keys(new)
+                elif part(old) == part(new):
                     continue
-                before = set(keys.of(old)) if old is not None else set()
-                after = set(keys.of(new)) if new is not None else set()
-                for key in before - after:
-                    moved.setdefault(key, {})[id] = ABSENT
-                for key in after - before:
-                    moved.setdefault(key, {})[id] = True
-            if moved:
-                indexes[name] = _reindexed(indexes[name], moved)
-        objects = self.objects.with_changes(
-            {id: ABSENT if new is None else new for id, new in changes.items()}
-        )
-        more = Counter[tuple[str, Measure]]()
-        for _, old, new in pairs:
-            _weigh(more, old, -1)
-            _weigh(more, new, 1)
-        sums = {key: (self.sums.get(key) or 0) + amount or ABSENT for key, amount in more.items() if amount}
-        return Table(
-            self.kind, objects, indexes, self.sums.with_changes(sums) if sums else self.sums, self.memo
-        )
+                else:
+                    before, after = set(keys(old)), set(keys(new))
+                    gone, come = before - after, after - before
+                for key in gone:
+                    moved.setdefault(name, {}).setdefault(key, {})[id] = ABSENT
+                for key in come:
+                    moved.setdefault(name, {}).setdefault(key, {})[id] = True
+            if weighed and not (old and new and same_weight(old, new)):
+                _weigh(more, old, -1)
+                _weigh(more, new, 1)
+        indexes, sums = self.indexes, self.sums
+        if moved:
+            indexes = {**indexes, **{name: _reindexed(indexes[name], ids) for name, ids in moved.items()}}
+        if more:
+            sums = sums.with_changes({key: (sums.get(key) or 0) + add or ABSENT for key, add in more.items()})
+        return Table(self.kind, self.objects.with_changes(written), indexes, sums, self.memo)
 
 
-def _weigh(sums: Counter[tuple[str, Measure]], obj: StoreObject | None, sign: int) -> None:
+def _weigh(sums: dict[tuple[str, Measure], int], obj: StoreObject | None, sign: int) -> None:
     if obj is not None and (weights := weight(obj)):
         owner = obj.deployment_id if isinstance(obj, DeploymentStep) else stack_of(obj)
         for measure, amount in weights.items():
-            sums[owner, measure] += sign * amount
+            key = owner, measure
+            sums[key] = sums.get(key, 0) + sign * amount
 
 
 class TableBuilder:
@@ -261,7 +276,7 @@ class TableBuilder:
     def __init__(self, kind: str) -> None:
         self._kind = kind
         self._objects: dict[str, StoreObject] = {}
-        self._sums = Counter[tuple[str, Measure]]()
+        self._sums: dict[tuple[str, Measure], int] = {}
         self._indexes: dict[str, dict[str, dict[str, bool]]] = {name: {} for name in _KEYS.get(kind, {})}
 
     def add(self, objects: Iterable[StoreObject]) -> None:
@@ -299,10 +314,8 @@ def stack_of(obj: StoreObject) -> str:
     """Return the stack to which an object belongs, or "" for none."""
     if isinstance(obj, Task):
         return obj.service_labels.get(STACK, "")
+    if isinstance(obj, _LABELLED):
+        return (obj.spec.labels or {}).get(STACK, "")
     if isinstance(obj, Variables | ClusterImage | Deployment | DeploymentStep | DataClaim | DataMove):
         return obj.stack
-    if isinstance(obj, StackExpiry | StackRemoval):
-        return obj.id
-    if isinstance(obj, Service | Network | Secret | Config | Volume):
-        return (obj.spec.labels or {}).get(STACK, "")
-    return ""
+    return obj.id if isinstance(obj, StackExpiry | StackRemoval) else ""

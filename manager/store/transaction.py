@@ -71,7 +71,7 @@ class Transaction(View):
 
     def get(self, cls: type[T], id: str) -> T | None:
         """Return the object with this id, or None."""
-        return cast("T | None", self._now(cls.kind, id))
+        return self._now(cls.kind, id)  # type: ignore[return-value]
 
     def count(self, cls: type[T]) -> int:
         """Return how many objects of a kind exist. No table is built for that."""

@@ -1,4 +1,7 @@
-"""Defines the immutable view of the cluster's state that every decision is made from."""
+"""Defines the immutable view of the cluster's state that every decision is made from.
+
+The hottest readers have a `type: ignore` for a `cast`, which would cost as much as the look-up.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
@@ -71,11 +74,11 @@ class View:
 
     def get(self, cls: type[T], id: str) -> T | None:
         """Return the object with this id, or None."""
-        return cast("T | None", self._tables[cls.kind].objects.get(id))
+        return self._tables[cls.kind].objects.get(id)  # type: ignore[return-value]
 
     def all(self, cls: type[T]) -> Iterable[T]:
         """Return all objects of a kind, in creation order."""
-        return cast("Iterable[T]", self.table(cls.kind).objects.values())
+        return self.table(cls.kind).objects.values()  # type: ignore[return-value]
 
     def by_id(self, cls: type[T]) -> PersistentMap[str, T]:
         """Return all objects of a kind by id, in creation order, without copying."""
@@ -218,8 +221,9 @@ class View:
 
     def cluster(self) -> Cluster | None:
         """Return the cluster's settings; None before `swarm init`."""
-        return next(iter(self.all(Cluster)), None)
+        return self.table(Cluster.kind).cluster  # type: ignore[return-value]
 
     def _indexed(self, cls: type[T], index: str, key: str) -> list[T]:
         table = self.table(cls.kind)
-        return [cast(T, table.objects.get(id)) for id in table.ids(index, key)]
+        ids = table.indexes[index].get(key)
+        return [] if ids is None else list(map(table.objects.get, ids))  # type: ignore[arg-type]
